@@ -90,11 +90,11 @@ test: $(DEVELOPERS)  ## The quick tests, in two to five minutes (PROCESSES=n)
 
 test-python: $(DEVELOPERS)  ## The shuffle's tests and the battery of jobs in one process, without the compiled core (SHORT=1)
 	MAPREDUCE_CORE=python $(PYTEST) $(if $(SHORT),-m '$(QUICK)') \
-		-k 'not cluster and not test_local_' tests/mapreduce/data/shuffle \
-		tests/mapreduce/data/test_ordering.py tests/mapreduce/usercode/test_calling.py \
+		-k 'not cluster and not test_local_' tests/mapreduce/engine/shuffle \
+		tests/mapreduce/engine/shuffle/test_ordering.py tests/mapreduce/engine/usercode/test_calling.py \
 		tests/mapreduce/runners/test_wrong_use.py tests/mapreduce/battery \
 		--ignore tests/mapreduce/battery/test_spark.py --ignore tests/mapreduce/battery/test_parquet_reference.py \
-		--ignore tests/mapreduce/data/shuffle/test_core.py
+		--ignore tests/mapreduce/engine/shuffle/test_core.py
 
 test-lowest: $(DEVELOPERS)  ## The quick tests with the lowest versions that pyproject.toml allows
 	rm -rf build/lowest && $(BIN)/python -m venv build/lowest
@@ -150,7 +150,7 @@ fuzz-core: $(DEVELOPERS)  ## Its first part: the compiled core under AddressSani
 	cd build/fuzz && LD_PRELOAD="$$(gcc -print-file-name=libasan.so)" \
 		ASAN_OPTIONS=detect_leaks=0 PYTHONMALLOC=malloc FUZZ_EXAMPLES=$(EXAMPLES) \
 		$(abspath $(BIN))/python $(FUZZ) --strict-skips --capture=sys tests/fuzz/test_core.py \
-		tests/mapreduce/data/shuffle/test_core.py tests/mapreduce/data/test_row_loops.py \
+		tests/mapreduce/engine/shuffle/test_core.py tests/mapreduce/data/test_row_loops.py \
 		-k 'not other_sources' $(if $(SHORT),-m 'hypothesis and not long')
 
 soak: $(CORE)  ## A cluster under load and faults that must not grow: memory, files, logs (MINUTES=60 SEED=n)

@@ -27,7 +27,7 @@ def extension(source: str) -> Extension:
 
 setup(
     ext_modules=[
-        extension("mapreduce/data/shuffle/pairs/core/_core.pyx"),
+        extension("mapreduce/engine/shuffle/pairs/core/_core.pyx"),
         extension("mapreduce/data/_row_loops.pyx"),
     ]
 )

@@ -16,7 +16,7 @@ from mapreduce import Cluster, Job, Reducer
 from mapreduce.cluster import records
 from mapreduce.cluster.launch.cluster_processes import servers
 from mapreduce.data.inputs import split_sizes
-from mapreduce.jobs import auto_reducers, store_keys
+from mapreduce.engine.plan import auto_reducers, store_keys
 
 MASTER_AIM_MIB, TASK_AIM_MIB = 500, 150
 LINE_BYTES = 16

@@ -18,7 +18,7 @@ from benchmarks.cluster import Running, cluster
 from mapreduce import Job, Mapper, Reducer
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch import processes
-from mapreduce.jobs import store_keys
+from mapreduce.engine.plan import store_keys
 from mapreduce.runners.cluster.client import Cluster
 from mapreduce.runners.cluster.handle import JobHandle
 

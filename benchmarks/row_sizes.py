@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 
 from benchmarks.measured import peak_bytes
 from mapreduce import Dataset, end_processes
-from mapreduce.data.pieces import MEMORY_BYTES
+from mapreduce.engine.shuffle.pieces import MEMORY_BYTES
 
 FORMATS = ("parquet", "jsonlines", "csv", "tsv", "text", "pickle")
 ONE_TASK: dict[str, Any] = {"processes": 1, "split_bytes": 1 << 40}

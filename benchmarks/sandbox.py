@@ -23,16 +23,16 @@ from benchmarks.cluster import cluster
 from dynamo.net.client import Client
 from dynamo.net.server.proxy import Proxy
 from mapreduce.data.inputs import InputSpec, Split
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import Code, JobSpec, MapTask, StepSpec, SubjobSpec
+from mapreduce.engine.processes import sandbox
+from mapreduce.engine.processes.worker_limits import BindMount, WorkerLimits
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
+from mapreduce.engine.usercode.shipping import source_check
 from mapreduce.errors import SandboxFailed
 from mapreduce.executor.executor import Executor
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import Code, JobSpec, MapTask, StepSpec, SubjobSpec
-from mapreduce.outcomes import Outcome
-from mapreduce.processes import sandbox
-from mapreduce.processes.worker_limits import BindMount, WorkerLimits
+from mapreduce.features.outcomes import Outcome
 from mapreduce.runners.local.folderstore import FolderStore
-from mapreduce.scheduling.events import AttemptId, TaskId
-from mapreduce.usercode.shipping import source_check
 
 STARTS = 7
 TASKS = 300

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 
 import psutil
 
-from mapreduce.scheduling.events import (
+from mapreduce.engine.scheduling.events import (
     Action,
     AttemptFailed,
     AttemptId,
@@ -32,7 +32,7 @@ from mapreduce.scheduling.events import (
     Tick,
     WorkerReported,
 )
-from mapreduce.scheduling.scheduler import Scheduler
+from mapreduce.engine.scheduling.scheduler import Scheduler
 
 SIZES = ((1_000, 10), (10_000, 100), (100_000, 1_000))
 """Tasks, and workers."""

@@ -12,7 +12,7 @@ def _show(context: click.Context, _: click.Parameter, is_given: bool) -> None:
     if not is_given or context.resilient_parsing:
         return
     # Imported here, as it would delay every command.
-    from mapreduce.data.shuffle.pairs.core import WHY_MISSING
+    from mapreduce.engine.shuffle.pairs.core import WHY_MISSING
 
     click.echo(f"{context.find_root().info_name}, version {release.VERSION}")
     click.echo(f"shuffle: python ({WHY_MISSING})" if WHY_MISSING else "shuffle: compiled")

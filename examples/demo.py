@@ -37,7 +37,7 @@ from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
-from mapreduce.report.record import JobRecord
+from mapreduce.features.report.record import JobRecord
 from mapreduce.runners.cluster import polling, transfers
 
 WORDCOUNT = EXAMPLES / "wordcount.py"

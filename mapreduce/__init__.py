@@ -20,18 +20,18 @@ if TYPE_CHECKING:
         Reducer,
         Step,
     )
-    from mapreduce.data.portable_hash import partition_of
     from mapreduce.dataset.dataset import Dataset
+    from mapreduce.engine.scheduling.status import JobStatus, StageStatus
+    from mapreduce.engine.usercode.current import FunctionContext, context
+    from mapreduce.engine.usercode.executables.streaming import Executable
+    from mapreduce.engine.usercode.isolation.per_process import per_process
     from mapreduce.executor.warm.spares import end_processes
     from mapreduce.job import Job
     from mapreduce.runners.cluster.client import Cluster
     from mapreduce.runners.cluster.handle import JobHandle
     from mapreduce.runners.cluster.local_cluster import LocalCluster
     from mapreduce.runners.result import RunResult
-    from mapreduce.scheduling.status import JobStatus, StageStatus
-    from mapreduce.usercode.current import FunctionContext, context
-    from mapreduce.usercode.executables.streaming import Executable
-    from mapreduce.usercode.isolation.per_process import per_process
+    from mapreduce.values.portable_hash import partition_of
 
 __version__ = _VERSION
 """The version of this release, as a string."""
@@ -67,19 +67,19 @@ _MODULES = {
     "JOB_INPUTS": "api",
     "Cluster": "runners.cluster.client",
     "Dataset": "dataset.dataset",
-    "Executable": "usercode.executables.streaming",
+    "Executable": "engine.usercode.executables.streaming",
     "Job": "job",
     "LocalCluster": "runners.cluster.local_cluster",
     "Context": "api",
-    "FunctionContext": "usercode.current",
+    "FunctionContext": "engine.usercode.current",
     "JobHandle": "runners.cluster.handle",
-    "JobStatus": "scheduling.status",
-    "StageStatus": "scheduling.status",
+    "JobStatus": "engine.scheduling.status",
+    "StageStatus": "engine.scheduling.status",
     "RunResult": "runners.result",
-    "context": "usercode.current",
+    "context": "engine.usercode.current",
     "end_processes": "executor.warm.spares",
-    "partition_of": "data.portable_hash",
-    "per_process": "usercode.isolation.per_process",
+    "partition_of": "values.portable_hash",
+    "per_process": "engine.usercode.isolation.per_process",
 }
 
 

@@ -26,18 +26,14 @@ from mapreduce.api import (
     inputs_in,
     is_partition_reducer,
 )
-from mapreduce.checks import check_spec
 from mapreduce.data import formats
 from mapreduce.data.inputs import InputSpec
 from mapreduce.data.inputs.naming import is_hidden
 from mapreduce.data.locations import KEYS, RANGE
 from mapreduce.data.outputs.parts import tag_in
-from mapreduce.environments import masking, variables
-from mapreduce.environments import requirements as requirements_file
-from mapreduce.errors import InputMissing, JobError
-from mapreduce.jobs import graph, options
-from mapreduce.jobs.options import JobOptions
-from mapreduce.jobs.specs import (
+from mapreduce.engine.plan import graph, options
+from mapreduce.engine.plan.options import JobOptions
+from mapreduce.engine.plan.specs import (
     INTERMEDIATE_FORMAT,
     Code,
     Compared,
@@ -46,11 +42,15 @@ from mapreduce.jobs.specs import (
     Read,
     StepSpec,
 )
+from mapreduce.engine.usercode import async_mappers, calling, functions, method_checks, preloading
+from mapreduce.engine.usercode.executables import streaming
+from mapreduce.engine.usercode.shipping import items, loading, pickling, sidefiles, stored_code
+from mapreduce.errors import InputMissing, JobError
+from mapreduce.features.checks import check_spec
+from mapreduce.features.environments import masking, variables
+from mapreduce.features.environments import requirements as requirements_file
 from mapreduce.runners import choice
 from mapreduce.runners.result import Progress, RunResult, warn_of_modules
-from mapreduce.usercode import async_mappers, calling, functions, method_checks, preloading
-from mapreduce.usercode.executables import streaming
-from mapreduce.usercode.shipping import items, loading, pickling, sidefiles, stored_code
 
 if TYPE_CHECKING:
     from mapreduce.runners.cluster.client import Cluster
@@ -356,7 +356,7 @@ class Job:
         names = self.input_format, "pickle" if as_objects else self.output_format
         spec = self._with_files(self._described(code, given, output, *names), given)
         if env:
-            from mapreduce.own_modules import env_reads  # few jobs need it
+            from mapreduce.features.own_modules import env_reads  # few jobs need it
 
             masking.warn_of_short(env)
             env_reads.warn(pickling.own_modules(imports_all, self._sent_modules()), env)
@@ -449,13 +449,13 @@ def _is_on(given: object, rule: str) -> bool:
 def _dependencies(given: object) -> tuple[Dependency, ...]:
     if isinstance(given, tuple) and not given:
         return ()
-    from mapreduce.reuse.code import dependencies  # few jobs need it
+    from mapreduce.features.reuse.code import dependencies  # few jobs need it
 
     return dependencies.of(given)
 
 
 def _compared(code: list[Any], by_value: Set[str], **job: Any) -> Compared:
-    from mapreduce.own_modules.of_program import compared  # commands don't need it
+    from mapreduce.features.own_modules.of_program import compared  # commands don't need it
 
     return compared(code, by_value, **job)
 

@@ -13,7 +13,7 @@ from dynamo.config import ClusterConfig
 from dynamo.net.client import Client
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch.loopback import write_config
-from mapreduce.jobs import store_keys
+from mapreduce.engine.plan import store_keys
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
 

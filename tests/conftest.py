@@ -16,7 +16,7 @@ from tests import forks, running
 from tests.waiting import wait_until
 
 pytest_plugins = ["tests.budget", "tests.common_cluster", "tests.costs", "tests.skips"]
-pytest.register_assert_rewrite("tests.mapreduce.reuse.rows")
+pytest.register_assert_rewrite("tests.mapreduce.features.reuse.rows")
 
 # The simulations make millions of small objects and hardly a circle of them: to look for circles
 # less often saves a twentieth of their time.

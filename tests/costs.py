@@ -80,7 +80,7 @@ class Recorder:
 
 def _cpu_s() -> float:
     """Of this process and its descendants, also those that have ended."""
-    from mapreduce.processes.killing import descendants
+    from mapreduce.engine.processes.killing import descendants
 
     total = sum(os.times()[:4])
     for pid in descendants(os.getpid()):

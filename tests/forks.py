@@ -43,8 +43,8 @@ Modules = tuple[str, ...]
 TASKS: Modules = (
     "mapreduce.executor.templates.template",
     "mapreduce.data.outputs.folder",
-    "mapreduce.data.shuffle.pairs.byte_buffer",
-    "mapreduce.data.shuffle.pairs.byte_groups",
+    "mapreduce.engine.shuffle.pairs.byte_buffer",
+    "mapreduce.engine.shuffle.pairs.byte_groups",
     "mapreduce.runners.local.packstore",
 )
 PROGRAMS: Modules = (

@@ -16,7 +16,7 @@ from dynamo.net.transport import link
 from dynamo.protocol.cluster import disk_watch
 from mapreduce.cluster.master import server as master
 from mapreduce.cluster.worker import server as worker
-from mapreduce.scheduling.policy import Policy
+from mapreduce.engine.scheduling.policy import Policy
 
 PATIENCE_S = 60.0
 

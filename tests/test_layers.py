@@ -59,7 +59,7 @@ NETWORK = ("dynamo.net", "mapreduce.cluster")
 USED_ONLY_IN = {
     "zerorpc": NETWORK,
     "zmq": NETWORK,
-    "gevent": (*NETWORK, "mapreduce.reuse.cluster"),
+    "gevent": (*NETWORK, "mapreduce.features.reuse.cluster"),
     "plyvel": ("dynamo.disk.leveldb",),
     "rocksdict": ("dynamo.disk.rocksdb",),
     "pysyncobj": named("mapreduce.cluster.consensus", "election raft raft_transport"),
@@ -67,10 +67,10 @@ USED_ONLY_IN = {
     "greenlet": ("mapreduce.hadoop.contexts",),
     "fsspec": ("mapreduce.data.remote", "dynamo.file_system"),
     "paramiko": ("mapreduce.data.remote.ssh_transport",),
-    "cloudpickle": ("mapreduce.usercode.shipping.pickling",),
+    "cloudpickle": ("mapreduce.engine.usercode.shipping.pickling",),
     "lz4": ("dynamo.files.manifest", "mapreduce.data.codecs"),
     "pyarrow": named("mapreduce.data", "columnar formats.arrow formats.parquet shuffle.tables"),
-    "pyinstrument": ("mapreduce.diagnostics.profiling",),
+    "pyinstrument": ("mapreduce.features.diagnostics.profiling",),
     "click": ("dynamo.cli",),
     "rich": ("dynamo.cli", "mapreduce.runners.bars"),
     "starlette": ("dynamo.cli.ui",),
@@ -84,9 +84,10 @@ PURE = (
     *named("dynamo", "values protocol"),
     *named("mapreduce", "scheduling diagnostics.stragglers"),
     *named(
-        "mapreduce.runs", "commit journal_entries lifecycle procedures requests run subjob tracker"
+        "mapreduce.engine.runs",
+        "commit journal_entries lifecycle procedures requests run subjob tracker",
     ),
-    *named("mapreduce.jsonwire", "actions master messages tables worker"),
+    *named("mapreduce.runners.jsonwire", "actions master messages tables worker"),
 )
 """State machines and values: time is an argument, randomness is injected, nothing is sent."""
 NOT_IN_PURE = ("gevent", "zerorpc", "plyvel", "time", "socket", "threading", "zmq", "asyncio")
@@ -101,15 +102,15 @@ FEATURE_NAMES = re.compile(
     re.IGNORECASE,
 )
 """Finds the features and their options in identifiers."""
-DECLARE_OPTIONS = named("mapreduce.jobs", "options specs")
+DECLARE_OPTIONS = named("mapreduce.engine.plan", "options specs")
 NAMED_IN_THE_ENGINE = {
     "mapreduce.api.steps": {"skip_bad_records"},
-    "mapreduce.usercode.shipping.source_check": {"skip_bad_records"},
-    "mapreduce.usercode.shipping.stored_code": {"spec.env"},
-    "mapreduce.usercode.shipping.pickling": {"Compared", "compared"},
+    "mapreduce.engine.usercode.shipping.source_check": {"skip_bad_records"},
+    "mapreduce.engine.usercode.shipping.stored_code": {"spec.env"},
+    "mapreduce.engine.usercode.shipping.pickling": {"Compared", "compared"},
     # These only look alike: the fingerprint of an SSH key, and a folder in sandboxes.
     "mapreduce.data.remote.ssh_transport": {"fingerprint"},
-    "mapreduce.processes.sandbox": {"REQUIREMENTS"},
+    "mapreduce.engine.processes.sandbox": {"REQUIREMENTS"},
 }
 """All that the engine says of features elsewhere. The first four are in ARCHITECTURE.md."""
 
@@ -312,7 +313,9 @@ def test_a_feature_in_the_engine_is_seen(source: str) -> None:
 
 def test_a_path_of_the_engine_is_seen() -> None:
     assert knows_our_paths("ENGINE = Path(__file__).parents[1] / 'tasks'")
-    assert knows_our_paths("from mapreduce.usercode import awaiting\nfile = awaiting.__file__")
+    assert knows_our_paths(
+        "from mapreduce.engine.usercode import awaiting\nfile = awaiting.__file__"
+    )
     assert not knows_our_paths("file = users_module.__file__")
 
 
@@ -327,7 +330,7 @@ BAD_SOURCES = {
     "nor threads": ("dynamo.protocol.node", "import threading"),
     "nor chance of its own": ("dynamo.protocol.node", "import random\nrandom.choice([1])"),
     "nor by name": ("dynamo.protocol.node", "from random import choice"),
-    "the scheduler has no clock": ("mapreduce.scheduling.scheduler", "import time"),
+    "the scheduler has no clock": ("mapreduce.engine.scheduling.scheduler", "import time"),
     "the disk knows no protocol": ("dynamo.disk.contract", "import dynamo.protocol.messages"),
     "one door to LevelDB": ("dynamo.disk.contract", "import plyvel"),
     "one door to the network": ("mapreduce.runners.cluster.client", "import zerorpc"),
@@ -336,15 +339,30 @@ BAD_SOURCES = {
     "files know the contract only": ("dynamo.files", "from dynamo.net.client import Client"),
     "the store knows no MapReduce": ("dynamo.files", "import mapreduce.api"),
     "jobs see the store's door only": ("mapreduce.data.inputs", "import dynamo.values.ring"),
-    "tasks can't connect": ("mapreduce.tasks.attempts", "from dynamo.net.client import Client"),
+    "tasks can't connect": (
+        "mapreduce.engine.tasks.attempts",
+        "from dynamo.net.client import Client",
+    ),
     "the interface is the ground": ("mapreduce.api", "import mapreduce.data.formats"),
-    "data knows no engine": ("mapreduce.data.shuffle", "from mapreduce.jobs import store_keys"),
-    "the engine knows no feature": ("mapreduce.tasks.attempts", "import mapreduce.skipping.search"),
-    "nor what features find out": ("mapreduce.runs.lifecycle", "import mapreduce.outcomes"),
-    "results know no feature": ("mapreduce.outcomes", "import mapreduce.reuse.code.messages"),
+    "data knows no engine": (
+        "mapreduce.engine.shuffle",
+        "from mapreduce.engine.plan import store_keys",
+    ),
+    "the engine knows no feature": (
+        "mapreduce.engine.tasks.attempts",
+        "import mapreduce.features.skipping.search",
+    ),
+    "nor what features find out": (
+        "mapreduce.engine.runs.lifecycle",
+        "import mapreduce.features.outcomes",
+    ),
+    "results know no feature": (
+        "mapreduce.features.outcomes",
+        "import mapreduce.features.reuse.code.messages",
+    ),
     "files know no node": ("dynamo.files", "from dynamo.protocol.node import Node"),
     "the engine knows no runner": (
-        "mapreduce.tasks.attempts",
+        "mapreduce.engine.tasks.attempts",
         "import mapreduce.runners.local.runner",
     ),
     "the cluster knows no runner": (

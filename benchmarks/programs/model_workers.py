@@ -16,9 +16,9 @@ import gevent
 from dynamo.net.transport.connection import Connection
 from dynamo.net.transport.sockets import shared
 from mapreduce.cluster.messages import Report, ReportReply, decode_reply, encode
-from mapreduce.outcomes import FullResult, Outcome
-from mapreduce.scheduling.events import AttemptId
-from mapreduce.tasks.progress import AttemptProgress
+from mapreduce.engine.scheduling.events import AttemptId
+from mapreduce.engine.tasks.progress import AttemptProgress
+from mapreduce.features.outcomes import FullResult, Outcome
 
 SLOTS = 4
 TIMEOUT_S = 60.0

@@ -21,8 +21,8 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
     from dynamo.net.client import Client  # slow to import
     from mapreduce.cluster.description import describe
     from mapreduce.cluster.master import server
-    from mapreduce.reuse.cluster.entries import DAY_S, Limits
-    from mapreduce.scheduling.policy import Policy
+    from mapreduce.engine.scheduling.policy import Policy
+    from mapreduce.features.reuse.cluster.entries import DAY_S, Limits
 
     become_server(config)
     ready = say_ready(f"master {name} answers on {me.address}", ready_fd)

@@ -14,7 +14,7 @@ from dynamo.cli.plain_options import json_option
 from dynamo.cli.views import show
 from dynamo.errors import RequestError, Unreachable
 from mapreduce.cluster.connection import Connection
-from mapreduce.reuse.local.cache_folder import CacheFolder
+from mapreduce.features.reuse.local.cache_folder import CacheFolder
 
 Listing = dict[str, Any]
 """`jobs`, each with `job`, `entries`, `size_bytes` and `used_at`; and the limits of the cache."""

@@ -17,7 +17,7 @@ from dynamo.cli.views import job_view, servers_view, show
 from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError
 from mapreduce.cluster.connection import Connection
-from mapreduce.report.record import of_reply
+from mapreduce.features.report.record import of_reply
 from mapreduce.runners.cluster import job_filter, unnamed
 from mapreduce.terminal import safe_text
 

@@ -11,11 +11,11 @@ from typing import Any
 from dynamo.cli.jobs.job_options import flag_of
 from dynamo.errors import RequestError
 from mapreduce.data.inputs import InputSpec
-from mapreduce.jobs.options import LineOptions, StepOptions, names
-from mapreduce.jobs.specs import Code, JobSpec, StepSpec
-from mapreduce.usercode.executables import streaming
-from mapreduce.usercode.executables.streaming import Executable
-from mapreduce.usercode.shipping import sidefiles
+from mapreduce.engine.plan.options import LineOptions, StepOptions, names
+from mapreduce.engine.plan.specs import Code, JobSpec, StepSpec
+from mapreduce.engine.usercode.executables import streaming
+from mapreduce.engine.usercode.executables.streaming import Executable
+from mapreduce.engine.usercode.shipping import sidefiles
 
 PROGRAMS = ("mapper", "reducer", "combiner")
 LINES = names(LineOptions)

@@ -19,10 +19,10 @@ from dynamo.cli.views import show
 from dynamo.errors import DynamoError, RequestError
 from mapreduce.cluster import records
 from mapreduce.data.locations import is_uploaded
-from mapreduce.environments import variables
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import JobSpec
-from mapreduce.report.record import of_reply
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.features.environments import variables
+from mapreduce.features.report.record import of_reply
 from mapreduce.runners.cluster import input_copies, outages, transfers
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.submission import Submission

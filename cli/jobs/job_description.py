@@ -20,13 +20,13 @@ from dynamo.cli.jobs.job_options import flag_of, in_bytes
 from dynamo.errors import DynamoError, RequestError
 from dynamo.store import Store
 from mapreduce.data.inputs import InputSpec
-from mapreduce.environments import masking, requirements, variables
-from mapreduce.environments.masked_output import masked_output
+from mapreduce.engine.plan.options import JobOptions, StepOptions, names
+from mapreduce.engine.plan.specs import Code, JobSpec, StepSpec
+from mapreduce.engine.usercode.shipping import loading, modules, sidefiles, source_check
+from mapreduce.engine.usercode.shipping.modules import importable_here, with_beside
 from mapreduce.errors import NO_MODULE, SourceError
-from mapreduce.jobs.options import JobOptions, StepOptions, names
-from mapreduce.jobs.specs import Code, JobSpec, StepSpec
-from mapreduce.usercode.shipping import loading, modules, sidefiles, source_check
-from mapreduce.usercode.shipping.modules import importable_here, with_beside
+from mapreduce.features.environments import masking, requirements, variables
+from mapreduce.features.environments.masked_output import masked_output
 
 
 def describe(
@@ -155,7 +155,7 @@ def _with_requirements(given: Mapping[str, Any], load: Callable[[], Any]) -> Any
     except ModuleNotFoundError:
         if "requirements" not in given:
             raise
-    from mapreduce.environments import installing  # few jobs need it
+    from mapreduce.features.environments import installing  # few jobs need it
 
     text, env = requirements.read(given["requirements"]), variables.resolved(given.get("env", ()))
     sent = {Path(path).name: path for path in requirements.sent_files(text)}

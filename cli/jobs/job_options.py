@@ -1,4 +1,4 @@
-"""The options that `new_job`, `submit` and `run` share, made from `mapreduce.jobs.options`.
+"""The options that `new_job`, `submit` and `run` share, made from `mapreduce.engine.plan.options`.
 
 A size `NAME_bytes` is given in MiB, as `--NAME-mib`. A switch that is on by default is turned off
 with `--no-NAME`. An option that is not given is None or empty, so a job file's own value stays.
@@ -10,8 +10,8 @@ from typing import Any, TypeVar
 import click
 
 from mapreduce.api.steps import memory_bytes
-from mapreduce.jobs import options
-from mapreduce.jobs.options import MIB, Declared, JobOptions, LineOptions, StepOptions
+from mapreduce.engine.plan import options
+from mapreduce.engine.plan.options import MIB, Declared, JobOptions, LineOptions, StepOptions
 
 Command = TypeVar("Command", bound=Callable[..., None])
 

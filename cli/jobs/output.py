@@ -16,8 +16,8 @@ from dynamo.errors import RequestError
 from dynamo.files import Progress
 from mapreduce.data import formats, merging, outputs
 from mapreduce.data.outputs.listed import FILES
-from mapreduce.jobs.specs import JobSpec
-from mapreduce.report.record import of_reply
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.features.report.record import of_reply
 from mapreduce.runners.bars import copy_bar
 from mapreduce.runners.output_decoder import OutputDecoder, decoder_for
 

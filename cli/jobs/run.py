@@ -9,7 +9,7 @@ from dynamo.cli.jobs.job_options import JobCommand, dry_run_option, name_value_p
 from dynamo.cli.plain_options import details_option, local_files
 from dynamo.cli.views import job_view
 from dynamo.errors import RequestError
-from mapreduce.report.record import of_summary
+from mapreduce.features.report.record import of_summary
 from mapreduce.runners import choice
 from mapreduce.runners.local import pipes
 from mapreduce.runners.local import runner as local

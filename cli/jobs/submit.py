@@ -25,13 +25,13 @@ from mapreduce.cluster import records
 from mapreduce.data.locations import KEYS, SUCCESS, is_url
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.data.outputs.listed import FILES
-from mapreduce.environments import masking
-from mapreduce.environments.masked_output import data_output, masked_output
-from mapreduce.report.record import JobRecord, of_reply
+from mapreduce.engine.runs import named_files
+from mapreduce.engine.scheduling.tasknames import parse_task
+from mapreduce.features.environments import masking
+from mapreduce.features.environments.masked_output import data_output, masked_output
+from mapreduce.features.report.record import JobRecord, of_reply
 from mapreduce.runners.cluster import local_inputs, outages
 from mapreduce.runners.cluster.connections import Connections
-from mapreduce.runs import named_files
-from mapreduce.scheduling.tasknames import parse_task
 from mapreduce.terminal import safe_text
 
 trust_option = click.option(

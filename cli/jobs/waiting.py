@@ -13,10 +13,10 @@ from dynamo.cli.errors import CommandError
 from dynamo.cli.views import job_view, show
 from mapreduce.cluster.connection import Record
 from mapreduce.cluster.launch.processes import wait_for
-from mapreduce.report.record import JobRecord, of_reply
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.features.report.record import JobRecord, of_reply
 from mapreduce.runners.cluster import outages, polling
 from mapreduce.runners.cluster.connections import Connections
-from mapreduce.scheduling.events import JobState
 
 AGAIN_S = 2.0
 """Time for a second Ctrl-C, at a terminal."""

@@ -11,9 +11,9 @@ from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.serverlog import error_summary
 from mapreduce.data import formats
 from mapreduce.data.formats.separators import separator
+from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobError
-from mapreduce.report.record import JobRecord, current_steps, seconds, shown_state
-from mapreduce.scheduling.events import JobState
+from mapreduce.features.report.record import JobRecord, current_steps, seconds, shown_state
 
 
 class Stage(NamedTuple):

@@ -24,9 +24,9 @@ from dynamo.cli.ui.questions import Answer, Questions, together
 from dynamo.cli.views import explanation, job_view, node_view, show, usage_view
 from dynamo.errors import DynamoError
 from dynamo.keyfiles import Role
-from mapreduce.report.record import shown_state
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.features.report.record import shown_state
 from mapreduce.runners.cluster import unnamed
-from mapreduce.scheduling.events import JobState
 
 HERE = Path(__file__).parent
 FORM_BYTES = 10_000

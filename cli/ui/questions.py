@@ -26,10 +26,10 @@ from mapreduce.cluster import history
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.history import PastTask
 from mapreduce.data import outputs
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import JobSpec
-from mapreduce.report.record import JobRecord, of_reply
+from mapreduce.features.report.record import JobRecord, of_reply
 from mapreduce.runners.cluster import logs
 from mapreduce.runners.cluster.logs import Log
 

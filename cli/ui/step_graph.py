@@ -6,9 +6,9 @@ from typing import NamedTuple
 
 from dynamo.cli.ui import graph_layout
 from dynamo.cli.views import show
-from mapreduce.jobs.plan import Plan
-from mapreduce.jobs.specs import JobSpec, StepSpec
-from mapreduce.report.record import JobRecord, StepRecord, shown_state
+from mapreduce.engine.plan.plan import Plan
+from mapreduce.engine.plan.specs import JobSpec, StepSpec
+from mapreduce.features.report.record import JobRecord, StepRecord, shown_state
 
 STEPS_LIMIT = 100
 """A job with more has no graph."""

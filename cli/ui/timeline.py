@@ -8,7 +8,7 @@ from typing import NamedTuple
 from dynamo.cli.views import show, usage_view
 from dynamo.cli.views.node_view import in_natural_order
 from mapreduce.cluster.history import PastAttempt, PastTask
-from mapreduce.report.record import JobRecord
+from mapreduce.features.report.record import JobRecord
 
 WIDTH = 1000.0
 """The whole time, in the units of `Bar.x` and `Bar.width`."""

@@ -9,12 +9,12 @@ from msgspec.structs import replace
 
 from dynamo.cli.views import note_view, show, usage_view
 from dynamo.keyfiles import Role
-from mapreduce.report import stages
-from mapreduce.report.record import JobRecord, TaskRecord, seconds, shown_state
-from mapreduce.report.summary import StageSummary, StepSummary
-from mapreduce.scheduling.events import JobState
-from mapreduce.scheduling.status import StageStatus
-from mapreduce.scheduling.usage import Usage
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.scheduling.status import StageStatus
+from mapreduce.engine.scheduling.usage import Usage
+from mapreduce.features.report import stages
+from mapreduce.features.report.record import JobRecord, TaskRecord, seconds, shown_state
+from mapreduce.features.report.summary import StageSummary, StepSummary
 from mapreduce.terminal import safe_name
 
 if TYPE_CHECKING:

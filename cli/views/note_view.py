@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 
 from dynamo.cli.views import show
-from mapreduce.report.record import JobRecord
+from mapreduce.features.report.record import JobRecord
 
 
 def each(record: JobRecord) -> Iterator[tuple[str, str]]:

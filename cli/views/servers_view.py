@@ -15,7 +15,7 @@ from dynamo.config import ClusterConfig, WorkerConfig
 from dynamo.errors import DynamoError
 from dynamo.files.catalog import folders
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
-from mapreduce.scheduling.resources import Resources
+from mapreduce.engine.scheduling.resources import Resources
 from mapreduce.terminal import safe_text
 
 Row = tuple[str, str, str, str, str, str]

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 
 from dynamo.cli.views import show
-from mapreduce.outcomes import HotLine
-from mapreduce.scheduling.usage import Usage
+from mapreduce.engine.scheduling.usage import Usage
+from mapreduce.features.outcomes import HotLine
 from mapreduce.terminal import safe_name
 
 COLUMNS = "cpu", "memory", "records"

@@ -5,7 +5,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-import mapreduce.aggregates as aggregates
+import mapreduce.values.aggregates as aggregates
 from mapreduce.api.context import Context, Pair
 from mapreduce.errors import JobError, place_of, raised_by
 

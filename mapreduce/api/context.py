@@ -9,7 +9,7 @@ from typing import Any
 
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.errors import JobError, ParameterMissing
-from mapreduce.snapshots import IMMUTABLE, snapshot
+from mapreduce.values.snapshots import IMMUTABLE, snapshot
 
 Pair = tuple[Any, Any]
 """A key and a value."""
@@ -135,8 +135,8 @@ class Context:
         to its values, in the order of the output. Tasks in one process share the mapping, so don't
         modify it or its values.
 
-        Its keys are `mapreduce.canonical.canonical(key)`: for strings, numbers and tuples of these,
-        the key itself.
+        Its keys are `mapreduce.values.canonical.canonical(key)`: for strings, numbers and tuples of
+        these, the key itself.
         """
         if self.find_broadcast is None:
             raise JobError("broadcast() works only in the process of a task")

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Literal, Protocol, TypeAlias, runtime_checkable
 
 import dynamo.sizes as sizes
-import mapreduce.aggregates as aggregates
+import mapreduce.values.aggregates as aggregates
 from mapreduce.api.classes import Count, Listed, Max, Mean, Min, PartitionReducer, Sum
 from mapreduce.api.items import Items
 from mapreduce.errors import JobError, place_of

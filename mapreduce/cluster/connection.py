@@ -31,7 +31,7 @@ from dynamo.store import check_value
 from mapreduce.cluster.master_sockets import MasterSockets, NotListening, SocketThread
 
 if TYPE_CHECKING:  # slow to import, for commands that only ask
-    from mapreduce.jobs.specs import JobSpec
+    from mapreduce.engine.plan.specs import JobSpec
 
 PATIENCE_S = 600.0
 """How long a client that waits for a job tries to reach a cluster that it has lost."""

@@ -1,8 +1,8 @@
 """The history of a job: the record of each run that has ended, and the times of its tasks.
 
-It is written when a run ends, at keys of `mapreduce.jobs.store_keys`: the record as JSON, the tasks
-as lines of JSON, one for each task, over several keys. Further runs of the job keep it; a job that
-replaces it keeps the last `RUNS_KEPT` runs. Everything here blocks on the store.
+It is written when a run ends, at keys of `mapreduce.engine.plan.store_keys`: the record as JSON,
+the tasks as lines of JSON, one for each task, over several keys. Further runs of the job keep it; a
+job that replaces it keeps the last `RUNS_KEPT` runs. Everything here blocks on the store.
 """
 
 import heapq
@@ -12,9 +12,9 @@ import msgspec
 
 from dynamo.store import Store
 from mapreduce.cluster.records import since_1970
-from mapreduce.jobs import store_keys
-from mapreduce.report.record import JobRecord, TaskRecord
-from mapreduce.scheduling.status import AttemptStatus, TaskStatus
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.scheduling.status import AttemptStatus, TaskStatus
+from mapreduce.features.report.record import JobRecord, TaskRecord
 
 PART_BYTES = 1 << 20
 SLOWEST_LIMIT = 5

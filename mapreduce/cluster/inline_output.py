@@ -8,7 +8,7 @@ The answer to `await_job` carries these parts to the program. They survive the l
     from then on, for `KEPT_S`         the store has them, for a program whose answer was lost
 
 Everyone may read them, like any output. Only servers can write them, so the digests in the parts
-prove who wrote the pickles (`mapreduce.jobs.provenance`).
+prove who wrote the pickles (`mapreduce.engine.plan.provenance`).
 """
 
 from collections.abc import Sequence
@@ -18,10 +18,10 @@ import msgspec
 from dynamo.store import Store
 from mapreduce.data.outputs import Part, is_main
 from mapreduce.data.outputs.store import has_chunks
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import JobSpec
-from mapreduce.report.record import JobRecord
+from mapreduce.features.report.record import JobRecord
 
 LIMIT_BYTES = 256 << 10
 """For all parts as they are sent: enough for a `count` over a thousand tasks."""

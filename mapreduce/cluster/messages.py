@@ -12,12 +12,12 @@ import msgspec
 
 from dynamo import release
 from dynamo.errors import UNDECODABLE, RequestError
+from mapreduce.engine.plan.specs import MapOutputUpdate, SubjobSpec
+from mapreduce.engine.scheduling.events import AttemptId
+from mapreduce.engine.scheduling.resources import Capacity
+from mapreduce.engine.tasks.progress import AttemptProgress
 from mapreduce.executor.messages import AnyTask
-from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec
-from mapreduce.outcomes import Outcome, too_large
-from mapreduce.scheduling.events import AttemptId
-from mapreduce.scheduling.resources import Capacity
-from mapreduce.tasks.progress import AttemptProgress
+from mapreduce.features.outcomes import Outcome, too_large
 
 VERSION = bytes([release.PROTOCOLS["worker"]])
 HOLD_S = 0.5
@@ -68,7 +68,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """True if it has no section in cluster.ini: nobody misses it when it is gone."""
     capacity: Capacity = Capacity()
     installed: str = ""
-    """A digest of its libraries: see `mapreduce.environments.library_versions`."""
+    """A digest of its libraries: see `mapreduce.features.environments.library_versions`."""
     python: str = ""
     version: str = ""
     """As in `WorkerStatus`."""

@@ -1,4 +1,4 @@
-"""Makes, stores and deletes the records of jobs (`mapreduce.report.record`).
+"""Makes, stores and deletes the records of jobs (`mapreduce.features.report.record`).
 
 The record is JSON at `store_keys.status(name)`, next to the job's specification and code.
 Everything here blocks on the store, so the master calls it in threads.
@@ -19,23 +19,23 @@ from dynamo.errors import CorruptData
 from dynamo.keyfiles import Role
 from dynamo.store import VALUE_LIMIT_BYTES, Store, check_value
 from dynamo.values.versions import NOTHING_SEEN
-from mapreduce.checks import check_spec
 from mapreduce.data import inputs, outputs
 from mapreduce.data.inputs.publishing import between_commits, check_listing
 from mapreduce.data.locations import KEYS, PUBLISHING, RUNS, UPDATE
 from mapreduce.data.outputs import turns
 from mapreduce.data.parallel import in_parallel
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.runs import piece_deletion, tables
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.scheduling.status import AttemptStatus, JobStatus, StageStatus
+from mapreduce.engine.usercode.shipping import sidefiles, source_check
 from mapreduce.errors import JobError, TermOver
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.notes import Note
-from mapreduce.jobs.specs import JobSpec
-from mapreduce.report.record import JobRecord as JobRecord  # the manual names it here
-from mapreduce.reuse.cluster import eviction
-from mapreduce.reuse.cluster.entries import has_cached
-from mapreduce.runs import piece_deletion, tables
-from mapreduce.scheduling.events import JobState
-from mapreduce.scheduling.status import AttemptStatus, JobStatus, StageStatus
-from mapreduce.usercode.shipping import sidefiles, source_check
+from mapreduce.features.checks import check_spec
+from mapreduce.features.report.record import JobRecord as JobRecord  # the manual names it here
+from mapreduce.features.reuse.cluster import eviction
+from mapreduce.features.reuse.cluster.entries import has_cached
 
 log = logging.getLogger("mapreduce.master")
 

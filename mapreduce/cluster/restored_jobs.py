@@ -10,9 +10,9 @@ from dynamo.store import Store
 from mapreduce.cluster import records
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.records import JobRecord
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobError
-from mapreduce.jobs import store_keys
-from mapreduce.scheduling.events import JobState
 
 
 def job_of(key: str) -> str:

@@ -18,8 +18,8 @@ from typing import NamedTuple
 
 from dynamo.errors import DynamoError
 from dynamo.store import Store
-from mapreduce.jobs import store_keys
-from mapreduce.scheduling.events import AttemptId, TaskId
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
 
 LIMIT_CHARACTERS = 1 << 20
 """The limit for one server and run; further lines are dropped."""

@@ -3,7 +3,7 @@
 
 from libc.stdint cimport uint8_t
 
-from mapreduce.snapshots import IMMUTABLE
+from mapreduce.values.snapshots import IMMUTABLE
 
 cdef extern from *:
     const unsigned long SOURCE_CHECKSUM  # setup.py defines it

@@ -22,8 +22,8 @@ from typing import Any, NamedTuple
 from mapreduce.api import Pair
 from mapreduce.data.batching import BATCH_BYTES, batches
 from mapreduce.data.merge_passes import merge_in_passes
-from mapreduce.data.portable_hash import order
 from mapreduce.errors import JobError
+from mapreduce.values.portable_hash import order
 
 TEXTS = frozenset(["text", "tsv", "csv"])
 """The output formats that return all keys as texts."""

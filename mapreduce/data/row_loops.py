@@ -5,7 +5,7 @@ from operator import itemgetter
 from typing import Any
 
 from mapreduce.data import extensions
-from mapreduce.snapshots import are_plain
+from mapreduce.values.snapshots import are_plain
 
 
 def classes_of(values: Iterable[Any]) -> set[type]:

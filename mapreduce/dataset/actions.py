@@ -22,11 +22,11 @@ from mapreduce.dataset import (
 )
 from mapreduce.dataset.nodes import Node, Source, in_order
 from mapreduce.dataset.operations import Operation
+from mapreduce.engine.plan.options import suggestion
+from mapreduce.engine.usercode.current import REJECTED
 from mapreduce.errors import JobError
 from mapreduce.job import Job
-from mapreduce.jobs.options import suggestion
 from mapreduce.runners.result import RunResult, report
-from mapreduce.usercode.current import REJECTED
 
 Options = Mapping[str, Any]
 """Keyword arguments for `Job` and for `Job.run`, together."""

@@ -11,23 +11,23 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-import mapreduce.aggregates as aggregates
+import mapreduce.values.aggregates as aggregates
 from mapreduce.api import Context, Pair
 from mapreduce.api.known_types import KnownTypes
-from mapreduce.canonical import CANONICAL, canonical
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.wanted import Wanted
-from mapreduce.data.shuffle.tables.key_ranges import KeyRange
 from mapreduce.dataset import remembered, spread
 from mapreduce.dataset.arguments import check_choice
 from mapreduce.dataset.batches import lists
 from mapreduce.dataset.fields import Field, function_of, key_columns, names_in
 from mapreduce.dataset.operations import Function, Items, Operation, check_function, fail
+from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 from mapreduce.errors import JobError
-from mapreduce.snapshots import IMMUTABLE, snapshot
+from mapreduce.values.canonical import CANONICAL, canonical
+from mapreduce.values.snapshots import IMMUTABLE, snapshot
 
 BLOCK_ITEMS = 8192
 

@@ -9,9 +9,9 @@ from typing import Any
 from mapreduce.api import Context
 from mapreduce.dataset.batches import items_of, lists
 from mapreduce.dataset.operations import Items, Operation, fail, items_in, label_of, not_a_pair
+from mapreduce.engine.usercode import awaiting
 from mapreduce.errors import is_pair
-from mapreduce.snapshots import snapshot
-from mapreduce.usercode import awaiting
+from mapreduce.values.snapshots import snapshot
 
 _RESULTS: dict[str, Callable[[Any, Any], Iterable[Any]]] = {
     "map": lambda item, returned: [returned],

@@ -12,10 +12,10 @@ from mapreduce.data import batching, columnar
 from mapreduce.data.columnar.stream import Part, TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import by_ending, tabular
-from mapreduce.data.shuffle.columns import Results
 from mapreduce.dataset import remembered
 from mapreduce.dataset.batch_formats import CONVERSIONS
 from mapreduce.dataset.operations import MOST_LINES, Call, Items, Operation, fail, watched
+from mapreduce.engine.shuffle.columns import Results
 
 DEFAULT_SIZE = 1024
 

@@ -14,9 +14,9 @@ from mapreduce.dataset.fields import names_in
 from mapreduce.dataset.groups import AllValues
 from mapreduce.dataset.operations import First, Items, KeyBy, Operation
 from mapreduce.dataset.records import Values
-from mapreduce.snapshots import IMMUTABLE, snapshot
-from mapreduce.usercode import current
-from mapreduce.usercode.calling import OwnMethod
+from mapreduce.engine.usercode import current
+from mapreduce.engine.usercode.calling import OwnMethod
+from mapreduce.values.snapshots import IMMUTABLE, snapshot
 
 
 class Chain:

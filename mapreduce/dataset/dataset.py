@@ -52,10 +52,10 @@ from mapreduce.dataset.computable import Computable, On, T_co
 from mapreduce.dataset.fields import function_of, names_in
 from mapreduce.dataset.nodes import Apply, Join, Node, Placed, Shuffle, Source, Union
 from mapreduce.dataset.operations import Call, ExpectPairs, Operation, label_of
+from mapreduce.engine.plan.options import CONCURRENCY, check_range
+from mapreduce.engine.usercode.awaiting import is_async
 from mapreduce.errors import JobError
 from mapreduce.job import Runner
-from mapreduce.jobs.options import CONCURRENCY, check_range
-from mapreduce.usercode.awaiting import is_async
 
 K = TypeVar("K")
 U = TypeVar("U")

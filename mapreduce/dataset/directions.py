@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from mapreduce.canonical import comparable
 from mapreduce.data.formats.contract import shown
-from mapreduce.data.ordering import Descending
+from mapreduce.engine.shuffle.ordering import Descending
 from mapreduce.errors import JobError
+from mapreduce.values.canonical import comparable
 
 
 def options_for(key: object, reverse: object) -> dict[str, Any]:

@@ -5,8 +5,13 @@ import pickle
 import random
 from typing import Any
 
-from mapreduce.canonical import canonical, compared_attributes, compared_fields, compares_fields
 from mapreduce.data.formats import tabular
+from mapreduce.values.canonical import (
+    canonical,
+    compared_attributes,
+    compared_fields,
+    compares_fields,
+)
 
 REMEMBERED = 1 << 17
 """A task recognises the copies of so many items."""

@@ -18,8 +18,8 @@ from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import as_row
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.operations import Items, Operation, label_of
+from mapreduce.engine.usercode import current
 from mapreduce.errors import JobError
-from mapreduce.usercode import current
 
 Types = Mapping[Any, Callable[[str], Any]]
 """The name of a field, or in rows without names its index -> a type, or a function of the text."""

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-import mapreduce.aggregates as aggregates
+import mapreduce.values.aggregates as aggregates
 from mapreduce.api import Context, Pair, Reducer
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import columnar
@@ -17,7 +17,6 @@ from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.once import Once
-from mapreduce.data.shuffle.tables.key_ranges import KeyRange
 from mapreduce.dataset import remembered
 from mapreduce.dataset.operations import (
     Call,
@@ -28,9 +27,10 @@ from mapreduce.dataset.operations import (
     fail,
     items_in,
 )
+from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
+from mapreduce.engine.usercode.returned import SAFE_TYPES
 from mapreduce.errors import JobError
-from mapreduce.partials import Partial
-from mapreduce.usercode.returned import SAFE_TYPES
+from mapreduce.values.partials import Partial
 
 
 @dataclass(frozen=True)

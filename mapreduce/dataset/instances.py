@@ -4,7 +4,7 @@ import inspect
 from collections.abc import Callable
 from typing import Any
 
-from mapreduce.usercode.isolation.per_process import per_process
+from mapreduce.engine.usercode.isolation.per_process import per_process
 
 
 def function_of(given: Any) -> Any:

@@ -11,17 +11,17 @@ from typing import IO, Any, Literal
 
 from mapreduce.api import Context, Pair
 from mapreduce.api.known_types import KnownTypes
-from mapreduce.canonical import CANONICAL, ORDERED, canonical, has_nan
 from mapreduce.data import columnar
 from mapreduce.data.batching import Batcher, batches
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows, Same
-from mapreduce.data.shuffle.tables.key_ranges import portion_bytes
 from mapreduce.dataset import key_kinds
 from mapreduce.dataset.operations import FOLD_SHARE, ExpectPairs, Items, Operation, not_a_pair
 from mapreduce.dataset.table_joins import RangeJoin
+from mapreduce.engine.shuffle.tables.key_ranges import portion_bytes
 from mapreduce.errors import is_pair
-from mapreduce.snapshots import IMMUTABLE, snapshot
+from mapreduce.values.canonical import CANONICAL, ORDERED, canonical, has_nan
+from mapreduce.values.snapshots import IMMUTABLE, snapshot
 
 How = Literal["inner", "left", "outer"]
 Derived = Literal["right", "semi", "anti"]

@@ -18,7 +18,6 @@ from typing import Any, ClassVar, NoReturn
 
 from mapreduce.api import Context, Pair
 from mapreduce.api.known_types import KnownTypes
-from mapreduce.canonical import comparable
 from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, Same
@@ -29,9 +28,10 @@ from mapreduce.data.locations import ITEMS, RANGE
 from mapreduce.dataset.category_orders import known_orders
 from mapreduce.dataset.draws import Draws
 from mapreduce.dataset.fields import Field, key_in, names_in
+from mapreduce.engine.usercode.awaiting import is_async
+from mapreduce.engine.usercode.returned import SAFE_TYPES, guarded
 from mapreduce.errors import JobError, is_pair, place_of, raised_by
-from mapreduce.usercode.awaiting import is_async
-from mapreduce.usercode.returned import SAFE_TYPES, guarded
+from mapreduce.values.canonical import comparable
 
 Items = Iterator[Any]
 Function = Callable[[Any], Any]

@@ -19,9 +19,9 @@ from mapreduce.api import Context, Pair
 from mapreduce.data import formats
 from mapreduce.data.formats import typed_output
 from mapreduce.data.formats.contract import blocks_for
-from mapreduce.data.shuffle.columns import Files
 from mapreduce.dataset.joins import UsesSmallSide
 from mapreduce.dataset.operations import Items, Operation, label_of
+from mapreduce.engine.shuffle.columns import Files
 from mapreduce.errors import JobError
 
 FILES_LIMIT = 10_000

@@ -11,7 +11,7 @@ from mapreduce.data.formats.pickled import NO_KEY, unpacked
 from mapreduce.data.formats.tabular import as_row, flat
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.operations import Items, Operation
-from mapreduce.usercode import current
+from mapreduce.engine.usercode import current
 
 __all__ = [
     "Listed",

@@ -12,10 +12,10 @@ from mapreduce.data import formats
 from mapreduce.dataset import frames
 from mapreduce.dataset.batches import MapTables
 from mapreduce.dataset.chains import Chain
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.usercode.shipping import pickling
 from mapreduce.job import Job
-from mapreduce.jobs.specs import JobSpec
 from mapreduce.runners.result import RunResult, import_pandas
-from mapreduce.usercode.shipping import pickling
 
 
 class PipelineJob(Job):

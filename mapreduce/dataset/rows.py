@@ -13,13 +13,13 @@ from mapreduce.data.columnar.tables import ItemTable, NeedsRows, Same
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import Row, as_row
 from mapreduce.data.formats.wanted import Wanted
-from mapreduce.data.portable_hash import order
 from mapreduce.dataset import remembered
 from mapreduce.dataset.fields import key_columns
 from mapreduce.dataset.groups import FirstValues
 from mapreduce.dataset.operations import Items, Operation, label_of
 from mapreduce.errors import JobError
-from mapreduce.snapshots import IMMUTABLE, snapshot
+from mapreduce.values.portable_hash import order
+from mapreduce.values.snapshots import IMMUTABLE, snapshot
 
 
 def checked_names(method: str, given: Iterable[Any]) -> tuple[str, ...]:

@@ -12,9 +12,9 @@ from decimal import Decimal
 from fractions import Fraction
 from typing import Any, NamedTuple
 
-from mapreduce.canonical import CANONICAL, canonical, comparable, has_nan
 from mapreduce.data.formats.contract import shown
 from mapreduce.errors import JobError
+from mapreduce.values.canonical import CANONICAL, canonical, comparable, has_nan
 
 _ROOT_BITS = 128
 """A root with so many bits rounds to the right float."""

@@ -9,7 +9,7 @@ from mapreduce.api import Context
 from mapreduce.data import batching, columnar
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, Same
-from mapreduce.data.shuffle.tables.key_ranges import KeptTables, KeyRange
+from mapreduce.engine.shuffle.tables.key_ranges import KeptTables, KeyRange
 
 _NO_VALUES = ItemTable.of(Same(None), 0)
 

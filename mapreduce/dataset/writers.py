@@ -16,11 +16,11 @@ from mapreduce.data.formats.separators import separator
 from mapreduce.data.formats.tabular import as_row, fields_of, flat, plain
 from mapreduce.data.locations import KEYS
 from mapreduce.data.row_loops import has_plain_values
-from mapreduce.data.shuffle.columns import Copies, TextLines
 from mapreduce.dataset.operations import ExpectPairs, Items, Operation
 from mapreduce.dataset.records import Pack
+from mapreduce.engine.shuffle.columns import Copies, TextLines
 from mapreduce.errors import JobError
-from mapreduce.snapshots import are_plain
+from mapreduce.values.snapshots import are_plain
 
 _PLAIN = frozenset([str, int, float, bool])
 

@@ -1,8 +1,12 @@
-"""Aliases for public modules that have moved, so that their old names stay importable."""
+"""The MapReduce of the paper. It imports nothing of `mapreduce.features`.
 
-import sys
+    plan        what a job is: its options, its steps, and the specs of its tasks
+    scheduling  the master: which task runs where, retries, backup tasks
+    runs        the master: one run of a job, from its splits to the commit
+    tasks       a worker: one attempt at a map or a reduce task
+    shuffle     between map and reduce: partition, combine, sort, merge
+    usercode    how the user's functions are sent and called
+    processes   limits and sandboxes for the processes that call them
 
-from mapreduce.scheduling import events, scheduler
-
-for _module in (events, scheduler):
-    sys.modules[f"{__name__}.{_module.__name__.rpartition('.')[2]}"] = _module
+docs/internals/papers.md leads through the code in the order of the paper.
+"""

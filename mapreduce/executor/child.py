@@ -27,26 +27,26 @@ from dynamo import people
 from dynamo.errors import CorruptData, DynamoError
 from dynamo.malloc import keep_freed_memory
 from dynamo.store import Store
-from mapreduce.diagnostics.metering import Meter, process_cpu_s
-from mapreduce.environments import masking
+from mapreduce.engine.plan.specs import MapOutputUpdate, SubjobSpec, Task
+from mapreduce.engine.processes import killing, sandbox, task_limits, worker_limits
+from mapreduce.engine.processes.scratch import remove
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
+from mapreduce.engine.tasks.progress import STATUS_CHARACTERS, AttemptProgress, ProgressReporter
+from mapreduce.engine.usercode.isolation import pools
+from mapreduce.engine.usercode.isolation.taskcode import LoadedOnce
+from mapreduce.engine.usercode.shipping.ownership import has_own_thread
 from mapreduce.errors import InputChanged, OutputChanged, PieceLost, ScratchFailed
 from mapreduce.executor import handlers
 from mapreduce.executor.loaded_code import CodeLoader
 from mapreduce.executor.messages import IDLE_EXIT, ChildConfig, Message, Rest, Rested, Resume
-from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, Task
-from mapreduce.outcomes import FullResult, Outcome
-from mapreduce.processes import killing, sandbox, task_limits, worker_limits
-from mapreduce.processes.scratch import remove
-from mapreduce.scheduling.events import AttemptId, TaskId
-from mapreduce.tasks.progress import STATUS_CHARACTERS, AttemptProgress, ProgressReporter
-from mapreduce.usercode.isolation import pools
-from mapreduce.usercode.isolation.taskcode import LoadedOnce
-from mapreduce.usercode.shipping.ownership import has_own_thread
+from mapreduce.features.diagnostics.metering import Meter, process_cpu_s
+from mapreduce.features.environments import masking
+from mapreduce.features.outcomes import FullResult, Outcome
 
 if TYPE_CHECKING:
     from mapreduce.executor.warm.resting import Resting
 
-_PACKAGE = str(Path(__file__).parents[1]) + os.sep, "mapreduce/data/shuffle/"
+_PACKAGE = str(Path(__file__).parents[1]) + os.sep, "mapreduce/engine/shuffle/"
 """Tracebacks are shown from the first frame outside of this folder. Frames of the compiled core
 have the relative paths of its build."""
 _THREAD_LEFT = (

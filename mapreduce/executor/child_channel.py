@@ -14,8 +14,8 @@ from threading import Lock
 
 import msgspec
 
+from mapreduce.engine.plan.specs import MapOutputUpdate, SubjobSpec, Task
 from mapreduce.executor.messages import Rest, Resume
-from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, Task
 
 SMALL_BYTES = 64 << 10
 """A message of this size never blocks if poll(2) reports that the socket is writable."""

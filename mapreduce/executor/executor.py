@@ -20,8 +20,11 @@ import msgspec
 
 from dynamo.store import Store
 from mapreduce.data.inputs import Files
-from mapreduce.environments import installations, masking
-from mapreduce.environments.requirements import InstallTask
+from mapreduce.engine.plan.specs import MapOutputUpdate, SubjobSpec, Task, TaskSpec, is_early
+from mapreduce.engine.processes import scratch, task_limits
+from mapreduce.engine.processes.worker_limits import UNLIMITED, WorkerLimits
+from mapreduce.engine.scheduling.events import AttemptId
+from mapreduce.engine.tasks.progress import STATUS_CHARACTERS, AttemptProgress
 from mapreduce.executor import sandboxed_installing
 from mapreduce.executor.messages import ChildConfig
 from mapreduce.executor.prefetch import STUCK_S, PrefetchWindow
@@ -29,13 +32,10 @@ from mapreduce.executor.process import OpenEndpoint, TaskProcess
 from mapreduce.executor.resource_monitor import ResourceMonitor
 from mapreduce.executor.slots import Setup, Slot, Slots
 from mapreduce.executor.warm.spares import Spares
-from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, Task, TaskSpec, is_early
-from mapreduce.outcomes import Outcome
-from mapreduce.processes import scratch, task_limits
-from mapreduce.processes.worker_limits import UNLIMITED, WorkerLimits
-from mapreduce.scheduling.events import AttemptId
-from mapreduce.skipping import search
-from mapreduce.tasks.progress import STATUS_CHARACTERS, AttemptProgress
+from mapreduce.features.environments import installations, masking
+from mapreduce.features.environments.requirements import InstallTask
+from mapreduce.features.outcomes import Outcome
+from mapreduce.features.skipping import search
 
 IDLE_S = 60.0
 """A process with a job's variables, libraries or resources ends after this time without a task."""

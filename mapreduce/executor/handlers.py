@@ -12,12 +12,7 @@ from dynamo.store import Store
 from mapreduce.data.inputs import Files
 from mapreduce.data.locations import is_url
 from mapreduce.data.outputs import open_output
-from mapreduce.diagnostics.metering import Meter
-from mapreduce.environments import masking
-from mapreduce.environments.requirements import InstallTask
-from mapreduce.errors import JobError
-from mapreduce.executor.loaded_code import Loaded
-from mapreduce.jobs.specs import (
+from mapreduce.engine.plan.specs import (
     MapOutputUpdate,
     MapTask,
     ReduceTask,
@@ -27,17 +22,22 @@ from mapreduce.jobs.specs import (
     TaskSpec,
     slices_of,
 )
-from mapreduce.outcomes import FullResult
-from mapreduce.processes.worker_limits import UNLIMITED, WorkerLimits
-from mapreduce.reuse.code import watching
-from mapreduce.reuse.code.messages import FingerprintTask, LookTask
-from mapreduce.skipping.selection import SelectedTask
-from mapreduce.skipping.some_records import SomeRecords, all_records
-from mapreduce.tasks import attempts
-from mapreduce.tasks.attempt_context import AttemptContext, AttemptEnvironment, Selection
-from mapreduce.tasks.progress import ProgressReporter
-from mapreduce.usercode.isolation.working_folder import current_folder
-from mapreduce.usercode.shipping.sidefiles import SideFiles
+from mapreduce.engine.processes.worker_limits import UNLIMITED, WorkerLimits
+from mapreduce.engine.tasks import attempts
+from mapreduce.engine.tasks.attempt_context import AttemptContext, AttemptEnvironment, Selection
+from mapreduce.engine.tasks.progress import ProgressReporter
+from mapreduce.engine.usercode.isolation.working_folder import current_folder
+from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
+from mapreduce.errors import JobError
+from mapreduce.executor.loaded_code import Loaded
+from mapreduce.features.diagnostics.metering import Meter
+from mapreduce.features.environments import masking
+from mapreduce.features.environments.requirements import InstallTask
+from mapreduce.features.outcomes import FullResult
+from mapreduce.features.reuse.code import watching
+from mapreduce.features.reuse.code.messages import FingerprintTask, LookTask
+from mapreduce.features.skipping.selection import SelectedTask
+from mapreduce.features.skipping.some_records import SomeRecords, all_records
 
 
 class Host(NamedTuple):
@@ -123,7 +123,7 @@ def _refuse_outside(allowance: WorkerLimits, subjob: SubjobSpec, task: Task) -> 
 
 
 def _rewrite(host: Host, subjob: SubjobSpec, task: RewriteTask) -> FullResult:
-    from mapreduce.runs import schemas  # few runs need it
+    from mapreduce.engine.runs import schemas  # few runs need it
 
     _refuse_outside(host.allowance, subjob, task)
     folder = open_output(host.files, subjob.output, host.store, subjob.run, update=subjob.update)
@@ -140,7 +140,7 @@ def _select(host: Host, subjob: SubjobSpec, task: SelectedTask) -> FullResult:
 
 def _install(host: Host, subjob: SubjobSpec, task: InstallTask) -> FullResult:
     """Install the job's requirements into the scratch folder, which the worker then keeps."""
-    from mapreduce.environments import installing  # few jobs need it
+    from mapreduce.features.environments import installing  # few jobs need it
 
     sent = SideFiles(subjob.spec, subjob.run, host.files, host.store, host.scratch)
     installing.in_sandbox(subjob.spec, sent.find, host.scratch, host.tell, host.allowance)
@@ -149,7 +149,7 @@ def _install(host: Host, subjob: SubjobSpec, task: InstallTask) -> FullResult:
 
 
 def _fingerprint(host: Host, subjob: SubjobSpec, task: FingerprintTask | LookTask) -> FullResult:
-    from mapreduce.reuse.code import task as fingerprinting  # few runs need it
+    from mapreduce.features.reuse.code import task as fingerprinting  # few runs need it
 
     loaded = host.load()
     with loaded.code.task(subjob, task) as program:

@@ -11,11 +11,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from mapreduce.processes import killing, sandbox, syscalls
-from mapreduce.processes.launched import Spawned
-from mapreduce.processes.surroundings import surroundings
-from mapreduce.processes.worker_limits import WorkerLimits
-from mapreduce.usercode.shipping.ownership import is_own_file
+from mapreduce.engine.processes import killing, sandbox, syscalls
+from mapreduce.engine.processes.launched import Spawned
+from mapreduce.engine.processes.surroundings import surroundings
+from mapreduce.engine.processes.worker_limits import WorkerLimits
+from mapreduce.engine.usercode.shipping.ownership import is_own_file
 
 START_METHOD = "MAPREDUCE_START_METHOD"
 """An environment variable: with "spawn", each process of tasks is a new Python."""

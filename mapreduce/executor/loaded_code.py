@@ -10,20 +10,20 @@ from typing import TYPE_CHECKING
 
 from dynamo.store import Store
 from mapreduce.data.inputs import Files
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.specs import JobSpec, SubjobSpec
+from mapreduce.engine.usercode.isolation import pools
+from mapreduce.engine.usercode.isolation.per_process import Keep
+from mapreduce.engine.usercode.isolation.taskcode import LoadedOnce, TaskCode
+from mapreduce.engine.usercode.shipping import loading, sidefiles, stored_code
+from mapreduce.engine.usercode.shipping.ownership import forget_modules
+from mapreduce.engine.usercode.shipping.shadowing import shadowed_by
+from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.errors import JobError
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.notes import Note
-from mapreduce.jobs.specs import JobSpec, SubjobSpec
-from mapreduce.usercode.isolation import pools
-from mapreduce.usercode.isolation.per_process import Keep
-from mapreduce.usercode.isolation.taskcode import LoadedOnce, TaskCode
-from mapreduce.usercode.shipping import loading, sidefiles, stored_code
-from mapreduce.usercode.shipping.ownership import forget_modules
-from mapreduce.usercode.shipping.shadowing import shadowed_by
-from mapreduce.usercode.shipping.sidefiles import SideFiles
 
 if TYPE_CHECKING:
-    from mapreduce.own_modules.comparison import Comparison
+    from mapreduce.features.own_modules.comparison import Comparison
 
 
 @dataclass
@@ -42,7 +42,7 @@ class Loaded:
     @functools.cached_property
     def libraries(self) -> dict[str, str]:
         """The versions of the libraries that the code uses."""
-        from mapreduce.reuse.code.steps import libraries_of  # slow to import
+        from mapreduce.features.reuse.code.steps import libraries_of  # slow to import
 
         return libraries_of(self.code.program)
 
@@ -51,7 +51,7 @@ def comparison_for(spec: JobSpec) -> "Comparison | None":
     """Compare the newly loaded modules of a job with the program's, if it has any."""
     if not spec.code.compared.checksums:
         return None
-    from mapreduce.own_modules.comparison import Comparison  # many jobs have none
+    from mapreduce.features.own_modules.comparison import Comparison  # many jobs have none
 
     return Comparison(spec)
 
@@ -66,7 +66,7 @@ def with_requirements(
     `installed` is their folder if a worker has provided them."""
     if not spec.requirements:
         return contextlib.nullcontext()
-    from mapreduce.environments import installing  # few jobs need it
+    from mapreduce.features.environments import installing  # few jobs need it
 
     if installed:
         return installing.importable(installed)

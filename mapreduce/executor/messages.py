@@ -3,12 +3,18 @@
 import msgspec
 
 from mapreduce.data.inputs import Files
-from mapreduce.environments.requirements import InstallTask
-from mapreduce.jobs.notes import Note
-from mapreduce.jobs.specs import MapOutputUpdate, MapTask, ReduceTask, RewriteTask, SubjobSpec
-from mapreduce.processes.worker_limits import WorkerLimits
-from mapreduce.reuse.code.messages import FingerprintTask, LookTask
-from mapreduce.skipping.selection import SelectedTask
+from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.specs import (
+    MapOutputUpdate,
+    MapTask,
+    ReduceTask,
+    RewriteTask,
+    SubjobSpec,
+)
+from mapreduce.engine.processes.worker_limits import WorkerLimits
+from mapreduce.features.environments.requirements import InstallTask
+from mapreduce.features.reuse.code.messages import FingerprintTask, LookTask
+from mapreduce.features.skipping.selection import SelectedTask
 
 IDLE_EXIT = 75
 """The exit code of a child that has waited in vain for another run."""

@@ -16,22 +16,29 @@ from typing import Protocol
 import msgspec
 
 from dynamo.errors import UNDECODABLE
-from mapreduce.diagnostics.usage_watch import UsageWatch
-from mapreduce.environments import masking
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import (
+    JobSpec,
+    MapOutputUpdate,
+    SubjobSpec,
+    Task,
+    TaskSpec,
+    slices_of,
+)
+from mapreduce.engine.processes import killing, sandbox, scratch, task_limits
+from mapreduce.engine.processes.launched import Launched
+from mapreduce.engine.processes.output_tail import OutputTail
+from mapreduce.engine.processes.worker_limits import BindMount
+from mapreduce.engine.scheduling.events import AttemptId
+from mapreduce.engine.tasks.progress import AttemptProgress
 from mapreduce.executor import launching
 from mapreduce.executor.child_channel import ChildChannel
 from mapreduce.executor.launching import Origin
 from mapreduce.executor.messages import ChildConfig, Rest, Rested, Resume
 from mapreduce.executor.templates import stock
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import JobSpec, MapOutputUpdate, SubjobSpec, Task, TaskSpec, slices_of
-from mapreduce.outcomes import Outcome
-from mapreduce.processes import killing, sandbox, scratch, task_limits
-from mapreduce.processes.launched import Launched
-from mapreduce.processes.output_tail import OutputTail
-from mapreduce.processes.worker_limits import BindMount
-from mapreduce.scheduling.events import AttemptId
-from mapreduce.tasks.progress import AttemptProgress
+from mapreduce.features.diagnostics.usage_watch import UsageWatch
+from mapreduce.features.environments import masking
+from mapreduce.features.outcomes import Outcome
 
 _ERROR_LENGTH = 64 << 10
 """Longer errors are cut in the middle, as they are sent to the master and printed."""

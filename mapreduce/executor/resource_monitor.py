@@ -11,10 +11,10 @@ import time
 from collections.abc import Iterable
 from threading import Event, Lock, Thread
 
+from mapreduce.engine.processes import process_tree, sandbox
+from mapreduce.engine.processes.throttle import POLL_S, Throttle
+from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.executor.process import TaskProcess
-from mapreduce.processes import process_tree, sandbox
-from mapreduce.processes.throttle import POLL_S, Throttle
-from mapreduce.processes.worker_limits import WorkerLimits
 
 DISK_POLL_S = 0.5
 """The minimum time between disk measurements, which have to read whole folders."""

@@ -9,11 +9,11 @@ import contextlib
 from collections.abc import Callable
 from pathlib import Path
 
-from mapreduce.environments import installations
-from mapreduce.environments.installations import Installation
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.processes import process_tree
 from mapreduce.executor.slots import Slot
-from mapreduce.jobs.specs import JobSpec
-from mapreduce.processes import process_tree
+from mapreduce.features.environments import installations
+from mapreduce.features.environments.installations import Installation
 
 
 def provide(

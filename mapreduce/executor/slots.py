@@ -14,7 +14,11 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from mapreduce.environments.installations import Installation
+from mapreduce.engine.plan.specs import JobSpec, SubjobSpec
+from mapreduce.engine.processes import sandbox
+from mapreduce.engine.processes.machine import VISIBLE_DEVICES
+from mapreduce.engine.processes.worker_limits import BindMount, WorkerLimits
+from mapreduce.engine.scheduling.resources import ONE_SLOT, Claim, Resources
 from mapreduce.executor import launching
 from mapreduce.executor.launching import Origin
 from mapreduce.executor.messages import ChildConfig
@@ -22,11 +26,7 @@ from mapreduce.executor.process import OpenEndpoint, TaskProcess
 from mapreduce.executor.resource_monitor import ResourceMonitor
 from mapreduce.executor.templates import imports
 from mapreduce.executor.warm.spares import Spares
-from mapreduce.jobs.specs import JobSpec, SubjobSpec
-from mapreduce.processes import sandbox
-from mapreduce.processes.machine import VISIBLE_DEVICES
-from mapreduce.processes.worker_limits import BindMount, WorkerLimits
-from mapreduce.scheduling.resources import ONE_SLOT, Claim, Resources
+from mapreduce.features.environments.installations import Installation
 
 THREAD_COUNTS = (
     "OMP_NUM_THREADS",

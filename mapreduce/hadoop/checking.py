@@ -5,6 +5,7 @@ import pkgutil
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
+from mapreduce.engine.usercode import method_checks
 from mapreduce.errors import JobError, place_of
 from mapreduce.hadoop.mapper_reducer import Mapper, Reducer
 from mapreduce.hadoop.settings import Partitioner, TotalOrderPartitioner, WritableComparator
@@ -15,7 +16,6 @@ from mapreduce.hadoop.writables import (
     WritableComparable,
     check_holds,
 )
-from mapreduce.usercode import method_checks
 
 CLASSES: Mapping[str, tuple[str, type, type | None]] = {
     # Field of `Settings` -> the setter, the required base class, and the default.

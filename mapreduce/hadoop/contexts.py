@@ -13,12 +13,12 @@ import greenlet
 from mapreduce.api import Context, Pair
 from mapreduce.data.batching import Batcher
 from mapreduce.data.once import Once
-from mapreduce.data.ordering import call_for
+from mapreduce.engine.shuffle.ordering import call_for
+from mapreduce.engine.usercode.executables.environment import properties
 from mapreduce.errors import JobError
 from mapreduce.hadoop.settings import Configuration, PairPartitioner, Settings
 from mapreduce.hadoop.writables import Writable, reader_of, wrapped
-from mapreduce.snapshots import snapshot
-from mapreduce.usercode.executables.environment import properties
+from mapreduce.values.snapshots import snapshot
 
 BATCH_PAIRS = 1024
 """The user's `run` is paused after this many written pairs, or fewer large ones, until they have

@@ -16,14 +16,14 @@ import msgspec
 
 from dynamo.errors import DynamoError
 from mapreduce import job as engine
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.scheduling.status import JobStatus
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.hadoop.contexts import counter_name
 from mapreduce.hadoop.setup import DEFAULT_NAME, JobSetup
 from mapreduce.runners import bars
 from mapreduce.runners.cluster.handle import JobHandle
 from mapreduce.runners.result import RunResult
-from mapreduce.scheduling.events import JobState
-from mapreduce.scheduling.status import JobStatus
 
 _log = logging.getLogger(__name__)
 _POLL_S = 0.1

@@ -6,7 +6,7 @@ Hadoop's `ConfigUtil` lists them as deprecated. Properties of its servers are om
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
-from mapreduce.usercode.executables import environment
+from mapreduce.engine.usercode.executables import environment
 
 OLDER_NAMES: Mapping[str, str] = {
     **environment.OLDER_NAMES,

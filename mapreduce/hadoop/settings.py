@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Pair
-from mapreduce.data.portable_hash import partition_of
 from mapreduce.errors import JobError, place_of
 from mapreduce.hadoop.names import SAME_NAMES
 from mapreduce.hadoop.writables import (
@@ -21,6 +20,7 @@ from mapreduce.hadoop.writables import (
     WritableComparable,
     rank_of,
 )
+from mapreduce.values.portable_hash import partition_of
 
 
 class Configuration(UserDict[str, str]):

@@ -10,14 +10,14 @@ from mapreduce.runners import notebook_bar
 from mapreduce.terminal import safe_name
 
 if TYPE_CHECKING:  # keeps the start of commands fast, which import this module
+    from mapreduce.engine.scheduling.status import JobStatus
     from mapreduce.runners.result import Progress
-    from mapreduce.scheduling.status import JobStatus
 
 
 def in_one_bar(status: "JobStatus") -> tuple[str, float]:
     """The first stage that is not done, and the share of the job that is: all steps count alike,
     and so do the stages of a step."""
-    from mapreduce.report.stages import in_progress
+    from mapreduce.features.report.stages import in_progress
 
     left = (f"{name} {one.done:,} of {one.total:,}" for name, one in in_progress(status).items()
             if one.done < one.total)  # fmt: skip
@@ -39,7 +39,7 @@ def job_bars() -> "Iterator[Progress]":
         TimeElapsedColumn,
     )
 
-    from mapreduce.report.stages import in_progress
+    from mapreduce.features.report.stages import in_progress
 
     console = Console(stderr=True)
     with Progress(

@@ -2,11 +2,11 @@
 
 from collections.abc import Mapping
 
-from mapreduce.jobs.specs import JobSpec
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.runners import bars
 from mapreduce.runners.local import pipes
 from mapreduce.runners.result import Progress, RunResult
-from mapreduce.usercode.shipping.loading import Program
 
 
 def run_with(

@@ -14,31 +14,39 @@ import msgspec
 
 from dynamo.errors import DynamoError
 from dynamo.store import Store
-from mapreduce.checks import check_spec
 from mapreduce.data import outputs
 from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs import Part, turns
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.notes import Note, distinct
+from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, Task
+from mapreduce.engine.runs import (
+    effects,
+    lifecycle,
+    named_files,
+    requests,
+    schemas,
+    tables,
+    tracker,
+)
+from mapreduce.engine.runs.procedures import Request, carry_out
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.runs.tracker import RunEvent, TaskScheduler, Tracker
+from mapreduce.engine.scheduling import events
+from mapreduce.engine.scheduling.events import AttemptId, JobState
+from mapreduce.engine.usercode.shipping import modules, sidefiles
 from mapreduce.errors import JobError, JobFailed
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.notes import Note, distinct
-from mapreduce.jobs.specs import JobSpec, SubjobSpec, Task
-from mapreduce.outcomes import FullResult
-from mapreduce.report.reporter import FullReporter
-from mapreduce.reuse.effects import fingerprinting
-from mapreduce.reuse.local.cache_folder import CacheFolder
-from mapreduce.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
-from mapreduce.reuse.reuser import Reuser
+from mapreduce.features.checks import check_spec
+from mapreduce.features.outcomes import FullResult
+from mapreduce.features.report.reporter import FullReporter
+from mapreduce.features.reuse.effects import fingerprinting
+from mapreduce.features.reuse.local.cache_folder import CacheFolder
+from mapreduce.features.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
+from mapreduce.features.reuse.reuser import Reuser
 from mapreduce.runners.local.errands import in_a_process
 from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.runners.result import Progress, RunResult
-from mapreduce.runs import effects, lifecycle, named_files, requests, schemas, tables, tracker
-from mapreduce.runs.procedures import Request, carry_out
-from mapreduce.runs.run import Run
-from mapreduce.runs.tracker import RunEvent, TaskScheduler, Tracker
-from mapreduce.scheduling import events
-from mapreduce.scheduling.events import AttemptId, JobState
 from mapreduce.terminal import safe_name
-from mapreduce.usercode.shipping import modules, sidefiles
 
 
 class Driver:
@@ -141,7 +149,7 @@ class Driver:
 
     def preview(self) -> list[str]:
         """Describe what the run would reuse, without running it."""
-        from mapreduce.reuse.preview import preview
+        from mapreduce.features.reuse.preview import preview
 
         return carry_out(preview(self.run), self._perform)
 
@@ -217,7 +225,7 @@ class Driver:
             case LookAtFiles(paths):
                 return self._take_fingerprints(paths).reads.files
             case UseCache(effect):
-                from mapreduce.reuse.local.cache import LocalCache  # with the shuffle
+                from mapreduce.features.reuse.local.cache import LocalCache  # with the shuffle
 
                 self._cache_folder = self._cache_folder or CacheFolder.default()
                 cache = LocalCache(self._cache_folder, self._store, self.run)

@@ -9,9 +9,9 @@ from mapreduce.api import Pair
 from mapreduce.data import formats, outputs
 from mapreduce.data.digests import Verifier
 from mapreduce.data.formats.pickled import WritePickle
+from mapreduce.engine.plan import provenance, store_keys
 from mapreduce.errors import OutputChanged
-from mapreduce.jobs import provenance, store_keys
-from mapreduce.report.record import JobRecord
+from mapreduce.features.report.record import JobRecord
 
 
 class OutputDecoder(NamedTuple):

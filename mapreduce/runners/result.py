@@ -20,15 +20,15 @@ from mapreduce.api import Pair
 from mapreduce.data.formats import FILES, hive
 from mapreduce.data.formats.pickled import unpacked
 from mapreduce.data.locations import ITEMS, RANGE
+from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.scheduling.status import JobStatus
+from mapreduce.engine.usercode.current import REJECTED_COUNTER
 from mapreduce.errors import JobError
-from mapreduce.jobs.notes import Note
-from mapreduce.outcomes import HotLine
-from mapreduce.own_modules import OWN_MODULES
-from mapreduce.report.summary import SkippedRecord, Summary
+from mapreduce.features.outcomes import HotLine
+from mapreduce.features.own_modules import OWN_MODULES
+from mapreduce.features.report.summary import SkippedRecord, Summary
 from mapreduce.runners.output_decoder import OutputDecoder
-from mapreduce.scheduling.status import JobStatus
 from mapreduce.terminal import safe_name
-from mapreduce.usercode.current import REJECTED_COUNTER
 
 FILES_SHOWN = 3
 ROWS_SHOWN = 10

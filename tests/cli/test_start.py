@@ -70,7 +70,7 @@ def test_a_local_job_loads_no_cluster_and_no_other_format(tmp_path):
 
     assert "mapreduce.runners.local.runner" in of_command
     assert among(of_command, IN_NO_PROCESS + ONLY_IN_TASKS) == []
-    assert "mapreduce.tasks.attempts" in of_tasks
+    assert "mapreduce.engine.tasks.attempts" in of_tasks
     assert among(of_tasks, IN_NO_PROCESS + ONLY_IN_THE_COMMAND) == []
 
 

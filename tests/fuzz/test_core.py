@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mapreduce.data.ordering import PLAIN, Ordering
-from mapreduce.data.shuffle.blocks import CorruptBlock
-from tests.mapreduce.data.shuffle.test_core import LARGE, RANKED, VALUES, _core, first_part
+from mapreduce.engine.shuffle.blocks import CorruptBlock
+from mapreduce.engine.shuffle.ordering import PLAIN, Ordering
+from tests.mapreduce.engine.shuffle.test_core import LARGE, RANKED, VALUES, _core, first_part
 
 CODES = st.sampled_from(b"N\x88\x89KJ\x8aG\x8cXCB(tQ\0\1\2\x08\xff")
 NOISE = st.one_of(st.binary(max_size=12), st.lists(CODES, max_size=30).map(bytes))

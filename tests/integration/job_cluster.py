@@ -33,10 +33,10 @@ from mapreduce.cluster.launch import processes
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server, servers
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.processes import Process
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import JobSpec
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.usercode.shipping import source_check
 from mapreduce.runners.local import inline
-from mapreduce.usercode.shipping import source_check
 from tests.mapreduce.specs import job_spec
 from tests.running import free_workers
 from tests.waiting import wait_until

@@ -22,8 +22,8 @@ from dynamo.net.client import Client
 from dynamo.store import Written
 from mapreduce.cluster.master import dispatcher
 from mapreduce.cluster.master import server as master
-from mapreduce.reuse import reuser
-from mapreduce.scheduling.scheduler import Policy
+from mapreduce.engine.scheduling.scheduler import Policy
+from mapreduce.features.reuse import reuser
 from tests.waiting import wait_until
 
 HELD = re.compile(r"/part-00001\Z|^/table/day=[13]/part-")

@@ -24,10 +24,10 @@ from dynamo.keyfiles import Role
 from mapreduce import Cluster, Dataset, Input, Job, Mapper, Reducer, Step
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.runs.subjob import Subjob
 from mapreduce.errors import BadRecord, JobError, JobFailed, OutputChanged
-from mapreduce.jobs import store_keys
 from mapreduce.runners.spark import context as spark_context
-from mapreduce.runs.subjob import Subjob
 from tests.integration.test_keys import Keyed
 from tests.mapreduce.data.formats.reads import encoded
 from tests.mapreduce.sandboxes import needs_bwrap

@@ -22,8 +22,8 @@ from dynamo.disk.engines import default_engine, open_disk
 from dynamo.errors import NodeFailed
 from mapreduce.cluster import records
 from mapreduce.cluster.launch import processes
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import StepSpec
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import StepSpec
 from tests import lengths
 from tests.integration.job_cluster import (
     LOOK_S,

@@ -12,10 +12,10 @@ LIBRARIES = (
 )
 TESTS = (
     "tests/mapreduce/data/test_once.py",
-    "tests/mapreduce/own_modules",
-    "tests/mapreduce/reuse/code/test_edits.py",
-    "tests/mapreduce/usercode/shipping/test_imports.py",
-    "tests/mapreduce/usercode/shipping/test_unpicklable.py",
+    "tests/mapreduce/features/own_modules",
+    "tests/mapreduce/features/reuse/code/test_edits.py",
+    "tests/mapreduce/engine/usercode/shipping/test_imports.py",
+    "tests/mapreduce/engine/usercode/shipping/test_unpicklable.py",
     "tests/mapreduce/battery/test_own_modules.py::test_here",
 )
 

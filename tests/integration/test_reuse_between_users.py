@@ -16,8 +16,8 @@ from dynamo.keyfiles import Role
 from mapreduce import Cluster, Job, Mapper, Reducer, Step
 from mapreduce.data.inputs import Slice, uploads
 from mapreduce.data.inputs.url import RANGE_BYTES, UrlSource
+from mapreduce.engine.plan import store_keys
 from mapreduce.errors import InputChanged, InputMissing
-from mapreduce.jobs import store_keys
 from mapreduce.runners.cluster import input_copies
 from tests.integration.test_between_users import environment, put, started
 from tests.mapreduce.cluster.test_cache import with_the_same_crc

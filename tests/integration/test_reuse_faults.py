@@ -7,7 +7,7 @@ import pytest
 
 from mapreduce import Cluster, Job, Mapper
 from mapreduce.errors import JobError
-from mapreduce.reuse.code.named import MOST_FILES
+from mapreduce.features.reuse.code.named import MOST_FILES
 from tests.integration.job_cluster import MAPS, REDUCES, SOURCE, HeldJob, JobCluster
 from tests.waiting import wait_until
 

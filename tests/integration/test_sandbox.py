@@ -20,7 +20,7 @@ from mapreduce.cluster.launch import processes
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
 from mapreduce.cluster.launch.loopback import write_config
-from mapreduce.processes import sandbox
+from mapreduce.engine.processes import sandbox
 from tests.mapreduce.sandboxes import needs_bwrap
 from tests.running import running
 from tests.waiting import wait_until

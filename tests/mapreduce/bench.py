@@ -7,10 +7,10 @@ from queue import SimpleQueue
 from typing import Any
 
 from dynamo.store import Store
+from mapreduce.engine.plan.specs import MapTask, SubjobSpec
+from mapreduce.engine.processes.worker_limits import UNLIMITED, WorkerLimits
 from mapreduce.executor.executor import Executor
-from mapreduce.jobs.specs import MapTask, SubjobSpec
-from mapreduce.outcomes import Outcome
-from mapreduce.processes.worker_limits import UNLIMITED, WorkerLimits
+from mapreduce.features.outcomes import Outcome
 from mapreduce.runners.local.folderstore import FolderStore
 from tests.mapreduce.task_specs import map_order
 from tests.waiting import DEADLINE_S, wait_until

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from mapreduce.processes import sandbox
-from mapreduce.processes.worker_limits import BindMount, WorkerLimits
+from mapreduce.engine.processes import sandbox
+from mapreduce.engine.processes.worker_limits import BindMount, WorkerLimits
 from tests.mapreduce.bench import Bench
 
 

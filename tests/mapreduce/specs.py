@@ -3,7 +3,7 @@
 from typing import Any
 
 from mapreduce.data.inputs import InputSpec
-from mapreduce.jobs.specs import Code, JobSpec, StepSpec
+from mapreduce.engine.plan.specs import Code, JobSpec, StepSpec
 
 _OF_STEP = StepSpec.__struct_fields__
 

@@ -5,10 +5,10 @@ from typing import Any
 
 from dynamo.store import Store
 from mapreduce.data.inputs import Slice, Split
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import Code, MapTask, StepSpec, SubjobSpec
-from mapreduce.scheduling.events import AttemptId, TaskId
-from mapreduce.usercode.shipping import source_check
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import Code, MapTask, StepSpec, SubjobSpec
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
+from mapreduce.engine.usercode.shipping import source_check
 from tests.mapreduce.specs import job_spec
 
 

@@ -26,16 +26,16 @@ from mapreduce.cluster.master.stored import journal, saved_subjobs
 from mapreduce.cluster.messages import Report, ReportReply
 from mapreduce.data.inputs import uploads
 from mapreduce.data.outputs import Part, turns
-from mapreduce.data.portable_hash import portable_hash
 from mapreduce.data.slices import Split
-from mapreduce.jobs import provenance
-from mapreduce.outcomes import FullResult
-from mapreduce.report.reporter import FullSubjobResult
-from mapreduce.report.summary import Summary
-from mapreduce.reuse import lookup, reads
-from mapreduce.reuse.cluster import entries, eviction
-from mapreduce.runs import listings
-from mapreduce.runs.subjob import WholeSubjob
+from mapreduce.engine.plan import provenance
+from mapreduce.engine.runs import listings
+from mapreduce.engine.runs.subjob import WholeSubjob
+from mapreduce.features.outcomes import FullResult
+from mapreduce.features.report.reporter import FullSubjobResult
+from mapreduce.features.report.summary import Summary
+from mapreduce.features.reuse import lookup, reads
+from mapreduce.features.reuse.cluster import entries, eviction
+from mapreduce.values.portable_hash import portable_hash
 from tests.protocols.schemas import Describer
 
 FIXED = {
@@ -158,18 +158,18 @@ IN_NO_PROTOCOL = {
     "they stay in one process": """
         dynamo.disk.record.VersionView dynamo.options
         dynamo.protocol.replica.acknowledgements dynamo.simulation.network dynamo.store
-        mapreduce.jobs.plan mapreduce.jsonwire.actions mapreduce.runners.cluster.input_copies.Copy
-        mapreduce.runners.cluster.transfers.Upload mapreduce.runs.subjob.Layout
-        mapreduce.scheduling.events mapreduce.scheduling.policy
-        mapreduce.scheduling.status.JobStatus mapreduce.scheduling.status.RunningAttempt
-        mapreduce.scheduling.status.TaskStatus mapreduce.usercode.executables.fields""",
+        mapreduce.engine.plan.plan mapreduce.runners.jsonwire.actions mapreduce.runners.cluster.input_copies.Copy
+        mapreduce.runners.cluster.transfers.Upload mapreduce.engine.runs.subjob.Layout
+        mapreduce.engine.scheduling.events mapreduce.engine.scheduling.policy
+        mapreduce.engine.scheduling.status.JobStatus mapreduce.engine.scheduling.status.RunningAttempt
+        mapreduce.engine.scheduling.status.TaskStatus mapreduce.engine.usercode.executables.fields""",
     "they travel between the processes of one installation": """
         mapreduce.executor.messages mapreduce.executor.templates.messages
-        mapreduce.processes.worker_limits""",
+        mapreduce.engine.processes.worker_limits""",
     "they are in local files, which every later release must be able to read": """
         dynamo.backup.format dynamo.backup.lock dynamo.disk.ledger dynamo.keyfiles
         dynamo.protocol.replica.tombstones mapreduce.cluster.consensus.raftfile
         mapreduce.cluster.launch.cluster_processes mapreduce.cluster.launch.processes""",
-    "they belong to the separate cluster that speaks JSON": "mapreduce.jsonwire.messages",
+    "they belong to the separate cluster that speaks JSON": "mapreduce.runners.jsonwire.messages",
 }
 """Modules and classes, by the reason. A struct that is in a protocol needs no place here."""

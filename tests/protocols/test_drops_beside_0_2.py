@@ -6,8 +6,8 @@ from dynamo.cli.options import open_store
 from dynamo.store import drop_ephemeral
 from mapreduce.cluster import records
 from mapreduce.cluster.launch.loopback import write_config
-from mapreduce.jobs import store_keys
-from mapreduce.runs import piece_deletion
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.runs import piece_deletion
 from tests.integration import releases
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until

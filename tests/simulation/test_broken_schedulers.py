@@ -7,10 +7,10 @@ from collections import Counter, defaultdict
 import msgspec
 import pytest
 
-from mapreduce.scheduling import events
-from mapreduce.scheduling.events import Action, AttemptId, Event, Locality, TaskId
-from mapreduce.scheduling.scheduler import Policy, Scheduler
-from mapreduce.scheduling.task_table import Attempt, AttemptState
+from mapreduce.engine.scheduling import events
+from mapreduce.engine.scheduling.events import Action, AttemptId, Event, Locality, TaskId
+from mapreduce.engine.scheduling.scheduler import Policy, Scheduler
+from mapreduce.engine.scheduling.task_table import Attempt, AttemptState
 from tests.simulation.jobs.plan import Plan, contested, cramped
 from tests.simulation.jobs.world import simulate
 

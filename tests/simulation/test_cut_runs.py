@@ -7,9 +7,9 @@ from itertools import chain, count
 
 import pytest
 
-from mapreduce.runs import journal_entries, requests
-from mapreduce.runs.lifecycle import Lifecycle
-from mapreduce.runs.run import Run as JobRun
+from mapreduce.engine.runs import journal_entries, requests
+from mapreduce.engine.runs.lifecycle import Lifecycle
+from mapreduce.engine.runs.run import Run as JobRun
 from tests import lengths
 from tests.simulation.jobs.plan import Plan, diamond
 from tests.simulation.jobs.world import Run, World, simulate

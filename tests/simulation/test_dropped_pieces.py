@@ -29,10 +29,10 @@ from dynamo.store import Reading, Store, Written
 from dynamo.values.cluster import Change, ChangeKind
 from mapreduce.cluster import records
 from mapreduce.cluster.master.dispatcher import PENDING_DELETIONS_S
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.runs import piece_deletion
 from mapreduce.errors import TermOver
-from mapreduce.jobs import store_keys
-from mapreduce.reuse.cluster import entries
-from mapreduce.runs import piece_deletion
+from mapreduce.features.reuse.cluster import entries
 from tests import lengths
 
 ENDED, RUNNING = "wc-1a2b.1", "wc-1a2b.10"

@@ -12,7 +12,7 @@ from dynamo.store import MemoryStore, Store
 from mapreduce.cluster import records
 from mapreduce.cluster.master.stored import runs
 from mapreduce.data.outputs.store_backup import StoreBackup
-from mapreduce.outcomes import FullResult, Outcome
+from mapreduce.features.outcomes import FullResult, Outcome
 from tests.mapreduce.cluster.master.succession import (
     SOURCE,
     TaskServer,
@@ -57,7 +57,7 @@ def masters(tmp_path, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.calls.queries.POLL_S", 0.002)
     monkeypatch.setattr("mapreduce.cluster.master.stored.journal.LINGER_S", 0.002)
     monkeypatch.setattr("mapreduce.cluster.master.stored.runs.COMMIT_TRIES", 1)
-    monkeypatch.setattr("mapreduce.runs.lifecycle.CLEANUP_RETRY_S", 0)
+    monkeypatch.setattr("mapreduce.engine.runs.lifecycle.CLEANUP_RETRY_S", 0)
     with succession(MemoryStore(), tmp_path) as masters:
         yield masters
 

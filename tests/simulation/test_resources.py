@@ -11,9 +11,9 @@ from random import Random
 import msgspec
 import pytest
 
-from mapreduce.scheduling import events, reservations
-from mapreduce.scheduling.resources import Capacity, Resources
-from mapreduce.scheduling.scheduler import Scheduler
+from mapreduce.engine.scheduling import events, reservations
+from mapreduce.engine.scheduling.resources import Capacity, Resources
+from mapreduce.engine.scheduling.scheduler import Scheduler
 from tests import lengths
 from tests.simulation.jobs.plan import JobPlan, Plan, StepPlan, WorkerPlan
 from tests.simulation.jobs.rules import check
@@ -71,7 +71,7 @@ def test_no_seed_breaks_a_rule(seeds: range) -> None:
 
 
 def test_the_rule_notices_a_scheduler_that_ignores_requests(monkeypatch) -> None:
-    monkeypatch.setattr("mapreduce.scheduling.resources.Claim.lacks", lambda *_: (0, 0, 0))
+    monkeypatch.setattr("mapreduce.engine.scheduling.resources.Claim.lacks", lambda *_: (0, 0, 0))
     reports = (simulate(*drawn(seed)).report for seed in range(1, 25))
     assert any("has too few" in report for report in reports)
 

@@ -12,13 +12,13 @@ import pytest
 
 from dynamo.files.catalog import jobs, sharing
 from mapreduce.cluster.master.stored import runs
-from mapreduce.outcomes import CodePrint
-from mapreduce.reuse import effects
-from mapreduce.reuse.cluster import eviction
-from mapreduce.reuse.cluster.store_cache import StoreCache
-from mapreduce.reuse.ingredients import TaskPrints
-from mapreduce.runs.requests import SaveWhole
-from mapreduce.scheduling.events import JobState
+from mapreduce.engine.runs.requests import SaveWhole
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.features.outcomes import CodePrint
+from mapreduce.features.reuse import effects
+from mapreduce.features.reuse.cluster import eviction
+from mapreduce.features.reuse.cluster.store_cache import StoreCache
+from mapreduce.features.reuse.ingredients import TaskPrints
 from tests import lengths
 from tests.simulation.jobs.plan import DIAMOND, diamond
 from tests.simulation.jobs.reuse.plan import BAD_FILE, ReusePlan, drawn, first_version

@@ -15,10 +15,10 @@ from collections.abc import Iterable
 import pytest
 
 from mapreduce.cluster.master.stored import journal
-from mapreduce.runs import lifecycle
-from mapreduce.scheduling import fairness, retry
-from mapreduce.scheduling.scheduler import Scheduler
-from mapreduce.scheduling.stages import ScheduledSubjob
+from mapreduce.engine.runs import lifecycle
+from mapreduce.engine.scheduling import fairness, retry
+from mapreduce.engine.scheduling.scheduler import Scheduler
+from mapreduce.engine.scheduling.stages import ScheduledSubjob
 from tests import lengths
 from tests.simulation.jobs.__main__ import main
 from tests.simulation.jobs.plan import (

@@ -16,7 +16,7 @@ from dynamo.files.catalog import keys
 from dynamo.net.client import Client
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch.cluster_processes import Server
-from mapreduce.jobs import store_keys
+from mapreduce.engine.plan import store_keys
 from tests.soak import report
 from tests.soak.calls import Calls, GivenUp, Wrong
 from tests.soak.cluster import KEPT, SoakCluster, of_process

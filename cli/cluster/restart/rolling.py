@@ -19,7 +19,7 @@ from dynamo.store import Store
 from mapreduce.cluster import records
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch.cluster_processes import Say, Server, servers
-from mapreduce.scheduling.events import JobState
+from mapreduce.engine.scheduling.events import JobState
 
 POLL_S = 0.5
 PROGRESS_S = 5.0

@@ -1,4 +1,4 @@
-"""The things that the collector reads of MapReduce (`mapreduce.jobs.store_keys`).
+"""The things that the collector reads of MapReduce (`mapreduce.engine.plan.store_keys`).
 
     job:NAME:status         JSON with the job's `run` and `state`; a run is called NAME-DIGITS
     job:RUN.backup:FILE     the manifest of an old output file, while a commit replaces it

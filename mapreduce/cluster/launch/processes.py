@@ -14,7 +14,7 @@ from pathlib import Path
 
 import msgspec
 
-from mapreduce.processes import killing
+from mapreduce.engine.processes import killing
 
 POLL_S = 0.02
 

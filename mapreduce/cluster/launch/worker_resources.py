@@ -6,7 +6,7 @@ from typing import Any
 
 from dynamo.config import WorkerConfig
 from dynamo.errors import ConfigError
-from mapreduce.processes.worker_limits import MIB, WorkerLimits
+from mapreduce.engine.processes.worker_limits import MIB, WorkerLimits
 
 
 def declared(

@@ -14,10 +14,10 @@ import msgspec
 from dynamo.config import WorkerConfig
 from dynamo.store import Store
 from mapreduce.cluster.launch.worker_resources import declared
+from mapreduce.engine.processes import machine, sandbox
+from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.errors import SandboxFailed
 from mapreduce.executor.process import OpenEndpoint
-from mapreduce.processes import machine, sandbox
-from mapreduce.processes.worker_limits import WorkerLimits
 
 
 @contextmanager

@@ -1,4 +1,5 @@
-"""The driver of the tracker (`mapreduce.runs.tracker`) during one term of the leading master.
+"""The driver of the tracker (`mapreduce.engine.runs.tracker`) during one term of the leading
+master.
 
 Requests of users (`client_service`) and reports of workers (`worker_service`) become events here.
 Actions go to the workers' mailboxes, to the journal, and to each run's `RunDriver`. All tables are
@@ -40,20 +41,20 @@ from mapreduce.cluster.master.table_turns import TableTurns
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.cluster.master.vault import Vault
 from mapreduce.cluster.records import JobRecord
+from mapreduce.engine.runs import lifecycle, piece_deletion, tracker
+from mapreduce.engine.runs.requests import Commit
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.runs.tracker import RunEvent, Tracker
+from mapreduce.engine.scheduling import events
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.scheduling.scheduler import Policy, Scheduler
+from mapreduce.engine.tasks.progress import AttemptProgress
 from mapreduce.errors import JobError, TermOver
-from mapreduce.report.reporter import FullReporter
-from mapreduce.reuse.cluster.entries import Limits
-from mapreduce.reuse.cluster.fingerprinting import Fingerprinter
-from mapreduce.reuse.cluster.keeper import CacheKeeper
-from mapreduce.reuse.reuser import Reuser
-from mapreduce.runs import lifecycle, piece_deletion, tracker
-from mapreduce.runs.requests import Commit
-from mapreduce.runs.run import Run
-from mapreduce.runs.tracker import RunEvent, Tracker
-from mapreduce.scheduling import events
-from mapreduce.scheduling.events import JobState
-from mapreduce.scheduling.scheduler import Policy, Scheduler
-from mapreduce.tasks.progress import AttemptProgress
+from mapreduce.features.report.reporter import FullReporter
+from mapreduce.features.reuse.cluster.entries import Limits
+from mapreduce.features.reuse.cluster.fingerprinting import Fingerprinter
+from mapreduce.features.reuse.cluster.keeper import CacheKeeper
+from mapreduce.features.reuse.reuser import Reuser
 
 log = logging.getLogger("mapreduce.master")
 

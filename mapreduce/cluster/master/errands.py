@@ -13,13 +13,13 @@ from typing import Protocol
 from gevent.event import Event
 from msgspec.structs import replace
 
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import SubjobSpec, Task
+from mapreduce.engine.runs.tracker import Assign
+from mapreduce.engine.scheduling import events
+from mapreduce.engine.scheduling.scheduler import Scheduler
 from mapreduce.errors import JobError
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import SubjobSpec, Task
-from mapreduce.outcomes import FullResult
-from mapreduce.runs.tracker import Assign
-from mapreduce.scheduling import events
-from mapreduce.scheduling.scheduler import Scheduler
+from mapreduce.features.outcomes import FullResult
 
 POLL_S = 0.2
 

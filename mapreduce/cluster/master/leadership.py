@@ -18,9 +18,9 @@ from mapreduce.cluster.consensus.raft_transport import ReadKey
 from mapreduce.cluster.master.calls.client_service import ClientService
 from mapreduce.cluster.master.calls.worker_service import WorkerService
 from mapreduce.cluster.master.dispatcher import Dispatcher
+from mapreduce.engine.scheduling.scheduler import Policy
 from mapreduce.errors import NotLeader
-from mapreduce.reuse.cluster.entries import Limits
-from mapreduce.scheduling.scheduler import Policy
+from mapreduce.features.reuse.cluster.entries import Limits
 
 RETRY_S = 0.5
 HANDOVER_S = 3.0

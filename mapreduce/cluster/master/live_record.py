@@ -7,14 +7,20 @@ import msgspec
 from msgspec.structs import astuple
 
 from mapreduce.cluster.records import since_1970
-from mapreduce.jobs.notes import Note
-from mapreduce.report.record import PARTS_LIMIT, TASKS_LIMIT, JobRecord, StepRecord, TaskRecord
-from mapreduce.report.reporter import summarise
-from mapreduce.runs.run import End, Run
-from mapreduce.scheduling.events import JobState
-from mapreduce.scheduling.scheduler import Scheduler
-from mapreduce.scheduling.status import JobStatus
-from mapreduce.tasks.progress import AttemptProgress
+from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.runs.run import End, Run
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.scheduling.scheduler import Scheduler
+from mapreduce.engine.scheduling.status import JobStatus
+from mapreduce.engine.tasks.progress import AttemptProgress
+from mapreduce.features.report.record import (
+    PARTS_LIMIT,
+    TASKS_LIMIT,
+    JobRecord,
+    StepRecord,
+    TaskRecord,
+)
+from mapreduce.features.report.reporter import summarise
 
 SENDABLE = range(-(2**63), 2**64)
 """The integers of msgpack. One other in a record would fail every list of jobs."""

@@ -10,9 +10,9 @@ from dynamo.store import Store
 from mapreduce.cluster import serverlog
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.cluster.serverlog import ServerLog, error_summary, in_one_line, name, step_of
-from mapreduce.scheduling import events
-from mapreduce.scheduling.events import JobState
-from mapreduce.scheduling.scheduler import Scheduler
+from mapreduce.engine.scheduling import events
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.scheduling.scheduler import Scheduler
 
 SAVE_S = 1.0
 """How often new lines are stored, and the list of workers is checked for changes."""

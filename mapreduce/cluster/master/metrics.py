@@ -8,8 +8,8 @@ from typing import Any
 from dynamo.net.server.exporter import Metric
 from mapreduce.cluster.master.dispatcher import Dispatcher
 from mapreduce.cluster.master.leadership import Leadership
+from mapreduce.engine.scheduling.status import Scoreboard
 from mapreduce.errors import NotLeader
-from mapreduce.scheduling.status import Scoreboard
 
 Figures = Mapping[str, Any]
 EMPTY = Scoreboard(0, 0.0, [], [])

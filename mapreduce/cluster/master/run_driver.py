@@ -1,4 +1,4 @@
-"""Carries out the requests of one run (`mapreduce.runs.requests`) for the leading master.
+"""Carries out the requests of one run (`mapreduce.engine.runs.requests`) for the leading master.
 
 Each request is made in a greenlet of its own in the hub. Calls to the store run in threads. All
 requests can be repeated, as a new leader does that too. So they wait out an outage of the store.
@@ -27,17 +27,17 @@ from mapreduce.cluster.master.threads import Threads, in_own_thread
 from mapreduce.cluster.records import JobRecord
 from mapreduce.cluster.serverlog import in_one_line
 from mapreduce.data.outputs import Part
+from mapreduce.engine.runs import effects, named_files, requests, schemas
+from mapreduce.engine.runs.procedures import Request
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.runs.subjob import Subjob, SubjobResult
+from mapreduce.engine.runs.tracker import Tracker
+from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobError
-from mapreduce.reuse.cluster.fingerprinting import Fingerprinter
-from mapreduce.reuse.cluster.keeper import CacheKeeper
-from mapreduce.reuse.cluster.store_cache import StoreCache
-from mapreduce.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
-from mapreduce.runs import effects, named_files, requests, schemas
-from mapreduce.runs.procedures import Request
-from mapreduce.runs.run import Run
-from mapreduce.runs.subjob import Subjob, SubjobResult
-from mapreduce.runs.tracker import Tracker
-from mapreduce.scheduling.events import JobState
+from mapreduce.features.reuse.cluster.fingerprinting import Fingerprinter
+from mapreduce.features.reuse.cluster.keeper import CacheKeeper
+from mapreduce.features.reuse.cluster.store_cache import StoreCache
+from mapreduce.features.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
 
 P = ParamSpec("P")
 T = TypeVar("T")

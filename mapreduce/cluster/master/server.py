@@ -35,10 +35,10 @@ from mapreduce.cluster.master.calls.client_service import ClientService, login
 from mapreduce.cluster.master.calls.departures import Departures
 from mapreduce.cluster.master.leadership import Leadership
 from mapreduce.cluster.master.threads import Threads
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.scheduling.scheduler import Policy
 from mapreduce.errors import NotLeader
-from mapreduce.jobs.specs import JobSpec
-from mapreduce.reuse.cluster.entries import Limits
-from mapreduce.scheduling.scheduler import Policy
+from mapreduce.features.reuse.cluster.entries import Limits
 
 log = logging.getLogger("mapreduce.master")
 

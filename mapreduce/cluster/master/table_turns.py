@@ -7,7 +7,7 @@ the turn. Used in the hub.
 
 import gevent
 
-from mapreduce.runs.run import Run
+from mapreduce.engine.runs.run import Run
 
 POLL_S = 0.02
 

@@ -22,10 +22,10 @@ import msgspec
 from gevent.lock import Semaphore
 
 from mapreduce.cluster.master.stored.decisions import Decisions
-from mapreduce.environments import variables
+from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError
-from mapreduce.jobs.specs import JobSpec
-from mapreduce.outcomes import CodePrint
+from mapreduce.features.environments import variables
+from mapreduce.features.outcomes import CodePrint
 
 _VALUES, _KEY = "env:", "env-key"
 _TOKEN = "hidden-by-the-master:"

@@ -12,8 +12,8 @@ import tempfile
 
 import gevent
 
-from mapreduce.processes import sandbox, scratch
-from mapreduce.processes.worker_limits import WorkerLimits
+from mapreduce.engine.processes import sandbox, scratch
+from mapreduce.engine.processes.worker_limits import WorkerLimits
 
 AGAIN_S = 1.0
 """How often a worker that has stepped back looks again."""

@@ -11,9 +11,9 @@ from gevent.threadpool import ThreadPool
 from dynamo.store import Store
 from mapreduce.cluster import serverlog
 from mapreduce.cluster.serverlog import ServerLog
-from mapreduce.jobs import store_keys
-from mapreduce.outcomes import Outcome
-from mapreduce.scheduling.events import AttemptId
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.scheduling.events import AttemptId
+from mapreduce.features.outcomes import Outcome
 
 SAVE_S = 1.0
 """How often new output of running attempts is stored."""

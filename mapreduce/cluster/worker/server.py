@@ -39,12 +39,12 @@ from mapreduce.cluster.serverlog import ServerLog
 from mapreduce.cluster.worker import metrics as worker_metrics
 from mapreduce.cluster.worker.fitness import Fitness
 from mapreduce.cluster.worker.log_aggregation import LogAggregator
-from mapreduce.environments import library_versions
+from mapreduce.engine.processes.worker_limits import UNLIMITED, WorkerLimits
+from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.executor.executor import Executor
 from mapreduce.executor.process import OpenEndpoint
-from mapreduce.outcomes import Outcome
-from mapreduce.processes.worker_limits import UNLIMITED, WorkerLimits
-from mapreduce.scheduling.events import AttemptId
+from mapreduce.features.environments import library_versions
+from mapreduce.features.outcomes import Outcome
 
 ANSWER_TIMEOUT_S = 1.5
 """A master that is up answers within `messages.HOLD_S`, half a second."""

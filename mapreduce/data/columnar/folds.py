@@ -1,4 +1,5 @@
-"""Count, sum, mean, min and max for the groups of a table: `mapreduce.aggregates` in columns.
+"""Count, sum, mean, min and max for the groups of a table: `mapreduce.values.aggregates` in
+columns.
 
 Partial results have layouts whose items are the partial results of rows, so a reduce task can mix
 both. Sums are exact. The partial sum of floats is a list of terms that is rounded only at the end.

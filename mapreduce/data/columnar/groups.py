@@ -1,4 +1,5 @@
-"""Which keys of a table are equal, and their order: that of `mapreduce.canonical.comparable`.
+"""Which keys of a table are equal, and their order: that of
+`mapreduce.values.canonical.comparable`.
 
 Arrow's own rules differ for nulls, NaN and -0.0. So each key becomes an integer, its *code*: equal
 keys have equal codes, and lesser keys lesser ones. All else is arithmetic on codes.

@@ -1,4 +1,4 @@
-"""`mapreduce.data.portable_hash` for the keys of a table. A key must have the same partition in a
+"""`mapreduce.values.portable_hash` for the keys of a table. A key must have the same partition in a
 table as in a pair, because one task may have rows while another has tables."""
 
 import functools
@@ -14,7 +14,7 @@ from mapreduce.data.columnar.groups import Groups
 from mapreduce.data.columnar.tables import Column, ItemTable, Layout, Same
 from mapreduce.data.columnar.vectors import Vector, binaries_of, vector_of
 from mapreduce.data.formats.arrow.column_types import family
-from mapreduce.data.portable_hash import written
+from mapreduce.values.portable_hash import written
 
 _HASHED_KEYS = 1 << 14
 """So many forms of keys are in memory at a time."""

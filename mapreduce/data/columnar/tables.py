@@ -17,7 +17,7 @@ from typing import Any, Literal
 
 from mapreduce.data import batching
 from mapreduce.data.dicts import dicts_of
-from mapreduce.partials import Partial, PartialTotal
+from mapreduce.values.partials import Partial, PartialTotal
 
 MARK = b"Columns\0"
 """The first bytes of a serialized table. Every pickle begins with 0x80."""

@@ -71,7 +71,7 @@ class ReadPickle(ReadFormat):
 
     trust: bool | None = None
     """True: load any objects, which can run any code. False: only plain data. None is like True,
-    except where `mapreduce.tasks.pickled_input` decides."""
+    except where `mapreduce.engine.tasks.pickled_input` decides."""
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
         return self.read_wanted(part, reader, Wanted())

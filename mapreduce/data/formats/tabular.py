@@ -22,7 +22,7 @@ from typing import Any
 import msgspec
 
 from mapreduce.errors import JobError
-from mapreduce.snapshots import IMMUTABLE, are_plain, snapshot
+from mapreduce.values.snapshots import IMMUTABLE, are_plain, snapshot
 
 Row = dict[str, Any]
 

@@ -21,7 +21,7 @@ INTERNAL = (
     "piece:dropping:",
 )
 """The prefixes of keys that can't be input: those of files and their chunks, of jobs and their
-intermediate data. See `dynamo.files` and `mapreduce.jobs.store_keys`."""
+intermediate data. See `dynamo.files` and `mapreduce.engine.plan.store_keys`."""
 
 WINDOW_BYTES = 8 << 20
 WINDOW_KEYS = 1000

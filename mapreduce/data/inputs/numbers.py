@@ -5,7 +5,8 @@
 
 A record is (number, number). The positions in slices are numbers instead of bytes.
 
-`Items` are planned as the range of their indexes. `mapreduce.usercode.shipping.items` reads them.
+`Items` are planned as the range of their indexes. `mapreduce.engine.usercode.shipping.items` reads
+them.
 
     items:COUNT:each=N:DIGEST-K    the K-th list of the job with this content
 """

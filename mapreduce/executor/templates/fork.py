@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
+from mapreduce.engine.processes import killing
+from mapreduce.engine.processes.launched import Ending
 from mapreduce.executor.templates.messages import PACKET_BYTES
-from mapreduce.processes import killing
-from mapreduce.processes.launched import Ending
 
 if TYPE_CHECKING:
     import _socket

@@ -1,14 +1,14 @@
 """What a template imports for a job, besides the program of a child."""
 
 from mapreduce.data.inputs import Files
-from mapreduce.jobs.specs import JobSpec
-from mapreduce.usercode import preloading
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.usercode import preloading
 
 # The engine imports these when a task needs them, and nearly every job has such a task.
 _FOR_ALL = frozenset(
     {
-        "mapreduce.data.shuffle.pairs.byte_buffer",
-        "mapreduce.data.shuffle.pairs.byte_groups",
+        "mapreduce.engine.shuffle.pairs.byte_buffer",
+        "mapreduce.engine.shuffle.pairs.byte_groups",
     }
 )
 _FOR_PROGRAMS = frozenset(
@@ -35,9 +35,9 @@ def of_engine(files: Files, spec: JobSpec | None) -> frozenset[str]:
     if spec and spec.code.kind == "pickle":
         modules |= _FOR_PROGRAMS
     if spec and spec.code.compared.checksums:
-        modules |= {"mapreduce.own_modules.comparison"}
+        modules |= {"mapreduce.features.own_modules.comparison"}
     if spec and spec.reuses:
-        modules |= {"mapreduce.reuse.code.task"}
+        modules |= {"mapreduce.features.reuse.code.task"}
     return modules
 
 

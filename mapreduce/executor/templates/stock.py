@@ -18,12 +18,12 @@ from collections.abc import Sequence
 
 import msgspec
 
+from mapreduce.engine.processes import killing
+from mapreduce.engine.processes.launched import Ending
 from mapreduce.executor import launching
 from mapreduce.executor.launching import Origin
 from mapreduce.executor.templates.fork import Fork
 from mapreduce.executor.templates.messages import Request
-from mapreduce.processes import killing
-from mapreduce.processes.launched import Ending
 
 MOST = 4
 """More templates end, the one that was unused for longest first."""

@@ -19,12 +19,12 @@ from typing import NamedTuple, NoReturn
 
 import msgspec
 
+from mapreduce.engine.processes import killing, scratch
+from mapreduce.engine.processes.launched import Ending
+from mapreduce.engine.usercode.isolation import installed
 from mapreduce.executor import child
 from mapreduce.executor.messages import IDLE_EXIT
 from mapreduce.executor.templates.messages import DESCRIPTORS, PACKET_BYTES, Request
-from mapreduce.processes import killing, scratch
-from mapreduce.processes.launched import Ending
-from mapreduce.usercode.isolation import installed
 
 IDLE_S = 300.0
 

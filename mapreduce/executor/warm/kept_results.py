@@ -19,20 +19,20 @@ from dataclasses import dataclass
 from types import FunctionType
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
+from mapreduce.engine.plan.specs import Dependency, JobSpec
+from mapreduce.engine.usercode import awaiting, current
+from mapreduce.engine.usercode.isolation import processstate, randomness
+from mapreduce.engine.usercode.isolation.per_process import current_scope
+from mapreduce.engine.usercode.isolation.processstate import Changes, ProcessState
+from mapreduce.engine.usercode.isolation.taskcode import LoadedOnce
 from mapreduce.executor.messages import KeptFunction
 from mapreduce.executor.warm import own_objects
 from mapreduce.executor.warm.reloads import Load, Reloads
 from mapreduce.executor.warm.sources import Sources
-from mapreduce.jobs.specs import Dependency, JobSpec
-from mapreduce.reuse.code import files, watching
-from mapreduce.usercode import awaiting, current
-from mapreduce.usercode.isolation import processstate, randomness
-from mapreduce.usercode.isolation.per_process import current_scope
-from mapreduce.usercode.isolation.processstate import Changes, ProcessState
-from mapreduce.usercode.isolation.taskcode import LoadedOnce
+from mapreduce.features.reuse.code import files, watching
 
 if TYPE_CHECKING:
-    from mapreduce.reuse.code.reach import Reach
+    from mapreduce.features.reuse.code.reach import Reach
 
 _NOT_ASKED = (
     "to keep what it loads, do that in a function with @mapreduce.per_process(keep=True). It must "
@@ -254,8 +254,8 @@ def _noting_results() -> Iterator[set[int]]:
 
 
 def _reach(call: _Call) -> "Reach":
-    from mapreduce.reuse.code.origins import Modules  # slow to import
-    from mapreduce.reuse.code.reach import Reach
+    from mapreduce.features.reuse.code.origins import Modules  # slow to import
+    from mapreduce.features.reuse.code.reach import Reach
 
     reach = Reach(Modules())
     reach.add("the call", (call.function, call.arguments))
@@ -283,7 +283,7 @@ def _markers(reach: "Reach") -> list[object]:
 
 def _named(spec: JobSpec, reach: "Reach") -> dict[str, str]:
     """Sets `reach.never` if a file can't be read."""
-    from mapreduce.reuse.code.named import Files, completions, variables
+    from mapreduce.features.reuse.code.named import Files, completions, variables
 
     code = [*reach.paths, *reach.code_files]
     try:

@@ -8,7 +8,7 @@ from enum import Enum
 from types import FunctionType, ModuleType
 from typing import Any
 
-from mapreduce.usercode.shipping.ownership import is_own
+from mapreduce.engine.usercode.shipping.ownership import is_own
 
 _CODE = (type, FunctionType, ModuleType)
 _HAS_REFERENCES = 1 << 14
@@ -35,7 +35,7 @@ def instances(value: Any, classes: list[type], constants: list[object]) -> list[
 
 
 def is_users(code: Any) -> bool:
-    from mapreduce.reuse.code import origins
+    from mapreduce.features.reuse.code import origins
 
     if isinstance(code, type):
         module = str(code.__module__)  # pybind11 names one that does not exist

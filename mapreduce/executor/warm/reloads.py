@@ -2,8 +2,8 @@
 
 from typing import NamedTuple
 
-from mapreduce.jobs.notes import Note
-from mapreduce.usercode.preloading import LIBRARIES
+from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.usercode.preloading import LIBRARIES
 
 SLOW_S = 0.5
 """Nothing is said about faster ones."""

@@ -17,14 +17,14 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.processes.surroundings import settings
+from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.executor.loaded_code import CodeLoader
 from mapreduce.executor.messages import Rested
 from mapreduce.executor.warm.kept_results import KeptResults
 from mapreduce.executor.warm.slow_imports import SlowImports
-from mapreduce.jobs.specs import JobSpec
-from mapreduce.outcomes import Outcome
-from mapreduce.processes.surroundings import settings
-from mapreduce.usercode.shipping.ownership import is_own
+from mapreduce.features.outcomes import Outcome
 
 LARGE_BYTES = 512 << 20
 """A larger process drops the results that a run has not used before it keeps another."""

@@ -11,7 +11,7 @@ import time
 import traceback
 from collections.abc import Iterator
 
-from mapreduce.usercode.shipping.ownership import is_own_file
+from mapreduce.engine.usercode.shipping.ownership import is_own_file
 
 SAMPLE_S = 0.1
 _NO_LIBRARIES = ("__main__", "dynamo", "mapreduce")

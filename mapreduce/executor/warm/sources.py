@@ -11,10 +11,10 @@ from types import FrameType
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
+from mapreduce.engine.usercode import frames
 from mapreduce.executor.warm import path_calls
 from mapreduce.executor.warm.path_calls import Use
-from mapreduce.reuse.code import files, watching
-from mapreduce.usercode import frames
+from mapreduce.features.reuse.code import files, watching
 
 MOST_PATHS = 20_000
 """A result that depends on more is not kept."""

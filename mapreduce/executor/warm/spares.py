@@ -12,14 +12,14 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Self
 
 from dynamo.cpus import usable_memory_bytes
+from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.processes import process_tree
+from mapreduce.engine.processes.machine import VISIBLE_DEVICES
+from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.executor.launching import Origin
 from mapreduce.executor.messages import ChildConfig, Rest
 from mapreduce.executor.process import TaskProcess
 from mapreduce.executor.templates.stock import end_templates
-from mapreduce.jobs.notes import Note
-from mapreduce.processes import process_tree
-from mapreduce.processes.machine import VISIBLE_DEVICES
-from mapreduce.usercode.shipping.loading import Program
 
 if TYPE_CHECKING:
     from mapreduce.executor.warm.uses import Uses

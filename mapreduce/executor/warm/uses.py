@@ -10,11 +10,11 @@ from collections.abc import Callable
 from types import FunctionType
 from typing import Any
 
+from mapreduce.engine.usercode.isolation.per_process import kept_function_in
+from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.executor.messages import KeptFunction
-from mapreduce.reuse.code import origins
-from mapreduce.reuse.code.steps import reach_of
-from mapreduce.usercode.isolation.per_process import kept_function_in
-from mapreduce.usercode.shipping.loading import Program
+from mapreduce.features.reuse.code import origins
+from mapreduce.features.reuse.code.steps import reach_of
 
 
 def described(function: Callable[..., Any]) -> KeptFunction:

@@ -17,11 +17,11 @@ from dynamo import files
 from dynamo.errors import DynamoError, RequestError
 from dynamo.files.catalog import calls
 from dynamo.interrupts import OneLineInterrupt
-from mapreduce.checks import check_python
 from mapreduce.data.locations import is_uploaded
+from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError, JobFailed
-from mapreduce.jobs.specs import JobSpec
-from mapreduce.report.record import JobRecord, of_reply
+from mapreduce.features.checks import check_python
+from mapreduce.features.report.record import JobRecord, of_reply
 from mapreduce.runners import bars
 from mapreduce.runners.cluster import connections, job_filter, notebook, outages, unnamed
 from mapreduce.runners.cluster.connections import Connections

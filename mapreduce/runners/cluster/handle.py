@@ -19,17 +19,17 @@ from mapreduce.data import outputs
 from mapreduce.data.formats import FILES
 from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs.parts import tag_for, tag_in
+from mapreduce.engine.runs import named_files
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.scheduling.status import JobStatus
+from mapreduce.engine.usercode.shipping import sidefiles
 from mapreduce.errors import JobFailed
-from mapreduce.report.record import as_status, as_summary, of_reply
+from mapreduce.features.report.record import as_status, as_summary, of_reply
 from mapreduce.runners.cluster import logs, notebook, polling, transfers
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.logs import Log
 from mapreduce.runners.output_decoder import decoder_for
 from mapreduce.runners.result import Progress, RunResult
-from mapreduce.runs import named_files
-from mapreduce.scheduling.events import JobState
-from mapreduce.scheduling.status import JobStatus
-from mapreduce.usercode.shipping import sidefiles
 
 
 class JobHandle:

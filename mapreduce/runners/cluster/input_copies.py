@@ -30,10 +30,10 @@ from mapreduce.cluster.records import may_read
 from mapreduce.data.inputs import uploads
 from mapreduce.data.inputs.local_walk import real_path
 from mapreduce.data.slices import COMPLETE, Missing
+from mapreduce.engine.plan import provenance
+from mapreduce.engine.plan.plan import Plan
+from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import InputMissing
-from mapreduce.jobs import provenance
-from mapreduce.jobs.plan import Plan
-from mapreduce.jobs.specs import JobSpec
 from mapreduce.runners.cluster import excerpts, local_inputs, transfers
 
 Version = tuple[int, int, int]

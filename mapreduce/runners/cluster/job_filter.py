@@ -3,10 +3,10 @@
 import fnmatch
 from collections.abc import Callable, Collection
 
+from mapreduce.engine.plan.options import checked_labels
+from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobError
-from mapreduce.jobs.options import checked_labels
-from mapreduce.report.record import JobRecord
-from mapreduce.scheduling.events import JobState
+from mapreduce.features.report.record import JobRecord
 
 STATES = tuple(state.value for state in JobState)
 

@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from dynamo.errors import DynamoError
 from dynamo.store import Store
-from mapreduce.jobs import store_keys
-from mapreduce.report.record import JobRecord, current_steps
+from mapreduce.engine.plan import store_keys
+from mapreduce.features.report.record import JobRecord, current_steps
 from mapreduce.runners.printed import Printed, news
 
 READ_AT_ONCE = 50
@@ -165,7 +165,7 @@ def _is_of(key: str, run: str, task: str) -> bool:
 
 
 def read_keys(store: Store, run: str, keys: Iterable[str]) -> Iterator[Log]:
-    """The logs of a run at `keys` (`mapreduce.jobs.store_keys.log`); "" for missing ones."""
+    """The logs of a run at `keys` (`mapreduce.engine.plan.store_keys.log`); "" for missing ones."""
     remaining = iter(keys)
     while batch := list(itertools.islice(remaining, READ_AT_ONCE)):
         readings = store.multi_get(batch)

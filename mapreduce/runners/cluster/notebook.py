@@ -5,10 +5,10 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from html import escape
 
-from mapreduce.report import stages
-from mapreduce.report.record import JobRecord, seconds, shown_state
-from mapreduce.scheduling.events import JobState
-from mapreduce.scheduling.status import StageStatus
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.scheduling.status import StageStatus
+from mapreduce.features.report import stages
+from mapreduce.features.report.record import JobRecord, seconds, shown_state
 
 STAGE_COLUMNS = ("stage", "done", "running", "waiting", "tasks", "failed attempts", "seconds")
 JOB_COLUMNS = ("job", "state", "map", "reduce", "created", "seconds", "output")

@@ -5,7 +5,7 @@ import math
 import time
 from collections.abc import Callable, Iterator
 
-from mapreduce.report.record import JobRecord, as_status, of_reply
+from mapreduce.features.report.record import JobRecord, as_status, of_reply
 from mapreduce.runners import bars, notebook_bar
 from mapreduce.runners.cluster import logs, notebook, outages
 from mapreduce.runners.cluster.connections import Connections

@@ -22,26 +22,26 @@ from mapreduce.cluster import records
 from mapreduce.cluster.master.stored import saved_subjobs
 from mapreduce.data.inputs import Split
 from mapreduce.data.outputs.folder import FolderOutput
+from mapreduce.engine.plan import auto_reducers, store_keys
+from mapreduce.engine.plan.plan import Plan
+from mapreduce.engine.plan.specs import JobSpec, MapTask, ReduceTask, SubjobSpec, TaskSpec
+from mapreduce.engine.runs.run import step_folder
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
+from mapreduce.engine.scheduling.tasknames import TaskName
+from mapreduce.engine.tasks import attempts, mapping
+from mapreduce.engine.tasks.attempt_context import AttemptContext, AttemptEnvironment
+from mapreduce.engine.tasks.attempt_output import AttemptOutput
+from mapreduce.engine.usercode import calling
+from mapreduce.engine.usercode.isolation import pools
+from mapreduce.engine.usercode.isolation.taskcode import TaskCode
+from mapreduce.engine.usercode.shipping import loading, sidefiles, stored_code
+from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.errors import JobError
 from mapreduce.executor.loaded_code import with_requirements
-from mapreduce.jobs import auto_reducers, store_keys
-from mapreduce.jobs.plan import Plan
-from mapreduce.jobs.specs import JobSpec, MapTask, ReduceTask, SubjobSpec, TaskSpec
-from mapreduce.report.record import JobRecord
+from mapreduce.features.report.record import JobRecord
+from mapreduce.features.skipping.some_records import all_records
 from mapreduce.runners.local.packstore import PackStore
-from mapreduce.runs.run import step_folder
-from mapreduce.scheduling.events import AttemptId, TaskId
-from mapreduce.scheduling.tasknames import TaskName
-from mapreduce.skipping.some_records import all_records
-from mapreduce.snapshots import snapshot
-from mapreduce.tasks import attempts, mapping
-from mapreduce.tasks.attempt_context import AttemptContext, AttemptEnvironment
-from mapreduce.tasks.attempt_output import AttemptOutput
-from mapreduce.usercode import calling
-from mapreduce.usercode.isolation import pools
-from mapreduce.usercode.isolation.taskcode import TaskCode
-from mapreduce.usercode.shipping import loading, sidefiles, stored_code
-from mapreduce.usercode.shipping.sidefiles import SideFiles
+from mapreduce.values.snapshots import snapshot
 
 
 def replay(store: Store, record: JobRecord, task: TaskName) -> Generator[Pair, None, None]:

@@ -17,11 +17,11 @@ from dynamo.errors import DynamoError, RequestError, Unreachable
 from mapreduce.cluster import records
 from mapreduce.cluster.connection import Unanswered
 from mapreduce.cluster.master.calls import replacement
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.usercode.shipping import modules, sidefiles
 from mapreduce.errors import JobError
-from mapreduce.jobs.specs import JobSpec
 from mapreduce.runners.cluster import input_copies, outages
 from mapreduce.runners.cluster.connections import Connections
-from mapreduce.usercode.shipping import modules, sidefiles
 
 
 class Submission:

@@ -3,8 +3,8 @@
 import re
 import secrets
 
-from mapreduce.report.record import JobRecord
-from mapreduce.scheduling.events import JobState
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.features.report.record import JobRecord
 
 _ACTION = re.compile(r"pipeline-[0-9a-f]{8}")
 

@@ -8,11 +8,11 @@ from queue import SimpleQueue
 from msgspec.structs import replace
 
 from dynamo.store import MemoryStore
+from mapreduce.engine.plan.specs import SubjobSpec, Task
+from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.errors import JobError
 from mapreduce.executor.executor import Executor
-from mapreduce.jobs.specs import SubjobSpec, Task
-from mapreduce.outcomes import FullResult, Outcome
-from mapreduce.scheduling.events import AttemptId
+from mapreduce.features.outcomes import FullResult, Outcome
 
 
 def in_a_process(subjob: SubjobSpec, task_spec: Task) -> FullResult:

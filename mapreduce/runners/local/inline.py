@@ -11,27 +11,27 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from dynamo.store import MemoryStore
-from mapreduce.diagnostics.metering import Meter
-from mapreduce.environments import variables
-from mapreduce.environments.masked_output import masked_output
-from mapreduce.environments.masking import masked_error
+from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, Task
+from mapreduce.engine.scheduling import events
+from mapreduce.engine.scheduling.resources import Capacity
+from mapreduce.engine.usercode.isolation import pools, randomness
+from mapreduce.engine.usercode.isolation.taskcode import TaskCode
+from mapreduce.engine.usercode.shipping import loading, sidefiles, stored_code
+from mapreduce.engine.usercode.shipping.loading import Program
+from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.errors import JobFailed
 from mapreduce.executor import handlers
 from mapreduce.executor.child import describe
 from mapreduce.executor.loaded_code import Loaded, comparison_for, with_requirements
-from mapreduce.jobs.specs import JobSpec, SubjobSpec, Task
-from mapreduce.outcomes import FullResult
-from mapreduce.own_modules.second_import import has_mock, imported_anew
+from mapreduce.features.diagnostics.metering import Meter
+from mapreduce.features.environments import variables
+from mapreduce.features.environments.masked_output import masked_output
+from mapreduce.features.environments.masking import masked_error
+from mapreduce.features.outcomes import FullResult
+from mapreduce.features.own_modules.second_import import has_mock, imported_anew
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.local.one_worker import WORKER, scheduler
 from mapreduce.runners.result import Progress, RunResult
-from mapreduce.scheduling import events
-from mapreduce.scheduling.resources import Capacity
-from mapreduce.usercode.isolation import pools, randomness
-from mapreduce.usercode.isolation.taskcode import TaskCode
-from mapreduce.usercode.shipping import loading, sidefiles, stored_code
-from mapreduce.usercode.shipping.loading import Program
-from mapreduce.usercode.shipping.sidefiles import SideFiles
 
 _ENOUGH = Capacity(cpus=1 << 30, memory_bytes=1 << 60, gpus=1 << 30)
 """A job for a large machine can be debugged on a small one."""

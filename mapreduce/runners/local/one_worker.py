@@ -2,7 +2,7 @@
 
 import math
 
-from mapreduce.scheduling.scheduler import Policy, Scheduler
+from mapreduce.engine.scheduling.scheduler import Policy, Scheduler
 
 WORKER = "local"
 

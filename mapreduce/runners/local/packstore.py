@@ -25,7 +25,7 @@ from typing import BinaryIO, NamedTuple
 
 from dynamo.options import PutOptions, ReadOptions
 from dynamo.store import Reading, Written
-from mapreduce.jobs.store_keys import BlockName, block_name
+from mapreduce.engine.plan.store_keys import BlockName, block_name
 from mapreduce.runners.local.folderstore import FolderStore
 
 _HEAD = struct.Struct("<QIIII")

@@ -19,8 +19,8 @@ from dynamo.store import MemoryStore
 from mapreduce.data import outputs
 from mapreduce.data.codecs import archive_of, codec_of, packed_as
 from mapreduce.data.locations import STDIN, is_open_file
+from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError
-from mapreduce.jobs.specs import JobSpec
 from mapreduce.runners.bars import copy_bar
 
 _BLOCK_BYTES = 1 << 20

@@ -12,24 +12,24 @@ import msgspec
 
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
-from mapreduce.checks import check_requests
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.processes import killing, machine
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.scheduling import events
+from mapreduce.engine.scheduling.events import AttemptId
+from mapreduce.engine.scheduling.usage import in_words
+from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.executor.executor import Executor
 from mapreduce.executor.templates.stock import end_templates
 from mapreduce.executor.warm.spares import Spares
-from mapreduce.jobs.specs import JobSpec
-from mapreduce.outcomes import Outcome
-from mapreduce.processes import killing, machine
+from mapreduce.features.checks import check_requests
+from mapreduce.features.outcomes import Outcome
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.local import errands
 from mapreduce.runners.local.one_worker import WORKER, scheduler
 from mapreduce.runners.local.packstore import PackStore
 from mapreduce.runners.printed import Printed
 from mapreduce.runners.result import Progress, RunResult
-from mapreduce.runs.run import Run
-from mapreduce.scheduling import events
-from mapreduce.scheduling.events import AttemptId
-from mapreduce.scheduling.usage import in_words
-from mapreduce.usercode.shipping.loading import Program
 
 _TICK_S = 0.2
 

@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dynamo.cpus import usable_cpus
+from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError
 from mapreduce.executor.slots import thread_counts
-from mapreduce.jobs.specs import JobSpec
 
 if TYPE_CHECKING:
     from pyspark import SparkConf, SparkContext

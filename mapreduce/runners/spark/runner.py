@@ -1,7 +1,8 @@
 """Runs a job on Apache Spark, and writes the same files as the other runners.
 
 Spark places, retries and copies tasks, and shuffles (`scheduler`). Tasks are those of
-`mapreduce.tasks`; steps and commits are those of every run (`mapreduce.runs.lifecycle`).
+`mapreduce.engine.tasks`; steps and commits are those of every run
+(`mapreduce.engine.runs.lifecycle`).
 """
 
 import contextlib
@@ -24,18 +25,18 @@ from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
 from mapreduce.data.locations import is_url
 from mapreduce.data.outputs.tree import temporary_folder
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.options import CONCURRENCY
+from mapreduce.engine.plan.specs import JobSpec, SideFile, SubjobSpec, Task
+from mapreduce.engine.scheduling.events import AttemptId, AttemptWon, TaskId, Tick
 from mapreduce.errors import JobError, JobFailed
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.options import CONCURRENCY
-from mapreduce.jobs.specs import JobSpec, SideFile, SubjobSpec, Task
-from mapreduce.outcomes import FullResult
+from mapreduce.features.outcomes import FullResult
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.result import Progress, RunResult
 from mapreduce.runners.spark.context import own_processes
 from mapreduce.runners.spark.scheduler import SparkJob, SparkScheduler, explained
 from mapreduce.runners.spark.stages import SparkStages
 from mapreduce.runners.spark.tasks import Common, Ended, Record
-from mapreduce.scheduling.events import AttemptId, AttemptWon, TaskId, Tick
 
 if TYPE_CHECKING:
     from pyspark import RDD, SparkContext

@@ -7,12 +7,12 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from typing import TYPE_CHECKING, Any
 
-from mapreduce.outcomes import FullResult
+from mapreduce.engine.scheduling import events
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.scheduling.status import JobStatus, TaskStatus
+from mapreduce.features.outcomes import FullResult
 from mapreduce.runners.spark.stages import SparkStages
 from mapreduce.runners.spark.tasks import MARK, Ended
-from mapreduce.scheduling import events
-from mapreduce.scheduling.events import JobState
-from mapreduce.scheduling.status import JobStatus, TaskStatus
 
 if TYPE_CHECKING:
     from pyspark import SparkContext
@@ -56,7 +56,7 @@ class SparkJob:
 
 
 class SparkScheduler:
-    """A `mapreduce.runs.tracker.TaskScheduler`. Set `launch` before use."""
+    """A `mapreduce.engine.runs.tracker.TaskScheduler`. Set `launch` before use."""
 
     launch: Callable[[str, Sequence[events.AttemptWon]], SparkJob]
     """Starts the subjob of this name. Either all its tasks are done, or none."""

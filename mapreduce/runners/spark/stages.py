@@ -4,9 +4,9 @@ import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.scheduling.status import JobStatus, StageStatus
 from mapreduce.runners.spark.tasks import Ended
-from mapreduce.scheduling.events import JobState
-from mapreduce.scheduling.status import JobStatus, StageStatus
 
 if TYPE_CHECKING:
     from pyspark import SparkContext, SparkStageInfo

@@ -21,22 +21,22 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from dynamo.store import MemoryStore
-from mapreduce.data.pieces import Piece
-from mapreduce.diagnostics.metering import Meter
-from mapreduce.environments.masked_output import masked_output
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import ReduceTask, SideFile, SubjobSpec, Task, TaskSpec, slices_of
+from mapreduce.engine.processes.worker_limits import WorkerLimits
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
+from mapreduce.engine.scheduling.usage import in_words
+from mapreduce.engine.shuffle.pieces import Piece
+from mapreduce.engine.usercode import async_mappers
+from mapreduce.engine.usercode.isolation.working_folder import working_in
 from mapreduce.errors import JobError
 from mapreduce.executor import handlers
 from mapreduce.executor.child import collect_seldom, describe
 from mapreduce.executor.loaded_code import CodeLoader
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import ReduceTask, SideFile, SubjobSpec, Task, TaskSpec, slices_of
-from mapreduce.outcomes import FullResult
-from mapreduce.processes.worker_limits import WorkerLimits
+from mapreduce.features.diagnostics.metering import Meter
+from mapreduce.features.environments.masked_output import masked_output
+from mapreduce.features.outcomes import FullResult
 from mapreduce.runners.local.packstore import PackStore
-from mapreduce.scheduling.events import AttemptId, TaskId
-from mapreduce.scheduling.usage import in_words
-from mapreduce.usercode import async_mappers
-from mapreduce.usercode.isolation.working_folder import working_in
 
 if TYPE_CHECKING:
     from pyspark import Broadcast

@@ -9,7 +9,7 @@ from dynamo.cli.cluster.scoreboard import concerns, nodes, rule, view, workers
 from dynamo.cli.views import show
 from dynamo.config import ClusterConfig
 from mapreduce.cluster.launch.loopback import write_config
-from mapreduce.scheduling.status import Scoreboard, WorkerStatus
+from mapreduce.engine.scheduling.status import Scoreboard, WorkerStatus
 
 BOARD = msgspec.to_builtins(
     Scoreboard(

@@ -12,11 +12,12 @@ from dynamo.cli.jobs import job_options
 from dynamo.cli.jobs.job_description import describe
 from dynamo.cli.jobs.run import run
 from dynamo.cli.mapreduce import main
-from mapreduce import Job, Reducer, Step, checks
+from mapreduce import Job, Reducer, Step
+from mapreduce.engine.plan import options
+from mapreduce.engine.plan.options import MIB, JobOptions, LineOptions, StepOptions
+from mapreduce.engine.plan.specs import Code, JobSpec
 from mapreduce.errors import JobError
-from mapreduce.jobs import options
-from mapreduce.jobs.options import MIB, JobOptions, LineOptions, StepOptions
-from mapreduce.jobs.specs import Code, JobSpec
+from mapreduce.features import checks
 
 OF_JOBS = options.declared(JobOptions)
 OF_STEPS = options.declared(StepOptions)

@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 from dynamo.cli.mapreduce import main
 from tests.cli.conftest import failed
-from tests.mapreduce.jsonwire.site import Scripted, free_master_port
+from tests.mapreduce.runners.jsonwire.site import Scripted, free_master_port
 
 
 @pytest.mark.parametrize("command", ["", "master", "worker", "submit", "shutdown"])
@@ -24,12 +24,12 @@ def test_help_has_an_example(command: str) -> None:
 def test_what_they_import_is_light() -> None:
     program = (
         "import sys, dynamo.cli.mapreduce, dynamo.cli.jobs.json_commands; "
-        "import mapreduce.jsonwire.processes; "
+        "import mapreduce.runners.jsonwire.processes; "
         "print(*sys.modules)"
     )
     told = subprocess.check_output([sys.executable, "-c", program], text=True)
     heavy = ("gevent", "zerorpc", "zmq", "rich", "plyvel", "fsspec", "cloudpickle", "pysyncobj")
-    assert {"asyncio", "mapreduce.scheduling.scheduler"} <= set(told.split())
+    assert {"asyncio", "mapreduce.engine.scheduling.scheduler"} <= set(told.split())
     assert not set(heavy) & {module.partition(".")[0] for module in told.split()}
 
 

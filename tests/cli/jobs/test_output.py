@@ -10,7 +10,7 @@ from dynamo.cli.jobs.output import _merged, check_mergeable
 from dynamo.errors import RequestError
 from mapreduce.data import formats
 from mapreduce.data.outputs.folder import FolderOutput
-from mapreduce.jobs.specs import StepSpec
+from mapreduce.engine.plan.specs import StepSpec
 from mapreduce.runners.output_decoder import OutputDecoder
 from tests.mapreduce.specs import job_spec
 

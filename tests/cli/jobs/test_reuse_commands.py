@@ -15,13 +15,13 @@ from dynamo import files
 from dynamo.cli.mapreduce import main
 from dynamo.cli.options import open_store
 from dynamo.config import ClusterConfig
-from mapreduce.reuse.cluster.entries import ENTRIES, CacheEntry
+from mapreduce.features.reuse.cluster.entries import ENTRIES, CacheEntry
 from tests import lengths
 from tests.cli.conftest import Call, done, failed
 from tests.cli.pages import blocks, commands, prints
 from tests.mapreduce.cluster.test_cache import with_the_same_crc
-from tests.mapreduce.reuse.here import read
-from tests.mapreduce.reuse.rows import (
+from tests.mapreduce.features.reuse.here import read
+from tests.mapreduce.features.reuse.rows import (
     ALL,
     CLASSES,
     FILES,

@@ -5,7 +5,7 @@ import pytest
 from dynamo.cli.ui import questions
 from dynamo.cli.ui.questions import log_end, log_keys
 from dynamo.store import MemoryStore
-from mapreduce.report.record import StageRecord, StepRecord, TaskRecord
+from mapreduce.features.report.record import StageRecord, StepRecord, TaskRecord
 from mapreduce.runners.cluster import logs
 from tests.cli.ui.test_pages import record
 

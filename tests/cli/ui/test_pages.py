@@ -22,13 +22,13 @@ from dynamo.keyfiles import KeyFile, Role
 from dynamo.protocol.messages import GetRingReply
 from mapreduce.cluster.history import PastAttempt, PastTask
 from mapreduce.cluster.launch.loopback import write_config
-from mapreduce.jobs.notes import Note
-from mapreduce.jobs.specs import JobSpec, StepSpec
-from mapreduce.outcomes import HotLine
-from mapreduce.report.record import JobRecord, StageRecord, TaskRecord, of_reply
-from mapreduce.report.summary import SkippedRecord
+from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.specs import JobSpec, StepSpec
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.features.outcomes import HotLine
+from mapreduce.features.report.record import JobRecord, StageRecord, TaskRecord, of_reply
+from mapreduce.features.report.summary import SkippedRecord
 from mapreduce.runners.cluster.logs import Log
-from mapreduce.scheduling.events import JobState
 from tests.cli.ui.asking import Reply, ask
 from tests.mapreduce.specs import job_spec
 

@@ -4,7 +4,7 @@ import pytest
 
 import mapreduce as package
 from dynamo.cli.ui import job_page
-from mapreduce.report.record import of_reply
+from mapreduce.features.report.record import of_reply
 
 pandas = pytest.importorskip("pandas")
 

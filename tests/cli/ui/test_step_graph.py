@@ -7,11 +7,11 @@ import re
 import pytest
 
 from dynamo.cli.ui import graph_layout, step_graph
-from mapreduce.jobs.notes import Note
-from mapreduce.jobs.specs import Read, StepSpec
-from mapreduce.report.record import StageRecord, StepRecord
-from mapreduce.report.summary import StageSummary, StepSummary
-from mapreduce.scheduling.events import JobState
+from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.specs import Read, StepSpec
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.features.report.record import StageRecord, StepRecord
+from mapreduce.features.report.summary import StageSummary, StepSummary
 from tests.cli.ui.test_pages import record
 from tests.mapreduce.specs import job_spec
 

@@ -6,8 +6,9 @@ import msgspec
 
 from dynamo.cli.ui import job_page
 from dynamo.cli.views import job_view, show
-from mapreduce.jobs.notes import Note
-from mapreduce.report.record import (
+from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.features.report.record import (
     JobRecord,
     StageRecord,
     StepRecord,
@@ -15,8 +16,7 @@ from mapreduce.report.record import (
     of_reply,
     of_summary,
 )
-from mapreduce.report.summary import StageSummary, StepSummary
-from mapreduce.scheduling.events import JobState
+from mapreduce.features.report.summary import StageSummary, StepSummary
 
 RUNNING = JobRecord(
     name="wc",

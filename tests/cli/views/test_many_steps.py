@@ -10,7 +10,7 @@ import pytest
 from dynamo.cli.views import job_view
 from mapreduce import Dataset
 from mapreduce.errors import JobFailed
-from mapreduce.report.record import JobRecord, of_summary
+from mapreduce.features.report.record import JobRecord, of_summary
 
 
 def three_steps(folder: Path) -> Dataset[Any]:

@@ -7,8 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from dynamo.cli.views import job_view, node_view, servers_view, show
-from mapreduce.report.record import StageRecord
-from mapreduce.scheduling.events import JobState
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.features.report.record import StageRecord
 from tests.cli.views.test_job_view import RUNNING
 
 ADDRESS = "192.168.100.101:17401"

@@ -17,8 +17,8 @@ from dynamo.files.streams import FileWriter
 from dynamo.store import MemoryStore, Sightings
 from mapreduce.cluster import records
 from mapreduce.data.outputs.store import StoreOutput, sweep
-from mapreduce.jobs import store_keys
-from mapreduce.scheduling.events import JobState
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.scheduling.events import JobState
 from tests.dynamo.file_systems import collected, contents
 
 ONE, TWO = b"1" * 5000, b"2" * 5000

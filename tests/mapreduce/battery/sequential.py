@@ -2,8 +2,8 @@
 
 Nothing of the engine is used: no splits, tasks, attempts, spills or merges. From the rest comes
 only what is the public meaning of a job: the classes that users write, and of
-`mapreduce.data.portable_hash` the partition and the order of keys where a job does not say its own.
-A combiner is never called: it must not change the result.
+`mapreduce.values.portable_hash` the partition and the order of keys where a job does not say its
+own. A combiner is never called: it must not change the result.
 """
 
 import bz2
@@ -24,7 +24,7 @@ import pyarrow.parquet
 
 from mapreduce import JOB_INPUTS, Input, Job, PartitionReducer, Step
 from mapreduce.api import Context, Mapper, Pair, is_partition_reducer
-from mapreduce.data.portable_hash import order, partition_of, written
+from mapreduce.values.portable_hash import order, partition_of, written
 
 
 class Given(NamedTuple):

@@ -14,9 +14,10 @@ import pytest
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
-from mapreduce import Job, Mapper, Reducer, checks
+from mapreduce import Job, Mapper, Reducer
 from mapreduce.api import REDUCERS
 from mapreduce.errors import BadPair
+from mapreduce.features import checks
 from tests import lengths
 from tests.mapreduce.spellings import FAMILIES, KEYS, MOMENTS, NANS, NULLS, NUMBERS, WRAPPERS
 

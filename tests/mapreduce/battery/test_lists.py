@@ -9,10 +9,10 @@ import pytest
 
 from dynamo import files
 from mapreduce import Cluster, Items, Job, Mapper, Step
+from mapreduce.engine.scheduling.tasknames import parse_task
 from mapreduce.errors import JobError
-from mapreduce.report.record import of_reply
+from mapreduce.features.report.record import of_reply
 from mapreduce.runners.cluster.replay import replay
-from mapreduce.scheduling.tasknames import parse_task
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow

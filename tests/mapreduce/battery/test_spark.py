@@ -11,8 +11,8 @@ import pytest
 
 from examples import hadoop_wordcount
 from mapreduce import Executable, Job, Mapper, Reducer
-from mapreduce.environments import library_versions
 from mapreduce.errors import JobFailed
+from mapreduce.features.environments import library_versions
 from tests import lengths
 from tests.mapreduce.battery import pipelines
 from tests.mapreduce.battery.jobs import BATTERY, ON_SPARK
@@ -20,9 +20,9 @@ from tests.mapreduce.battery.jobs.common import Case
 from tests.mapreduce.battery.test_battery import check_here
 from tests.mapreduce.battery.test_lists import check_sales
 from tests.mapreduce.battery.test_own_modules import check_both_ways, check_large_value
+from tests.mapreduce.engine.usercode.isolation import model_job
 from tests.mapreduce.executor.warm.notebook import Notebook
 from tests.mapreduce.others import reference, tools
-from tests.mapreduce.usercode.isolation import model_job
 from tests.spark import needs_spark, stop_java
 
 pytestmark = [pytest.mark.slow, needs_spark]

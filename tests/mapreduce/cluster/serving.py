@@ -24,8 +24,8 @@ from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.cluster.master import server as master
 from mapreduce.cluster.worker import server as worker
+from mapreduce.engine.scheduling.scheduler import Policy
 from mapreduce.runners.local.folderstore import FolderStore
-from mapreduce.scheduling.scheduler import Policy
 from tests.running import free_workers
 from tests.waiting import DEADLINE_S, FOREVER_S, wait_until
 

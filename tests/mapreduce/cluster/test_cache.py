@@ -20,21 +20,21 @@ from mapreduce.cluster.master.run_driver import RunDriver
 from mapreduce.cluster.master.stored import runs
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.data import outputs
-from mapreduce.data.pieces import Piece
-from mapreduce.jobs import store_keys
-from mapreduce.outcomes import FullResult
-from mapreduce.report.record import as_status
-from mapreduce.reuse.cluster import eviction
-from mapreduce.reuse.cluster.entries import DAY_S, Limits
-from mapreduce.reuse.cluster.store_cache import StoreCache
-from mapreduce.reuse.contract import KEPT_S, Finished, Wanted
-from mapreduce.reuse.requests import UseCache
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.runs.run import End
+from mapreduce.engine.scheduling.events import AttemptId, JobState, TaskId
+from mapreduce.engine.scheduling.scheduler import Scheduler
+from mapreduce.engine.shuffle.pieces import Piece
+from mapreduce.engine.tasks.piece_store import PieceSink
+from mapreduce.features.outcomes import FullResult
+from mapreduce.features.report.record import as_status
+from mapreduce.features.reuse.cluster import eviction
+from mapreduce.features.reuse.cluster.entries import DAY_S, Limits
+from mapreduce.features.reuse.cluster.store_cache import StoreCache
+from mapreduce.features.reuse.contract import KEPT_S, Finished, Wanted
+from mapreduce.features.reuse.requests import UseCache
 from mapreduce.runners import bars
 from mapreduce.runners.cluster import notebook
-from mapreduce.runs.run import End
-from mapreduce.scheduling.events import AttemptId, JobState, TaskId
-from mapreduce.scheduling.scheduler import Scheduler
-from mapreduce.tasks.piece_store import PieceSink
 from tests.mapreduce.specs import job_spec
 from tests.waiting import DEADLINE_S
 

@@ -16,9 +16,9 @@ from dynamo.errors import DynamoError, NodeFailed, RequestError, Unreachable
 from mapreduce.cluster import serverlog
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.master import server as master
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import JobSpec
 from tests.mapreduce.cluster.serving import TEXT, Cluster, with_books
 from tests.mapreduce.specs import job_spec
 from tests.waiting import DEADLINE_S, wait_until

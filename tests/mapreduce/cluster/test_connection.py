@@ -15,8 +15,8 @@ from dynamo.net.transport.hub import HubThread
 from dynamo.net.transport.rpc import Server
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch.ports import free_ports
+from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError
-from mapreduce.jobs.specs import JobSpec
 from tests.waiting import DEADLINE_S, wait_until
 
 

@@ -7,7 +7,7 @@ from dynamo.store import MemoryStore
 from mapreduce.cluster import history, records
 from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.records import JobRecord
-from mapreduce.jobs import store_keys
+from mapreduce.engine.plan import store_keys
 from tests.mapreduce.specs import job_spec
 
 TASK = PastTask(step="1", task="map-00000", state="succeeded", attempts=())

@@ -13,14 +13,14 @@ from mapreduce.cluster import records
 from mapreduce.cluster.master.stored import runs
 from mapreduce.cluster.serverlog import error_summary
 from mapreduce.data.outputs.store import StoreOutput
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.runs import effects
+from mapreduce.engine.runs.requests import Publish
+from mapreduce.engine.runs.run import End, Run
+from mapreduce.engine.scheduling.events import AttemptId, JobState, TaskId
+from mapreduce.engine.scheduling.scheduler import Scheduler
 from mapreduce.errors import JobFailed, TermOver
-from mapreduce.jobs import store_keys
-from mapreduce.outcomes import FullResult
-from mapreduce.runs import effects
-from mapreduce.runs.requests import Publish
-from mapreduce.runs.run import End, Run
-from mapreduce.scheduling.events import AttemptId, JobState, TaskId
-from mapreduce.scheduling.scheduler import Scheduler
+from mapreduce.features.outcomes import FullResult
 from tests.mapreduce.specs import job_spec
 
 SPEC = job_spec(reducers=2)

@@ -6,7 +6,7 @@ from dynamo.errors import Unreachable
 from dynamo.store import MemoryStore
 from mapreduce.cluster import records, serverlog
 from mapreduce.cluster.serverlog import Line, ServerLog
-from mapreduce.jobs import store_keys
+from mapreduce.engine.plan import store_keys
 
 
 class Clock:

@@ -16,9 +16,9 @@ from hypothesis import strategies as st
 from mapreduce.api import Pair
 from mapreduce.data import formats, merging
 from mapreduce.data.merging import Sorted
-from mapreduce.data.ordering import PLAIN
-from mapreduce.data.portable_hash import partition_of
+from mapreduce.engine.shuffle.ordering import PLAIN
 from mapreduce.errors import JobError
+from mapreduce.values.portable_hash import partition_of
 from tests import lengths
 
 PARTITIONS = 3

@@ -9,7 +9,7 @@ from types import FunctionType, NoneType, SimpleNamespace
 import pytest
 
 from mapreduce.data import row_loops
-from tests.mapreduce.data.shuffle.paths import compiled
+from tests.mapreduce.engine.shuffle.paths import compiled
 
 
 class Text(str):

@@ -9,8 +9,8 @@ import pytest
 
 from mapreduce import Dataset
 from mapreduce.dataset import joins, sizes
-from mapreduce.tasks import broadcast
-from mapreduce.usercode.isolation.codestate import CodeState
+from mapreduce.engine.tasks import broadcast
+from mapreduce.engine.usercode.isolation.codestate import CodeState
 
 INLINE = {"runner": "inline"}
 

@@ -14,12 +14,13 @@ import pytest
 import zstandard
 
 from dynamo.errors import DynamoError
-from mapreduce import Dataset, aggregates
+from mapreduce import Dataset
 from mapreduce.data.dicts import dicts_of
 from mapreduce.data.formats.arrow import column_building, columns
 from mapreduce.data.once import Once
-from mapreduce.data.shuffle import blocks
-from mapreduce.snapshots import snapshot
+from mapreduce.engine.shuffle import blocks
+from mapreduce.values import aggregates
+from mapreduce.values.snapshots import snapshot
 
 INLINE = {"runner": "inline"}
 
@@ -218,7 +219,7 @@ def test_the_maps_of_each_step_share_the_bytes_that_stay_uncompressed(tmp_path, 
     distinct = numbers.map(lambda number: lines[number]).distinct(reducers=1)
     stored_bytes = []
     for allowed_bytes in (300_000, 5_000_000):  # a line has 200,000, more than half of the first
-        monkeypatch.setattr("mapreduce.runs.run.UNCOMPRESSED_BYTES", allowed_bytes)
+        monkeypatch.setattr("mapreduce.engine.runs.run.UNCOMPRESSED_BYTES", allowed_bytes)
         result = distinct.write(tmp_path / f"out{allowed_bytes}", **INLINE)
         [part] = tmp_path.glob(f"out{allowed_bytes}/part-*")
         assert part.read_text().split() == sorted(lines)

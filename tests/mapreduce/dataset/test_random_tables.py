@@ -13,9 +13,9 @@ import pytest
 
 from mapreduce import Dataset
 from mapreduce.data.formats.parquet.writing import ParquetEncoder
-from mapreduce.data.shuffle import runs
-from mapreduce.data.shuffle.tables import item_collector, key_ranges
 from mapreduce.dataset import chains, joins, operations
+from mapreduce.engine.shuffle import runs
+from mapreduce.engine.shuffle.tables import item_collector, key_ranges
 from mapreduce.errors import JobError, JobFailed
 from tests import lengths
 

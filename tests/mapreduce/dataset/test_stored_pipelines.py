@@ -2,7 +2,8 @@
 datasets that those releases have persisted. `stored/record.py` has their code.
 
 If a test fails because you have moved or renamed a class or function, add its old name to the
-tables in `mapreduce.usercode.shipping.loading`. Never record a release again to make a test pass.
+tables in `mapreduce.engine.usercode.shipping.loading`. Never record a release again to make a test
+pass.
 """
 
 import json
@@ -16,9 +17,9 @@ import msgspec
 import pytest
 
 from mapreduce.cluster import records
-from mapreduce.jobs.specs import JobSpec
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.usercode.shipping import loading
 from mapreduce.runners.local import inline
-from mapreduce.usercode.shipping import loading
 from tests.integration.releases import VERSIONS
 
 pytestmark = pytest.mark.slow

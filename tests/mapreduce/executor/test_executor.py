@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from mapreduce.data.inputs import Slice, Split
-from mapreduce.jobs import store_keys
+from mapreduce.engine.plan import store_keys
 from tests.mapreduce.bench import Bench, alive
 from tests.mapreduce.task_specs import map_order
 from tests.waiting import DEADLINE_S, wait_until

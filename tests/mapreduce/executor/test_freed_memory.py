@@ -4,7 +4,7 @@ import platform
 
 import pytest
 
-from mapreduce.processes.worker_limits import WorkerLimits
+from mapreduce.engine.processes.worker_limits import WorkerLimits
 from tests.mapreduce.bench import Bench
 
 pytestmark = [

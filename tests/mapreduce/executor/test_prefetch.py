@@ -1,7 +1,6 @@
 """What waits in a worker's queue: short tasks only, and it can be taken back."""
 
-from mapreduce.executor.prefetch import PREFETCH_LIMIT, PrefetchWindow
-from mapreduce.scheduling.events import (
+from mapreduce.engine.scheduling.events import (
     AttemptId,
     AttemptReturned,
     JobStarted,
@@ -9,7 +8,8 @@ from mapreduce.scheduling.events import (
     TaskId,
     WorkerReported,
 )
-from mapreduce.scheduling.scheduler import Scheduler
+from mapreduce.engine.scheduling.scheduler import Scheduler
+from mapreduce.executor.prefetch import PREFETCH_LIMIT, PrefetchWindow
 from tests.mapreduce.bench import Bench
 from tests.waiting import wait_until
 

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from mapreduce.engine.processes import process_tree
+from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.executor.resource_monitor import ResourceMonitor
-from mapreduce.processes import process_tree
-from mapreduce.processes.worker_limits import WorkerLimits
 from tests.waiting import wait_until
 
 

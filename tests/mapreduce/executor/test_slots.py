@@ -8,11 +8,11 @@ from collections.abc import Iterator
 import msgspec
 import pytest
 
-from mapreduce.environments import installations
+from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.executor import executor
 from mapreduce.executor.process import TaskProcess
 from mapreduce.executor.slots import THREAD_COUNTS
-from mapreduce.processes.worker_limits import WorkerLimits
+from mapreduce.features.environments import installations
 from tests.mapreduce.bench import Bench, alive
 from tests.waiting import DEADLINE_S, wait_until
 

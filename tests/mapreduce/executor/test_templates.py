@@ -13,11 +13,11 @@ import psutil
 import pytest
 
 from mapreduce import Dataset
+from mapreduce.engine.plan.specs import Code, JobSpec, SideFile
+from mapreduce.engine.usercode import preloading
 from mapreduce.errors import JobFailed
 from mapreduce.executor import launching
 from mapreduce.executor.templates import imports, stock
-from mapreduce.jobs.specs import Code, JobSpec, SideFile
-from mapreduce.usercode import preloading
 from tests.mapreduce.bench import Bench, alive
 from tests.mapreduce.executor.warm.notebook import Notebook
 from tests.waiting import DEADLINE_S, wait_until
@@ -326,7 +326,7 @@ def test_a_word_count_imports_nothing_of_the_engine_in_its_fork(tmp_path: Path) 
         tmp_path,
         """
         def late(_):
-            from mapreduce.usercode.isolation.installed import _noted_modules as of_template
+            from mapreduce.engine.usercode.isolation.installed import _noted_modules as of_template
             return [name for name in sys.modules.keys() - of_template if name.startswith(ENGINE)]
         ENGINE = "mapreduce.", "dynamo."
         counts = Dataset.read("book.txt").flat_map(str.split).count_by(str.lower)

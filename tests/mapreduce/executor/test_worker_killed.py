@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from mapreduce.processes import killing
+from mapreduce.engine.processes import killing
 from tests.mapreduce.bench import alive, stat
 from tests.mapreduce.sandboxes import needs_bwrap
 from tests.waiting import wait_until
@@ -19,8 +19,8 @@ pytestmark = [
 WORKER = """
 import sys, time
 from pathlib import Path
-from mapreduce.processes import sandbox
-from mapreduce.processes.worker_limits import BindMount, WorkerLimits
+from mapreduce.engine.processes import sandbox
+from mapreduce.engine.processes.worker_limits import BindMount, WorkerLimits
 from tests.mapreduce.bench import Bench
 
 folder, mode = Path(sys.argv[1]), sys.argv[2]

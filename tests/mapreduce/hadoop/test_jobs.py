@@ -12,6 +12,7 @@ import pytest
 
 from examples import hadoop_secondary_sort, hadoop_wordcount
 from mapreduce.api import Context
+from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import BadPair, JobError, JobFailed
 from mapreduce.hadoop import (
     ControlledJob,
@@ -32,7 +33,6 @@ from mapreduce.hadoop import (
 )
 from mapreduce.hadoop.contexts import BATCH_PAIRS, MapContext
 from mapreduce.hadoop.settings import Settings
-from mapreduce.scheduling.events import JobState
 from tests.mapreduce.hadoop.jobs import COUNTS, LINES, Sum, Words, counting, output
 from tests.waiting import wait_until
 

@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 
-from mapreduce.data.portable_hash import partition_of
 from mapreduce.errors import JobError
 from mapreduce.hadoop import (
     BooleanWritable,
@@ -21,6 +20,7 @@ from mapreduce.hadoop import (
     WritableComparable,
 )
 from mapreduce.hadoop.writables import rank_of, reader_of
+from mapreduce.values.portable_hash import partition_of
 
 HELD = {
     "Text": (Text("wal ß"), "wal ß", "wal ß"),

@@ -13,9 +13,9 @@ from click.testing import CliRunner
 
 from dynamo.cli.mapreduce import main
 from mapreduce import Job, Step
-from mapreduce.environments import installers, requirements
-from mapreduce.environments.installations import cache_folder
 from mapreduce.errors import JobError, JobFailed
+from mapreduce.features.environments import installers, requirements
+from mapreduce.features.environments.installations import cache_folder
 from tests.mapreduce.wheels import wheel, without_settings
 from tests.waiting import DEADLINE_S, wait_until
 

@@ -4,12 +4,12 @@ import pytest
 
 from dynamo.store import MemoryStore
 from mapreduce import Job, Mapper
-from mapreduce.jobs import store_keys
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.runners import printed
 from mapreduce.runners.cluster import logs
 from mapreduce.runners.printed import Printed
-from mapreduce.scheduling.events import AttemptId, TaskId
-from tests.mapreduce.report.records import record
+from tests.mapreduce.features.report.records import record
 
 
 class Talkative(Mapper):

@@ -4,7 +4,7 @@ import pytest
 
 from mapreduce import Job
 from tests.mapreduce.battery.jobs.common import Sum, Words
-from tests.mapreduce.data.shuffle.paths import compiled_core
+from tests.mapreduce.engine.shuffle.paths import compiled_core
 
 
 @pytest.mark.slow

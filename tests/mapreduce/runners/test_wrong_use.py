@@ -17,11 +17,11 @@ from dynamo.cli.jobs.job_description import describe
 from mapreduce import Input, Job, Mapper, PartitionReducer, Reducer, Step
 from mapreduce.api import Context
 from mapreduce.cluster import records
+from mapreduce.engine.usercode.shipping import loading, pickling, source_check
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.job import Runner
 from mapreduce.runners.local import inline
 from mapreduce.runners.local import runner as local
-from mapreduce.usercode.shipping import loading, pickling, source_check
 
 
 class Words(Mapper):

@@ -27,7 +27,7 @@ from dynamo.files.catalog import keys, leases, moves, trash
 from dynamo.files.catalog.collector import Collector
 from dynamo.files.manifest import among
 from mapreduce.data.outputs.store import StoreOutput, sweep
-from mapreduce.jobs import store_keys
+from mapreduce.engine.plan import store_keys
 from tests.simulation.files.processes import CHUNK_BYTES, Process, current, virtual
 from tests.simulation.files.stores import Nodes, OneCopy
 

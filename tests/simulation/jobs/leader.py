@@ -16,19 +16,19 @@ import msgspec
 
 from dynamo.errors import DynamoError
 from mapreduce.cluster.master.stored import journal
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import ReduceTask
+from mapreduce.engine.runs import lifecycle, requests, tracker
+from mapreduce.engine.runs.journal_entries import Entry
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.runs.tracker import RunEvent, Tracker
+from mapreduce.engine.scheduling import events
+from mapreduce.engine.scheduling.events import AttemptId, JobState, TaskId
+from mapreduce.engine.scheduling.scheduler import Scheduler
 from mapreduce.errors import JobError, TermOver
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import ReduceTask
-from mapreduce.report.reporter import FullReporter
-from mapreduce.reuse.reuser import Reuser
-from mapreduce.runs import lifecycle, requests, tracker
-from mapreduce.runs.journal_entries import Entry
-from mapreduce.runs.run import Run
-from mapreduce.runs.tracker import RunEvent, Tracker
-from mapreduce.scheduling import events
-from mapreduce.scheduling.events import AttemptId, JobState, TaskId
-from mapreduce.scheduling.scheduler import Scheduler
-from mapreduce.skipping import search
+from mapreduce.features.report.reporter import FullReporter
+from mapreduce.features.reuse.reuser import Reuser
+from mapreduce.features.skipping import search
 from tests.simulation.jobs.messages import Assignment, MapUpdate, Report, ReportReply
 from tests.simulation.jobs.plan import WorkerPlan
 from tests.simulation.jobs.record import Record

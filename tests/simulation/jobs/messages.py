@@ -4,8 +4,13 @@
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from mapreduce.runs.tracker import Assign
-from mapreduce.scheduling.events import AttemptFailed, AttemptId, AttemptReturned, AttemptSucceeded
+from mapreduce.engine.runs.tracker import Assign
+from mapreduce.engine.scheduling.events import (
+    AttemptFailed,
+    AttemptId,
+    AttemptReturned,
+    AttemptSucceeded,
+)
 
 AttemptOutcome = AttemptSucceeded | AttemptFailed | AttemptReturned
 """The end of an attempt, as its worker reports it."""

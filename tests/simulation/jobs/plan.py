@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 from random import Random
 
 from mapreduce.data.inputs import InputSpec
-from mapreduce.jobs.specs import JobSpec, Read, StepSpec
+from mapreduce.engine.plan.specs import JobSpec, Read, StepSpec
 
 TROUBLE_S = 25.0
 """How long the trouble lasts. After it everything works, and all remaining jobs must end."""

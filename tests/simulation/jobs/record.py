@@ -13,12 +13,12 @@ from dynamo.errors import DynamoError
 from mapreduce.cluster import records
 from mapreduce.cluster.master.stored import saved_subjobs, takeover
 from mapreduce.data.slices import Slice, Split
+from mapreduce.engine.runs import requests
+from mapreduce.engine.runs.procedures import Request
+from mapreduce.engine.runs.run import End, Run
+from mapreduce.engine.runs.subjob import Layout, Subjob, TaskTables
+from mapreduce.engine.scheduling.events import AttemptId, JobState
 from mapreduce.errors import TermOver
-from mapreduce.runs import requests
-from mapreduce.runs.procedures import Request
-from mapreduce.runs.run import End, Run
-from mapreduce.runs.subjob import Layout, Subjob, TaskTables
-from mapreduce.scheduling.events import AttemptId, JobState
 from tests.simulation.jobs.plan import JobPlan
 from tests.simulation.jobs.rules import check
 from tests.simulation.jobs.work import COUNTERS, evaluate, writer_of

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from typing import TYPE_CHECKING
 
-from mapreduce.jobs.store_keys import run_of
-from mapreduce.scheduling.events import (
+from mapreduce.engine.plan.store_keys import run_of
+from mapreduce.engine.scheduling.events import (
     Action,
     AttemptFailed,
     AttemptId,
@@ -36,7 +36,7 @@ from mapreduce.scheduling.events import (
     WorkerLost,
     WorkerReported,
 )
-from mapreduce.scheduling.scheduler import Scheduler
+from mapreduce.engine.scheduling.scheduler import Scheduler
 from tests.simulation.jobs.shares import Shares
 
 if TYPE_CHECKING:

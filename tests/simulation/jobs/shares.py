@@ -10,9 +10,9 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
-from mapreduce.jobs.store_keys import run_of
-from mapreduce.scheduling import events
-from mapreduce.scheduling.events import AttemptId, JobStarted, TaskId
+from mapreduce.engine.plan.store_keys import run_of
+from mapreduce.engine.scheduling import events
+from mapreduce.engine.scheduling.events import AttemptId, JobStarted, TaskId
 
 if TYPE_CHECKING:
     from tests.simulation.jobs.world import World

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from mapreduce.runs import requests, tracker
+from mapreduce.engine.runs import requests, tracker
 from tests.simulation.jobs.leader import Leader
 
 if TYPE_CHECKING:

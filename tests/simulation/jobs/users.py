@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from mapreduce.jobs import store_keys
-from mapreduce.runs.lifecycle import Kill, Pause
-from mapreduce.scheduling.events import TaskId, TaskKilled
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.runs.lifecycle import Kill, Pause
+from mapreduce.engine.scheduling.events import TaskId, TaskKilled
 from tests.simulation.jobs.plan import JobPlan
 from tests.simulation.jobs.record import Record
 

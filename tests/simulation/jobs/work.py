@@ -13,9 +13,10 @@ import msgspec
 from msgspec.structs import replace
 
 from dynamo.store import VALUE_LIMIT_BYTES
-from mapreduce.data import outputs, pieces
-from mapreduce.outcomes import FullResult
-from mapreduce.scheduling.events import AttemptId, TaskId
+from mapreduce.data import outputs
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
+from mapreduce.engine.shuffle import pieces
+from mapreduce.features.outcomes import FullResult
 from tests.simulation.jobs.plan import StepPlan
 
 BAD = -1

@@ -11,7 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from mapreduce.scheduling.events import (
+from mapreduce.engine.scheduling.events import (
     AttemptFailed,
     AttemptId,
     AttemptReturned,

@@ -14,10 +14,10 @@ from random import Random
 from typing import Any, NamedTuple
 
 from dynamo.store import MemoryStore
-from mapreduce.jobs import store_keys
-from mapreduce.outcomes import FullResult
-from mapreduce.scheduling.events import AttemptId, JobStarted
-from mapreduce.scheduling.scheduler import Policy, Scheduler
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.scheduling.events import AttemptId, JobStarted
+from mapreduce.engine.scheduling.scheduler import Policy, Scheduler
+from mapreduce.features.outcomes import FullResult
 from tests.simulation.jobs.leader import Leader
 from tests.simulation.jobs.messages import Assignment
 from tests.simulation.jobs.plan import JobPlan, Plan, StepPlan

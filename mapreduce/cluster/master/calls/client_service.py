@@ -13,7 +13,6 @@ import msgspec
 
 from dynamo.errors import CorruptData, DynamoError
 from dynamo.net.transport.access import caller
-from mapreduce.checks import can_load, check_python, check_requests
 from mapreduce.cluster import records
 from mapreduce.cluster.master.calls import replacement
 from mapreduce.cluster.master.calls.control import Control
@@ -23,12 +22,13 @@ from mapreduce.cluster.master.run_driver import RunDriver
 from mapreduce.cluster.master.stored import runs
 from mapreduce.cluster.records import JobRecord
 from mapreduce.data.locations import is_url
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.runs.procedures import carry_out
+from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobError
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import JobSpec
-from mapreduce.reuse import preview
-from mapreduce.runs.procedures import carry_out
-from mapreduce.scheduling.events import JobState
+from mapreduce.features.checks import can_load, check_python, check_requests
+from mapreduce.features.reuse import preview
 
 login: ContextVar[str] = ContextVar("login", default="")
 """The login name that came with the job of the current call, in its greenlet."""

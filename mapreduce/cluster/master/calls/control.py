@@ -9,14 +9,14 @@ from mapreduce.cluster import records
 from mapreduce.cluster.master.calls import queries
 from mapreduce.cluster.records import JobRecord
 from mapreduce.data.locations import paths_in_store
+from mapreduce.engine.runs import lifecycle
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.runs.tracker import RunEvent
+from mapreduce.engine.scheduling import events
+from mapreduce.engine.scheduling.events import JobState, TaskId
+from mapreduce.engine.scheduling.tasknames import parse_task
 from mapreduce.errors import JobError
-from mapreduce.reuse.cluster.eviction import Cleared
-from mapreduce.runs import lifecycle
-from mapreduce.runs.run import Run
-from mapreduce.runs.tracker import RunEvent
-from mapreduce.scheduling import events
-from mapreduce.scheduling.events import JobState, TaskId
-from mapreduce.scheduling.tasknames import parse_task
+from mapreduce.features.reuse.cluster.eviction import Cleared
 
 
 class Control(queries.Queries):

@@ -5,9 +5,9 @@ from typing import NamedTuple, cast
 from gevent.event import Event
 
 from mapreduce.cluster.messages import Report, ReportReply
+from mapreduce.engine.plan.specs import MapOutputUpdate, SubjobSpec, Task
+from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.executor.messages import AnyTask
-from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, Task
-from mapreduce.scheduling.events import AttemptId
 
 
 class _Sent(NamedTuple):

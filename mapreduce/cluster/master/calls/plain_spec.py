@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from dynamo.errors import RequestError
-from mapreduce.jobs.specs import JobSpec, StepSpec
+from mapreduce.engine.plan.specs import JobSpec, StepSpec
 
 _SHORT_FIELDS = (*StepSpec.__struct_fields__, "input_format")
 """What the short forms add to the fields of a job."""

@@ -13,10 +13,10 @@ from mapreduce.cluster.master import live_record
 from mapreduce.cluster.master.dispatcher import Dispatcher
 from mapreduce.cluster.messages import HOLD_S
 from mapreduce.cluster.records import JobRecord
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.scheduling.status import Scoreboard, WorkerStatus
 from mapreduce.errors import JobError
-from mapreduce.runs.run import Run
-from mapreduce.scheduling.events import JobState
-from mapreduce.scheduling.status import Scoreboard, WorkerStatus
 
 POLL_S = 0.05
 WORKERS_WAIT_S = 2.0
@@ -102,7 +102,7 @@ class Queries:
 
     def history(self, name: str) -> list[JobRecord]:
         """The records of a job's runs that have ended, the newest first. The times of their tasks
-        are in the store: see `mapreduce.jobs.store_keys`."""
+        are in the store: see `mapreduce.engine.plan.store_keys`."""
         self._known(name)
         return self._blocking(history.runs, self._store, name)
 

@@ -19,11 +19,11 @@ from dynamo.errors import CorruptData, DynamoError
 from dynamo.store import Store
 from mapreduce.cluster import history, records
 from mapreduce.cluster.records import JobRecord
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.usercode.shipping import sidefiles
 from mapreduce.errors import JobError
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import JobSpec
-from mapreduce.scheduling.events import JobState
-from mapreduce.usercode.shipping import sidefiles
 
 log = logging.getLogger("mapreduce.master")
 

@@ -15,11 +15,11 @@ from dynamo.net.transport.access import connection
 from mapreduce.cluster.master.calls.mailbox import Mailbox
 from mapreduce.cluster.master.dispatcher import Dispatcher
 from mapreduce.cluster.messages import HOLD_S, Report, ReportReply
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import is_early
+from mapreduce.engine.scheduling import events
 from mapreduce.errors import TermOver
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import is_early
-from mapreduce.outcomes import Outcome
-from mapreduce.scheduling import events
+from mapreduce.features.outcomes import Outcome
 
 SESSION_TIMEOUT_S = 2.0
 """A second process with the name of a worker that has reported within this time is rejected. A

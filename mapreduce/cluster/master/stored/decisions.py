@@ -25,11 +25,11 @@ from mapreduce.cluster.consensus.election import Election, Undecided
 from mapreduce.cluster.master.outages import retry
 from mapreduce.cluster.master.stored import journal
 from mapreduce.cluster.master.threads import Threads
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.runs.requests import Commit, Decision
+from mapreduce.engine.runs.run import End, Run
+from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobError
-from mapreduce.jobs import store_keys
-from mapreduce.runs.requests import Commit, Decision
-from mapreduce.runs.run import End, Run
-from mapreduce.scheduling.events import JobState
 
 ERROR_CHARACTERS = 8_000
 """Only this much of an error is replicated; the job's record has all of it."""

@@ -30,11 +30,11 @@ from dynamo.store import Store
 from mapreduce.cluster.consensus.election import RESIGN_S
 from mapreduce.cluster.master.outages import is_outage, retry
 from mapreduce.cluster.master.threads import Threads
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.runs.journal_entries import Entry
+from mapreduce.engine.scheduling.events import AttemptWon, FailureCounted, JournalFailed, OutputLost
 from mapreduce.errors import JobError
-from mapreduce.jobs import store_keys
-from mapreduce.outcomes import FullResult, too_large
-from mapreduce.runs.journal_entries import Entry
-from mapreduce.scheduling.events import AttemptWon, FailureCounted, JournalFailed, OutputLost
+from mapreduce.features.outcomes import FullResult, too_large
 
 log = logging.getLogger("mapreduce.master")
 

@@ -1,4 +1,5 @@
-"""The parts that are written again so that an output has one schema (`mapreduce.runs.schemas`).
+"""The parts that are written again so that an output has one schema
+(`mapreduce.engine.runs.schemas`).
 
 Every leader must publish the same parts. So their list is stored as a file without a path, whose
 manifest is in the decision to commit. The sweep after the run deletes it with all unused parts.
@@ -11,9 +12,9 @@ import msgspec
 from dynamo import files
 from dynamo.store import Store
 from mapreduce.data.outputs import Part
-from mapreduce.jobs.specs import RewriteTask
-from mapreduce.runs import schemas
-from mapreduce.runs.run import Run
+from mapreduce.engine.plan.specs import RewriteTask
+from mapreduce.engine.runs import schemas
+from mapreduce.engine.runs.run import Run
 
 
 def begin(

@@ -1,7 +1,7 @@
 """Runs of jobs in the store: what a master does before a run, at its commit, and after its end.
 
-Everything here blocks on the store, so the master calls it in threads. `mapreduce.runs.lifecycle`
-decides when.
+Everything here blocks on the store, so the master calls it in threads.
+`mapreduce.engine.runs.lifecycle` decides when.
 """
 
 import contextlib
@@ -19,17 +19,17 @@ from mapreduce.data.locations import KEYS, is_url
 from mapreduce.data.outputs import turns
 from mapreduce.data.outputs.store import sweep as sweep_store
 from mapreduce.data.parallel import in_parallel
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.specs import JobSpec, TaskResult
+from mapreduce.engine.runs import effects, named_files, tables
+from mapreduce.engine.runs.requests import Publish
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.runs.subjob import Subjob, TaskTables
+from mapreduce.engine.scheduling.events import AttemptId, JobState
 from mapreduce.errors import InputChanged, JobFailed, OutputExists, TermOver
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.notes import Note
-from mapreduce.jobs.specs import JobSpec, TaskResult
-from mapreduce.reuse.cluster import eviction
-from mapreduce.reuse.cluster.entries import has_cached
-from mapreduce.runs import effects, named_files, tables
-from mapreduce.runs.requests import Publish
-from mapreduce.runs.run import Run
-from mapreduce.runs.subjob import Subjob, TaskTables
-from mapreduce.scheduling.events import AttemptId, JobState
+from mapreduce.features.reuse.cluster import eviction
+from mapreduce.features.reuse.cluster.entries import has_cached
 
 COMMIT_TRIES = 3
 

@@ -11,12 +11,12 @@ import msgspec
 from dynamo.store import Store
 from mapreduce.cluster.master.stored import journal
 from mapreduce.data.inputs import Split
-from mapreduce.jobs import store_keys
-from mapreduce.outcomes import FullResult
-from mapreduce.report.reporter import FullSubjobResult
-from mapreduce.runs.listings import Listed
-from mapreduce.runs.run import Run
-from mapreduce.runs.subjob import Subjob, SubjobResult, WholeSubjob
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.runs.listings import Listed
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.runs.subjob import Subjob, SubjobResult, WholeSubjob
+from mapreduce.features.outcomes import FullResult
+from mapreduce.features.report.reporter import FullSubjobResult
 
 
 class RunFlags(msgspec.Struct, frozen=True):

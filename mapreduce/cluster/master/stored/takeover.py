@@ -2,7 +2,7 @@
 
 It reads the job's record, the results of the subjobs that have finished, and the splits and
 journals of those that have begun. Tasks that are done in a journal don't run again. Workers report
-the attempts that are still running. `mapreduce.runs.lifecycle` has the order of all this.
+the attempts that are still running. `mapreduce.engine.runs.lifecycle` has the order of all this.
 
 The store has the names of the live workers too. A new leader assigns no task of a running job
 before all of these have reported what they run. Without the list it would have to wait for a fixed
@@ -20,11 +20,11 @@ from dynamo.errors import CorruptData, DynamoError
 from dynamo.store import Store
 from mapreduce.cluster.master.stored import journal, saved_subjobs
 from mapreduce.cluster.master.threads import Threads
-from mapreduce.jobs import store_keys
-from mapreduce.runs import effects
-from mapreduce.runs.requests import Decision, StoredRun, StoredSubjob
-from mapreduce.runs.run import Run
-from mapreduce.scheduling.status import WorkerStatus
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.runs import effects
+from mapreduce.engine.runs.requests import Decision, StoredRun, StoredSubjob
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.scheduling.status import WorkerStatus
 
 WORKERS_CHECK_S = 2.0
 """How often changes of the live workers are stored. A new leader has heard of all workers before

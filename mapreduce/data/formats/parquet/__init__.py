@@ -13,11 +13,12 @@ the extra "parquet".
               two columns the value is a list, tuple or dict with the fields after the key. With
               keys=no all columns are from the value; by default those of a dict are its fields.
               types=string,int64,... sets the types of the columns (`column_types`), and
-              types=input prefers those of the input (`mapreduce.tasks.output_types`); otherwise
-              the values determine them. A value that would not be read back unchanged is refused.
+              types=input prefers those of the input (`mapreduce.engine.tasks.output_types`);
+              otherwise the values determine them. A value that would not be read back unchanged is
+              refused.
 
-`compress` is the codec inside the file. Files can't be concatenated. `mapreduce.runs.schemas` gives
-all parts of an output one schema.
+`compress` is the codec inside the file. Files can't be concatenated.
+`mapreduce.engine.runs.schemas` gives all parts of an output one schema.
 """
 
 from dataclasses import dataclass

@@ -11,7 +11,7 @@ import pytest
 
 from mapreduce.cluster.launch import processes
 from mapreduce.cluster.launch.processes import Process
-from mapreduce.processes import killing
+from mapreduce.engine.processes import killing
 from tests.waiting import wait_until
 
 SLEEPER = "import signal; print('ready', flush=True); signal.pause()"

@@ -5,7 +5,7 @@ import pytest
 from dynamo.config import load
 from dynamo.errors import ConfigError
 from mapreduce.cluster.launch.worker_resources import declared
-from mapreduce.processes.worker_limits import WorkerLimits
+from mapreduce.engine.processes.worker_limits import WorkerLimits
 
 GIB = 1 << 30
 MACHINE = WorkerLimits(cpus=16, memory_bytes=64 * GIB, gpu_devices=("4", "5", "6"))

@@ -22,9 +22,9 @@ from mapreduce.cluster.master.dispatcher import Dispatcher
 from mapreduce.cluster.master.leadership import Term
 from mapreduce.cluster.messages import Report, ReportReply
 from mapreduce.data.outputs.store import StoreOutput
-from mapreduce.outcomes import FullResult, Outcome
-from mapreduce.scheduling.events import AttemptId, TaskId
-from mapreduce.scheduling.scheduler import Policy
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
+from mapreduce.engine.scheduling.scheduler import Policy
+from mapreduce.features.outcomes import FullResult, Outcome
 from tests.waiting import DEADLINE_S, yield_until
 
 SOURCE = b"class MyMapper: ...\nclass MyReducer: ..."

@@ -7,8 +7,8 @@ import pytest
 
 from dynamo.net.client import Client
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
-from mapreduce.jobs import store_keys
-from mapreduce.runs import piece_deletion
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.runs import piece_deletion
 from tests.dynamo.net.client.test_client import kill
 from tests.dynamo.net.conftest import addresses, running
 from tests.waiting import DEADLINE_S, wait_until

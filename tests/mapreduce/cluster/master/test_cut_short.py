@@ -15,8 +15,8 @@ from dynamo.errors import DynamoError, Unreachable
 from dynamo.store import MemoryStore, Reading, Store, Written
 from mapreduce.cluster import records
 from mapreduce.cluster.master.leadership import Term
+from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobError
-from mapreduce.scheduling.events import JobState
 from tests.mapreduce.cluster.master.succession import (
     SOURCE,
     Succession,

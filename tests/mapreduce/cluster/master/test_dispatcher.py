@@ -23,11 +23,11 @@ from mapreduce.cluster.messages import Report, ReportReply
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.data.outputs.url import UrlOutput
+from mapreduce.engine.scheduling.events import AttemptId, FailureCounted, JobState, TaskId, Tick
+from mapreduce.engine.tasks.progress import AttemptProgress
 from mapreduce.errors import JobError
-from mapreduce.outcomes import FullResult, Outcome
+from mapreduce.features.outcomes import FullResult, Outcome
 from mapreduce.runners.cluster.handle import JobHandle
-from mapreduce.scheduling.events import AttemptId, FailureCounted, JobState, TaskId, Tick
-from mapreduce.tasks.progress import AttemptProgress
 from tests.mapreduce.specs import job_spec
 from tests.waiting import DEADLINE_S, yield_until
 

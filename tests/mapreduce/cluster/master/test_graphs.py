@@ -8,7 +8,7 @@ import pytest
 from dynamo import files
 from dynamo.cli.jobs.job_description import describe
 from dynamo.cli.views import job_view
-from mapreduce.report.record import of_reply
+from mapreduce.features.report.record import of_reply
 from mapreduce.runners.local import inline
 from tests.mapreduce.cluster.serving import Cluster
 from tests.waiting import wait_until

@@ -9,9 +9,9 @@ import pytest
 from dynamo import files
 from mapreduce.cluster import inline_output, records
 from mapreduce.data.outputs.store import StoreOutput
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobError
-from mapreduce.jobs import store_keys
-from mapreduce.scheduling.events import JobState
 from tests.mapreduce.cluster.master.succession import (
     SOURCE,
     Gated,

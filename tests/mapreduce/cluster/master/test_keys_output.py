@@ -12,13 +12,13 @@ from dynamo.net.server import permissions
 from dynamo.store import MemoryStore
 from mapreduce import Dataset, Job
 from mapreduce.data.outputs import keys
+from mapreduce.engine.scheduling.events import AttemptId, JobState
 from mapreduce.errors import BadRecord, JobError
-from mapreduce.outcomes import FullResult, Outcome
-from mapreduce.report import stages
-from mapreduce.report.record import as_status
+from mapreduce.features.outcomes import FullResult, Outcome
+from mapreduce.features.report import stages
+from mapreduce.features.report.record import as_status
 from mapreduce.runners import bars
 from mapreduce.runners.cluster import notebook
-from mapreduce.scheduling.events import AttemptId, JobState
 from tests.mapreduce.cluster.master.stored.test_takeover import begin, state
 from tests.mapreduce.cluster.master.succession import (
     SOURCE,
@@ -43,7 +43,7 @@ class GatedBatches(Gated):
 @pytest.fixture
 def store(monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.02)
-    monkeypatch.setattr("mapreduce.runs.lifecycle.LATE_CLEANUP_S", 0.0)
+    monkeypatch.setattr("mapreduce.engine.runs.lifecycle.LATE_CLEANUP_S", 0.0)
     monkeypatch.setattr("dynamo.files.writing.SMALL_BYTES", -1)  # so that leftovers have chunks
     store = with_texts(GatedBatches())
     yield store
@@ -191,7 +191,7 @@ def test_the_number_of_reducers_survives_a_takeover(store, tmp_path, monkeypatch
     with succession(store, tmp_path) as masters:
         term, _ = begin(masters, TaskServer(), reducers="auto", split_bytes=None)
         assert term.requests.job_status("wc").reduce.total == 2
-        monkeypatch.setattr("mapreduce.jobs.auto_reducers.for_size", lambda size: 5)
+        monkeypatch.setattr("mapreduce.engine.plan.auto_reducers.for_size", lambda size: 5)
         second = masters.lead()
         yield_until(lambda: second.requests.job_status("wc").takeovers, "the takeover")
         yield_until(lambda: second.requests.job_status("wc").map.total, "the tasks")

@@ -19,10 +19,10 @@ import zerorpc
 from dynamo import files
 from dynamo.errors import Unreachable
 from mapreduce.cluster.connection import Connection
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.usercode.shipping import source_check
 from mapreduce.errors import JobError
-from mapreduce.jobs import store_keys
 from mapreduce.runners.local import inline
-from mapreduce.usercode.shipping import source_check
 from tests.mapreduce.cluster.serving import Cluster
 from tests.mapreduce.specs import job_spec
 from tests.waiting import DEADLINE_S, wait_until

@@ -5,8 +5,8 @@ from msgspec.structs import replace
 
 from dynamo.errors import Unreachable
 from mapreduce.data.outputs.store import StoreOutput
-from mapreduce.outcomes import FullResult, Outcome
-from mapreduce.scheduling.events import JobState
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.features.outcomes import FullResult, Outcome
 from tests.mapreduce.cluster.master.succession import SOURCE, TaskServer, output
 from tests.mapreduce.cluster.master.test_cut_short import SPEC, cut, has_closed
 from tests.mapreduce.cluster.master.test_last_good_output import masters  # noqa: F401

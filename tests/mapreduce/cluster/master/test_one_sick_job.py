@@ -11,8 +11,8 @@ from mapreduce.cluster import records
 from mapreduce.cluster.connection import PATIENCE_S
 from mapreduce.cluster.master import abandoned, dispatcher, run_driver
 from mapreduce.cluster.master.stored import takeover
-from mapreduce.outcomes import FullResult, Outcome
-from mapreduce.scheduling.events import JobState, Tick
+from mapreduce.engine.scheduling.events import JobState, Tick
+from mapreduce.features.outcomes import FullResult, Outcome
 from tests.mapreduce.cluster.master.succession import (
     SOURCE,
     TaskServer,

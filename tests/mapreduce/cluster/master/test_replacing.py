@@ -10,10 +10,10 @@ from dynamo.errors import QuorumFailed
 from dynamo.store import MemoryStore
 from mapreduce.cluster import records
 from mapreduce.cluster.master.calls import replacement
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import SideFile
+from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import OutputExists
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import SideFile
-from mapreduce.scheduling.events import JobState
 from tests.mapreduce.specs import job_spec
 
 CODE = b"class MyMapper: ...\nclass MyReducer: ..."

@@ -4,8 +4,8 @@ import pytest
 
 from mapreduce.cluster import history
 from mapreduce.cluster.history import PastTask
+from mapreduce.engine.plan import store_keys
 from mapreduce.errors import JobError
-from mapreduce.jobs import store_keys
 from tests.mapreduce.cluster.serving import Cluster
 from tests.mapreduce.cluster.test_cluster import (
     WORDCOUNT,

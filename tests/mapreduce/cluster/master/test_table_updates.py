@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from dynamo.store import MemoryStore
+from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobError, OutputExists, TermOver
-from mapreduce.scheduling.events import JobState
 from tests.mapreduce.cluster.master.succession import (
     SOURCE,
     Gated,

@@ -10,18 +10,18 @@ from mapreduce.cluster.master import live_record
 from mapreduce.cluster.master.calls import queries
 from mapreduce.cluster.master.calls.client_service import ClientService
 from mapreduce.data.inputs import Split
-from mapreduce.outcomes import FullResult
-from mapreduce.runs.lifecycle import Begin
-from mapreduce.runs.run import Run
-from mapreduce.runs.subjob import Layout
-from mapreduce.runs.tracker import RunEvent, Tracker
-from mapreduce.scheduling.events import (
+from mapreduce.engine.runs.lifecycle import Begin
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.runs.subjob import Layout
+from mapreduce.engine.runs.tracker import RunEvent, Tracker
+from mapreduce.engine.scheduling.events import (
     AttemptId,
     AttemptSucceeded,
     TaskId,
     WorkerReported,
 )
-from mapreduce.scheduling.scheduler import Scheduler
+from mapreduce.engine.scheduling.scheduler import Scheduler
+from mapreduce.features.outcomes import FullResult
 from tests.mapreduce.specs import job_spec
 
 SUMMING_S = 0.03

@@ -17,14 +17,14 @@ from mapreduce.cluster.master.leadership import Leadership
 from mapreduce.cluster.master.server import CALL_LIMIT_BYTES
 from mapreduce.cluster.messages import FINISHED_BYTES, OUTCOME_BYTES, ReportReply
 from mapreduce.cluster.worker import fitness, joining
-from mapreduce.outcomes import FullResult, Outcome
-from mapreduce.processes import scratch
-from mapreduce.processes.worker_limits import UNLIMITED
-from mapreduce.scheduling.events import JobState
+from mapreduce.engine.processes import scratch
+from mapreduce.engine.processes.worker_limits import UNLIMITED
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.features.outcomes import FullResult, Outcome
 from tests.mapreduce.bench import Bench
 from tests.mapreduce.cluster.serving import OneNode
 from tests.mapreduce.cluster.worker.test_worker import SOURCE, TEXT, Played, served, working
-from tests.mapreduce.scheduling.helpers import map_attempt
+from tests.mapreduce.engine.scheduling.helpers import map_attempt
 from tests.mapreduce.specs import job_spec
 from tests.waiting import yield_until
 

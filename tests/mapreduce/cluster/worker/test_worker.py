@@ -20,10 +20,10 @@ from mapreduce.cluster.master.leadership import Leadership
 from mapreduce.cluster.master.server import CALL_LIMIT_BYTES
 from mapreduce.cluster.messages import ReportReply
 from mapreduce.cluster.worker.server import TaskServer
-from mapreduce.jobs import specs
+from mapreduce.engine.plan import specs
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.scheduling.policy import Policy
 from mapreduce.runners.local.folderstore import FolderStore
-from mapreduce.scheduling.events import JobState
-from mapreduce.scheduling.policy import Policy
 from tests.mapreduce.cluster.serving import OneNode
 from tests.mapreduce.specs import job_spec
 from tests.waiting import FOREVER_S, yield_until

@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mapreduce.canonical import comparable
-from mapreduce.data import portable_hash
 from mapreduce.data.columnar import arrays, folds, groups, hashing
 from mapreduce.data.columnar.tables import ItemTable, Same
+from mapreduce.values import portable_hash
+from mapreduce.values.canonical import comparable
 
 VALUES = [
     st.booleans(),

@@ -5,9 +5,9 @@ import pytest
 from dynamo.store import MemoryStore
 from mapreduce.data import inputs
 from mapreduce.data.inputs import InputSpec, keys
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.errors import InputMissing, JobError
-from mapreduce.jobs import store_keys
-from mapreduce.scheduling.events import AttemptId, TaskId
 from tests.mapreduce.data.inputs.places import StorePlace
 
 

@@ -10,10 +10,10 @@ from mapreduce import Dataset
 from mapreduce.data import inputs
 from mapreduce.data.inputs import InputSpec, splits
 from mapreduce.data.inputs.sources import Extent, InputFile
+from mapreduce.engine.runs import effects
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.runs.subjob import Layout
 from mapreduce.runners.local.one_worker import scheduler
-from mapreduce.runs import effects
-from mapreduce.runs.run import Run
-from mapreduce.runs.subjob import Layout
 from tests.mapreduce.specs import job_spec
 
 MIB, GIB = 1 << 20, 1 << 30

@@ -12,8 +12,9 @@ from hypothesis import strategies as st
 
 from dynamo import files
 from dynamo.store import MemoryStore
-from mapreduce.data import formats, inputs, sampling
+from mapreduce.data import formats, inputs
 from mapreduce.data.inputs import InputSpec
+from mapreduce.engine.shuffle import sampling
 from tests import lengths
 
 KIB, MIB = 1 << 10, 1 << 20

@@ -18,17 +18,18 @@ from dynamo.cli.mapreduce import main
 from dynamo.errors import ConfigError
 from dynamo.net.client import Client
 from examples import hadoop_wordcount, wordcount
-from mapreduce import Cluster, Job, Mapper, Reducer, Step, checks
+from mapreduce import Cluster, Job, Mapper, Reducer, Step
 from mapreduce.cluster.records import work_folder
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.runs.run import step_folder
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.scheduling.tasknames import parse_task
+from mapreduce.engine.usercode.shipping import loading
 from mapreduce.errors import JobError, JobFailed
-from mapreduce.jobs.specs import JobSpec
-from mapreduce.report.record import of_reply
+from mapreduce.features import checks
+from mapreduce.features.report.record import of_reply
 from mapreduce.runners.cluster.handle import JobHandle
 from mapreduce.runners.cluster.replay import replay
-from mapreduce.runs.run import step_folder
-from mapreduce.scheduling.events import JobState
-from mapreduce.scheduling.tasknames import parse_task
-from mapreduce.usercode.shipping import loading
 from tests.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow

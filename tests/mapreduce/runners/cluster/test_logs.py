@@ -5,12 +5,12 @@ from collections.abc import Iterator
 import pytest
 
 from dynamo.store import MemoryStore
-from mapreduce.jobs import store_keys
-from mapreduce.report.record import JobRecord
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
+from mapreduce.features.report.record import JobRecord
 from mapreduce.runners.cluster import logs
 from mapreduce.runners.cluster.logs import Log
-from mapreduce.scheduling.events import AttemptId, TaskId
-from tests.mapreduce.report.records import record
+from tests.mapreduce.features.report.records import record
 
 
 def key(kind: str, index: int, step: int = 1) -> str:

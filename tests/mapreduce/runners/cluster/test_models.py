@@ -9,8 +9,8 @@ import pytest
 from dynamo import files
 from dynamo.net.client import Client
 from mapreduce import Job
-from tests.mapreduce.usercode.isolation import model_job
-from tests.mapreduce.usercode.service import ANSWERS, TEXT, WORDS, Asks, serving
+from tests.mapreduce.engine.usercode.isolation import model_job
+from tests.mapreduce.engine.usercode.service import ANSWERS, TEXT, WORDS, Asks, serving
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow

@@ -6,9 +6,9 @@ from html.parser import HTMLParser
 
 import msgspec
 
-from mapreduce.report.record import JobRecord, StageRecord
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.features.report.record import JobRecord, StageRecord
 from mapreduce.runners.cluster import notebook
-from mapreduce.scheduling.events import JobState
 
 RECORD = JobRecord(
     name="wc",

@@ -6,7 +6,7 @@ import pytest
 
 from dynamo.errors import BatchFailed, Unreachable
 from mapreduce.runners.cluster import outages, polling
-from tests.mapreduce.report.records import record
+from tests.mapreduce.features.report.records import record
 from tests.waiting import FOREVER_S
 
 

@@ -13,12 +13,12 @@ import pytest
 from mapreduce import Dataset, Job, Mapper, Reducer, Step
 from mapreduce.api import Pair
 from mapreduce.data import formats
-from mapreduce.data.ordering import PLAIN
-from mapreduce.data.portable_hash import partition_of
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.scheduling.status import JobStatus
+from mapreduce.engine.shuffle.ordering import PLAIN
 from mapreduce.errors import InputMissing, JobError, JobFailed, OutputExists
 from mapreduce.job import Runner
-from mapreduce.scheduling.events import JobState
-from mapreduce.scheduling.status import JobStatus
+from mapreduce.values.portable_hash import partition_of
 from tests import lengths
 from tests.waiting import DEADLINE_S, wait_until
 
@@ -225,7 +225,7 @@ def test_local_fails_with_the_user_s_traceback_and_leaves_nothing(tmp_path: Path
     assert caught.value.state == "failed"
     assert "ZeroDivisionError: division by zero" in caught.value.error
     assert "in map" in caught.value.error
-    assert "mapreduce/tasks" not in caught.value.error
+    assert "mapreduce/engine/tasks" not in caught.value.error
     assert not (tmp_path / "out").exists()
 
 

@@ -10,16 +10,16 @@ from pathlib import Path
 import pytest
 
 from mapreduce import Job, Mapper, Reducer
-from mapreduce.data.pieces import Piece
-from mapreduce.data.shuffle import grouped
-from mapreduce.data.shuffle.pairs.collector import Collector
-from mapreduce.data.shuffle.partitioning import Partitioning
-from mapreduce.data.shuffle.piece_writer import PieceWriter
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
+from mapreduce.engine.shuffle import grouped
+from mapreduce.engine.shuffle.pairs.collector import Collector
+from mapreduce.engine.shuffle.partitioning import Partitioning
+from mapreduce.engine.shuffle.piece_writer import PieceWriter
+from mapreduce.engine.shuffle.pieces import Piece
+from mapreduce.engine.tasks.piece_store import PieceSink, make_fetch
 from mapreduce.errors import PieceLost
-from mapreduce.jobs import store_keys
 from mapreduce.runners.local.packstore import PackStore
-from mapreduce.scheduling.events import AttemptId, TaskId
-from mapreduce.tasks.piece_store import PieceSink, make_fetch
 
 MAPS, REDUCERS = 20, 30
 

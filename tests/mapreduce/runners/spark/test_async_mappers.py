@@ -5,10 +5,10 @@ from collections import Counter
 import pytest
 
 from mapreduce import Job, Mapper, Step
+from mapreduce.engine.plan.options import CONCURRENCY
 from mapreduce.errors import JobError
-from mapreduce.jobs.options import CONCURRENCY
 from mapreduce.runners.spark import context
-from tests.mapreduce.usercode.service import ANSWERS, TEXT, WORDS, Asks, serving
+from tests.mapreduce.engine.usercode.service import ANSWERS, TEXT, WORDS, Asks, serving
 from tests.spark import needs_spark, stop_java
 
 pytestmark = [pytest.mark.slow, needs_spark]

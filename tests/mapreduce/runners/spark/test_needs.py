@@ -7,8 +7,8 @@ import sys
 import pytest
 
 from mapreduce import Job
+from mapreduce.engine.plan.specs import JobSpec, StepSpec
 from mapreduce.errors import JobError
-from mapreduce.jobs.specs import JobSpec, StepSpec
 from mapreduce.runners.spark import context
 from tests.mapreduce.wheels import wheel
 from tests.spark import needs_spark

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from mapreduce.data.inputs import Slice, Split
+from mapreduce.engine.plan.specs import JobSpec, MapTask, StepSpec
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.errors import JobError
-from mapreduce.jobs.specs import JobSpec, MapTask, StepSpec
 from mapreduce.runners.spark import context as spark_context
 from mapreduce.runners.spark import tasks as spark_tasks
-from mapreduce.scheduling.events import AttemptId, TaskId
 from tests import spark
 from tests.mapreduce import s3
 from tests.waiting import DEADLINE_S, wait_until

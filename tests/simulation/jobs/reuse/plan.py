@@ -7,7 +7,7 @@ from typing import Literal
 import msgspec
 
 from mapreduce.data.inputs import InputSpec
-from mapreduce.jobs.specs import JobSpec
+from mapreduce.engine.plan.specs import JobSpec
 from tests.simulation.jobs.plan import GRAPHS, JobPlan, Plan, StepPlan
 
 FILES = 6

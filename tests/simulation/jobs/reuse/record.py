@@ -10,17 +10,17 @@ from dynamo import files
 from dynamo.errors import DynamoError
 from mapreduce.cluster import records
 from mapreduce.cluster.master.stored import runs, saved_subjobs
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.runs import effects, requests
+from mapreduce.engine.runs.procedures import Request
+from mapreduce.engine.runs.requests import SaveWhole
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.runs.subjob import Layout, Subjob, TaskTables
+from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import TermOver
-from mapreduce.jobs import store_keys
-from mapreduce.reuse.cluster.entries import Limits
-from mapreduce.reuse.cluster.store_cache import StoreCache
-from mapreduce.reuse.requests import FingerprintCode, Resources, UseCache
-from mapreduce.runs import effects, requests
-from mapreduce.runs.procedures import Request
-from mapreduce.runs.requests import SaveWhole
-from mapreduce.runs.run import Run
-from mapreduce.runs.subjob import Layout, Subjob, TaskTables
-from mapreduce.scheduling.events import JobState
+from mapreduce.features.reuse.cluster.entries import Limits
+from mapreduce.features.reuse.cluster.store_cache import StoreCache
+from mapreduce.features.reuse.requests import FingerprintCode, Resources, UseCache
 from tests.simulation.jobs.record import Record
 from tests.simulation.jobs.reuse import work
 from tests.simulation.jobs.reuse.plan import Version

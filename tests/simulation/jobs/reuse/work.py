@@ -13,12 +13,12 @@ from dynamo.errors import CorruptData, FileMissing
 from dynamo.files.manifest import SMALL_BYTES
 from dynamo.store import Store
 from mapreduce.data import outputs
-from mapreduce.data.pieces import Piece
-from mapreduce.jobs import store_keys
-from mapreduce.outcomes import CodePrint, FullResult, StepPrints
-from mapreduce.runs.tracker import Assign
-from mapreduce.scheduling.events import TaskId
-from mapreduce.tasks.piece_store import PieceSink
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.runs.tracker import Assign
+from mapreduce.engine.scheduling.events import TaskId
+from mapreduce.engine.shuffle.pieces import Piece
+from mapreduce.engine.tasks.piece_store import PieceSink
+from mapreduce.features.outcomes import CodePrint, FullResult, StepPrints
 from tests.simulation.jobs.reuse.plan import BAD_FILE, CARELESS, Version
 from tests.simulation.jobs.rules import Violation, check
 from tests.simulation.jobs.work import BadRecord, PiecesMissing

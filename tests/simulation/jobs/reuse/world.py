@@ -6,11 +6,11 @@ from collections.abc import Callable
 from dynamo.files.catalog.collector import Collector
 from dynamo.files.catalog.scan import Scan
 from dynamo.files.smallfiles import write_many
-from mapreduce.jobs import store_keys
-from mapreduce.outcomes import FullResult
-from mapreduce.reuse.cluster import entries, eviction
-from mapreduce.reuse.cluster.entries import Limits
-from mapreduce.scheduling.events import JobState
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.features.outcomes import FullResult
+from mapreduce.features.reuse.cluster import entries, eviction
+from mapreduce.features.reuse.cluster.entries import Limits
 from tests.simulation.jobs.messages import Assignment
 from tests.simulation.jobs.reuse import work
 from tests.simulation.jobs.reuse.plan import FILES, ReusePlan, Version, drawn

@@ -4,8 +4,8 @@ import gevent
 
 from mapreduce.cluster.master.calls.mailbox import Mailbox
 from mapreduce.cluster.messages import Report, ReportReply
-from mapreduce.jobs.specs import SubjobSpec, Task
-from mapreduce.scheduling.events import AttemptId, TaskId
+from mapreduce.engine.plan.specs import SubjobSpec, Task
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from tests.mapreduce.specs import job_spec
 from tests.waiting import DEADLINE_S, FOREVER_S
 

@@ -8,12 +8,12 @@ from msgspec.structs import replace
 from dynamo import files
 from mapreduce.data import formats
 from mapreduce.data.outputs.store import StoreOutput
+from mapreduce.engine.plan.specs import RewriteTask
+from mapreduce.engine.runs import schemas
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.scheduling.events import JobState
 from mapreduce.executor import handlers
-from mapreduce.jobs.specs import RewriteTask
-from mapreduce.outcomes import FullResult, Outcome
-from mapreduce.runs import schemas
-from mapreduce.runs.run import Run
-from mapreduce.scheduling.events import JobState
+from mapreduce.features.outcomes import FullResult, Outcome
 from tests.mapreduce.cluster.master.stored.test_takeover import begin, kept, state
 from tests.mapreduce.cluster.master.succession import (
     Gated,
@@ -30,7 +30,7 @@ from tests.waiting import yield_until
 @pytest.fixture
 def store(monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.02)
-    monkeypatch.setattr("mapreduce.runs.lifecycle.LATE_CLEANUP_S", 0.0)
+    monkeypatch.setattr("mapreduce.engine.runs.lifecycle.LATE_CLEANUP_S", 0.0)
     monkeypatch.setattr("dynamo.files.writing.SMALL_BYTES", -1)  # so that leftovers have chunks
     store = with_texts(Gated())
     yield store

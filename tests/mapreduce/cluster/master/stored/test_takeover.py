@@ -16,13 +16,13 @@ from mapreduce.cluster.master.dispatcher import Dispatcher
 from mapreduce.cluster.master.leadership import Term
 from mapreduce.cluster.master.stored import journal
 from mapreduce.cluster.messages import ReportReply
-from mapreduce.data.pieces import Piece
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import StepSpec
+from mapreduce.engine.runs import journal_entries
+from mapreduce.engine.scheduling.events import AttemptId, JobState
+from mapreduce.engine.shuffle.pieces import Piece
 from mapreduce.errors import NotLeader, TermOver
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import StepSpec
-from mapreduce.outcomes import FullResult, Outcome, Skipped
-from mapreduce.runs import journal_entries
-from mapreduce.scheduling.events import AttemptId, JobState
+from mapreduce.features.outcomes import FullResult, Outcome, Skipped
 from tests.mapreduce.cluster.master.succession import (
     POLICY,
     SOURCE,
@@ -270,7 +270,7 @@ def test_lost_output_is_not_taken_for_done(masters, store):
 def test_what_an_attempt_has_left_that_nobody_heard_of_goes_with_the_run(
     masters, store, monkeypatch
 ):
-    monkeypatch.setattr("mapreduce.runs.lifecycle.LATE_CLEANUP_S", 0.05)
+    monkeypatch.setattr("mapreduce.engine.runs.lifecycle.LATE_CLEANUP_S", 0.05)
     worker = TaskServer()
     term, orders = begin(masters, worker)
     chunks = set(store.list("file:"))

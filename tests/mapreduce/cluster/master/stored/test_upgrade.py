@@ -16,11 +16,11 @@ import pytest
 from dynamo import files
 from dynamo.store import MemoryStore
 from mapreduce.cluster import records
-from mapreduce.outcomes import FullResult, Outcome
-from mapreduce.scheduling.events import JobState
-from mapreduce.tasks import attempt_context, attempts
-from mapreduce.usercode.shipping import loading
-from mapreduce.usercode.shipping.sidefiles import SideFiles
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.tasks import attempt_context, attempts
+from mapreduce.engine.usercode.shipping import loading
+from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
+from mapreduce.features.outcomes import FullResult, Outcome
 from tests.mapreduce.cluster.master.succession import TaskServer, parts, succession
 from tests.mapreduce.specs import job_spec
 from tests.waiting import yield_until

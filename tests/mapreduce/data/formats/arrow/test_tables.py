@@ -22,8 +22,8 @@ from mapreduce.data.formats.arrow.tables import (
 from mapreduce.data.formats.delimited import rows as rows_module
 from mapreduce.data.formats.parquet import reading
 from mapreduce.data.formats.text.textfile import TextBlock
-from mapreduce.data.reservoir import Reservoir
 from mapreduce.data.slices import Slice
+from mapreduce.engine.shuffle.reservoir import Reservoir
 from mapreduce.errors import BadPair, BadRecord, JobError
 from tests.mapreduce.data.formats.reads import BytesReader, encoded, read
 

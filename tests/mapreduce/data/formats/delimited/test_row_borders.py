@@ -11,10 +11,10 @@ from mapreduce import Dataset, Job
 from mapreduce.data import formats
 from mapreduce.data.formats.delimited import comma_separated, row_borders
 from mapreduce.data.slices import InputSpec, Slice, Split
-from mapreduce.diagnostics import stragglers
+from mapreduce.engine.scheduling.usage import Usage
 from mapreduce.errors import BadRecord
-from mapreduce.outcomes import FullResult
-from mapreduce.scheduling.usage import Usage
+from mapreduce.features.diagnostics import stragglers
+from mapreduce.features.outcomes import FullResult
 
 INLINE = {"runner": "inline"}
 SMALL_SPLITS = {"split_bytes": 1000, **INLINE}

@@ -1,0 +1,115 @@
+"""From the `Step`s and `Input`s of a job, which refer to each other as objects, to the indexes that
+its specification has instead (`mapreduce.engine.plan.plan`)."""
+
+import dataclasses
+import graphlib
+import itertools
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, NamedTuple
+
+from mapreduce.api import JOB_INPUTS, Input, Step, inputs_in
+from mapreduce.errors import JobError
+
+Label = Callable[[int], str]
+"""Returns the name that messages have for the step with an index."""
+
+
+class Edge(NamedTuple):
+    """One input of a step. `step` is the index of the step that writes it; None for files."""
+
+    input: Input
+    step: int | None = None
+
+
+def edges_of(steps: Sequence[Step], job_inputs: Sequence[Input], label: Label) -> list[list[Edge]]:
+    """What each step reads. Raises `JobError` if that is neither files nor an earlier step.
+
+    >>> left, right = Step(), Step(inputs=[JOB_INPUTS])
+    >>> edges = edges_of([left, right, Step(inputs=[left, right])], [Input("books")], str)
+    >>> [[edge.input.path if edge.step is None else edge.step for edge in own] for own in edges]
+    [['books'], ['books'], [0, 1]]
+    """
+    for given in job_inputs:
+        if isinstance(given.path, Step) or given.path is JOB_INPUTS:
+            raise JobError(
+                "the inputs of a job are files or results: give steps and JOB_INPUTS to the step "
+                "that reads them, Step(inputs=[...])"
+            )
+    if job_inputs and not reads_job_inputs(steps):
+        raise JobError(
+            "the job was given inputs, but each step names other ones: leave them out, or add "
+            "JOB_INPUTS to the inputs of a step"
+        )
+    edges = [list(_edges(steps, index, job_inputs, label)) for index in range(len(steps))]
+    _check_order(edges, label)
+    return edges
+
+
+def broadcast_to(steps: Sequence[Step], index: int, label: Label) -> tuple[int, ...]:
+    """The indexes of the steps that a step names in `broadcast`."""
+    return tuple(_index_of(sent, steps, index, label) for sent in steps[index].broadcast)
+
+
+def reads_job_inputs(steps: Sequence[Step]) -> bool:
+    """True if a step reads the inputs that the job is given."""
+    named = (given.path for step in steps for given in inputs_in(step.inputs))
+    return steps[0].inputs is None or JOB_INPUTS in named
+
+
+def mappers_of(steps: Sequence[Step], job_inputs: Sequence[Input]) -> tuple[Any, ...]:
+    """The first step's mapper, and those of single inputs. The job's inputs come last: a run may
+    have other ones, which must not move the rest."""
+    inputs = [*(given for step in steps for given in inputs_in(step.inputs)), *job_inputs]
+    own = dict.fromkeys(given.mapper for given in inputs if given.mapper is not None)
+    return (steps[0].mapper, *own)
+
+
+def _edges(
+    steps: Sequence[Step], index: int, job_inputs: Sequence[Input], label: Label
+) -> Iterator[Edge]:
+    default = steps[index - 1] if index else JOB_INPUTS
+    for given in inputs_in(steps[index].inputs or default):
+        if isinstance(given.path, Step):
+            yield Edge(given, _index_of(given.path, steps, index, label))
+        elif given.path is JOB_INPUTS:
+            yield from (Edge(_overridden(one, given)) for one in job_inputs)
+        else:
+            yield Edge(given)
+
+
+def _overridden(given: Input, by: Input) -> Input:
+    mapper = given.mapper if by.mapper is None else by.mapper
+    name = by.format or given.format
+    return dataclasses.replace(given, format=name, mapper=mapper, _partitions=by._partitions)
+
+
+def _index_of(wanted: Step, steps: Sequence[Step], reader: int, label: Label) -> int:
+    """A step that is listed several times, as in rounds, is the nearest one before its reader."""
+    for index in itertools.chain(reversed(range(reader)), range(reader, len(steps))):
+        if steps[index] is wanted:
+            return index
+    raise JobError(
+        f"{label(reader)} reads a step that the job does not have: add that very Step object to "
+        "`steps`, before this one"
+    )
+
+
+def _check_order(edges: Sequence[Sequence[Edge]], label: Label) -> None:
+    needs = {
+        index: [edge.step for edge in own if edge.step is not None]
+        for index, own in enumerate(edges)
+    }
+    try:
+        graphlib.TopologicalSorter(needs).prepare()
+    except graphlib.CycleError as error:
+        first, *others = map(label, reversed(error.args[1]))
+        raise JobError(
+            f"the steps form a circle: {first} reads {', which reads '.join(others)}. A step "
+            "without `inputs` reads the one before it"
+        ) from None
+    for index, own in needs.items():
+        if (last := max(own, default=0)) > index:
+            raise JobError(
+                f"{label(index)} reads {label(last)}, which comes after it: list each step after "
+                "those that it reads"
+            )

@@ -1,0 +1,339 @@
+"""The options of jobs and steps, each with its type, default, range and help.
+
+The stored form (`mapreduce.engine.plan.specs`), the checks (`mapreduce.features.checks`) and the
+command line (`dynamo.cli.jobs.job_options`) follow from these classes. For a new option add a field
+here, and a parameter of the same name to `mapreduce.Job`, or a field to `mapreduce.Step`. Jobs that
+were stored without it get its default. An option counts in the fingerprints of tasks unless
+`mapreduce.features.reuse.ingredients` lists it as harmless.
+"""
+
+import functools
+import numbers
+import re
+import typing
+from collections.abc import Callable, Iterable, Mapping
+from typing import Annotated, Any, Literal, NamedTuple
+
+import msgspec
+
+from mapreduce.errors import JobError
+
+MIB = 1 << 20
+REDUCERS_LIMIT = 10_000
+LABELS_LIMIT = 20
+LABEL_CHARACTERS = 100
+CONCURRENCY = 16
+"""The default of `concurrency` for async mappers."""
+
+CODE = "Code"
+SHUFFLE = "Partitions and order"
+PROGRAMS = "Lines of programs, without SOURCE"
+FILES = "Input and output"
+TASKS = "Size of tasks"
+NEEDS = "What tasks need"
+FAILURES = "Limits and failures"
+SHARING = "Beside other jobs"
+REUSE = "Reuse of finished work"
+TOPICS = CODE, FILES, SHUFFLE, TASKS, NEEDS, FAILURES, REUSE, SHARING, PROGRAMS
+"""The headings in the help of commands, in order."""
+
+
+class Option(NamedTuple):
+    """What the annotation of an option says besides its type."""
+
+    topic: str
+    help: str
+    range: tuple[float, float] | None = None
+    """The least and the greatest value of a number."""
+    flag: str = ""
+    """On the command line, if it does not follow from the name."""
+    metavar: str = ""
+    default_text: str = ""
+    """The default for people, if its value does not say it."""
+    is_code: bool = False
+    """True: `Step` has a class or function there, and the specification has its name."""
+    word: str = ""
+    """A word that may stand in the place of a number."""
+    check: Callable[[Any], object] = lambda value: None
+    """Raises `JobError` for a value that is not valid."""
+
+
+def checked_labels(given: object) -> dict[str, str]:
+    """A copy of a job's labels. Raises `JobError` if they are not valid."""
+    if not isinstance(given, Mapping):
+        raise JobError(f'labels must be a dict such as {{"team": "search"}}, not {given!r:.80}')
+    if len(given) > LABELS_LIMIT:
+        raise JobError(f"a job has at most {LABELS_LIMIT} labels, not {len(given)}")
+    for key, value in given.items():
+        if not (_is_short_line(key) and re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]*", key)):
+            raise JobError(
+                f"{key!r:.120} is not a valid key of a label: use 1 to {LABEL_CHARACTERS} letters, "
+                "digits, '.', '_' or '-', and begin with a letter or digit"
+            )
+        if not _is_short_line(value):
+            raise JobError(
+                f"the label {key} must be a text of at most {LABEL_CHARACTERS} printable "
+                f"characters, not {value!r:.120}"
+            )
+    # Messages can't carry subclasses of str, such as numpy's.
+    return {str.__str__(key): str.__str__(value) for key, value in given.items()}
+
+
+def _is_short_line(text: object) -> bool:
+    return isinstance(text, str) and text.isprintable() and len(text) <= LABEL_CHARACTERS
+
+
+def _code(topic: str, metavar: str, help: str, default_text: str = "") -> Option:
+    return Option(topic, help, metavar=metavar, default_text=default_text, is_code=True)
+
+
+# fmt: off
+class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """The options of a job as a whole. Sizes are in bytes."""
+
+    output_format: Annotated[str, Option(
+        FILES, "text (key TAB value), tsv, csv, jsonlines, pickle, raw, parquet, files; with "
+        "options as in text:compress=gzip.", metavar="FORMAT",
+    )] = "text"
+    outputs: Annotated[dict[str, str], Option(
+        FILES, "Further outputs with their formats, for context.emit(..., to=NAME).",
+        flag="--named-output", metavar="NAME=FORMAT",
+    )] = {}
+    merged: Annotated[bool, Option(
+        FILES, "Write one output file instead of one per reducer.",
+    )] = False
+    overwrite: Annotated[bool, Option(
+        FILES, "Replace the output of an earlier job, once the new one is complete.",
+    )] = False
+    overwrite_partitions: Annotated[bool, Option(
+        FILES, "Replace only the partitions for which the job has rows; needs --partition-by.",
+    )] = False
+    append: Annotated[bool, Option(
+        FILES, "Add the job's files to those of earlier jobs.",
+    )] = False
+    partition_by: Annotated[str, Option(
+        FILES, "Write rows into folders such as year=2024, by these fields of the values.",
+        metavar="NAME,...",
+    )] = ""
+    params: Annotated[dict[str, str], Option(
+        CODE, "Parameters: context.params[NAME], or arguments of the function `job`.",
+        flag="--set", metavar="NAME=VALUE",
+    )] = {}
+    profile: Annotated[bool, Option(
+        CODE, "Sample all tasks, and show the lines of the job's code that take the most time.",
+    )] = False
+
+    split_bytes: Annotated[int | None, Option(
+        TASKS, "The most input of a map task.", (1, 1 << 40),
+        default_text="what suits the input; at most 16 MiB for up to 8 GiB",
+    )] = None
+    least_split_bytes: Annotated[int, Option(
+        TASKS, "The least input of a map task.", (0, 1 << 40),
+    )] = 0
+    task_per_file: Annotated[bool, Option(
+        TASKS, "Run one map task per input file, whatever its size.",
+    )] = False
+    combine_files: Annotated[bool, Option(
+        TASKS, "Let a map task read several small files.",
+    )] = True
+    memory_bytes: Annotated[int, Option(
+        TASKS, "How much a task buffers before it spills to disk.", (MIB, 1 << 40),
+    )] = 256 * MIB
+
+    max_attempts: Annotated[int, Option(
+        FAILURES, "Failed attempts of a task before the job fails.", (1, 100),
+    )] = 4
+    time_limit_s: Annotated[float, Option(
+        FAILURES, "An attempt that takes longer is killed and has failed.", (0, 10**9),
+        default_text="0, no limit",
+    )] = 0.0
+    memory_limit_bytes: Annotated[int, Option(
+        FAILURES, "An attempt that needs more memory has failed.", (0, 1 << 50),
+        flag="--memory-limit", default_text="0, no limit",
+    )] = 0
+    skip_bad_records: Annotated[int, Option(
+        FAILURES, "Records that each task may skip because the job's code fails on them.",
+        (0, 10**9),
+    )] = 0
+
+    reuse: Annotated[bool, Option(
+        REUSE, "Skip tasks that have finished before with the same input, code and options, and "
+        "keep new results for later runs.",
+    )] = False
+    reuse_despite_changes: Annotated[bool, Option(
+        REUSE, "Like --reuse, and also keep the tasks that the last run finished with other code.",
+    )] = False
+    reuse_check: Annotated[bool, Option(
+        REUSE, "Like --reuse, but run a sample of those tasks again, and fail if a result differs.",
+    )] = False
+
+    labels: Annotated[dict[str, str], Option(
+        SHARING, "Labels, by which `mapreduce jobs` finds the job.",
+        flag="--label", metavar="KEY=VALUE", check=checked_labels,
+    )] = {}
+    priority: Annotated[float, Option(
+        SHARING, "The job's share of the slots: with 2 it gets twice as many as one with 1.",
+        (0.001, 1000),
+    )] = 1.0
+    max_running: Annotated[int, Option(
+        SHARING, "The most tasks that run at the same time.", (0, 10**9),
+        default_text="0, no limit",
+    )] = 0
+    slow_start: Annotated[float, Option(
+        SHARING, "Reduces may start in idle slots when this fraction of the maps is done.", (0, 1),
+        metavar="PART",
+    )] = 0.05
+    backups: Annotated[bool | None, Option(
+        SHARING, "Start second attempts of slow tasks near the end of a stage.",
+        default_text="yes, except in steps with async mappers",
+    )] = None
+
+
+class StepOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """The options of `mapreduce.Step`, with names instead of classes and functions.
+
+    An empty mapper, or None elsewhere, means the default name in a source file, or nothing.
+    """
+
+    mapper: Annotated[str, _code(
+        CODE, "CLASS|COMMAND", "Class or function in SOURCE, or else a program.", "MyMapper",
+    )] = ""
+    reducer: Annotated[str | None, _code(
+        CODE, "CLASS|COMMAND", "Class or function in SOURCE, or else a program.", "MyReducer",
+    )] = None
+    combiner: Annotated[str | None, _code(
+        CODE, "NAME|COMMAND",
+        "Combiner in SOURCE: a class, or a function of two values; without SOURCE a program.",
+        "MyCombiner if defined",
+    )] = None
+    concurrency: Annotated[int, Option(
+        CODE, "The most calls of an async mapper that a task runs at the same time.", (0, 10_000),
+        default_text=str(CONCURRENCY),
+    )] = 0
+
+    reducers: Annotated[int | Literal["auto"], Option(
+        SHUFFLE, "Number of reduce tasks and output files; 0: the output is that of the mappers; "
+        "auto: by the size of the input.", (0, REDUCERS_LIMIT), word="auto",
+    )] = 1
+    partitioner: Annotated[str | None, _code(
+        SHUFFLE, "NAME", "Partitioner class in SOURCE.", "MyPartitioner if defined",
+    )] = None
+    do_hash: Annotated[str | None, _code(
+        SHUFFLE, "FUNCTION", "Function in SOURCE that returns an int for a key; the partition is "
+        "that modulo the number of reducers.", "do_hash if defined",
+    )] = None
+    sort_key: Annotated[str | None, _code(
+        SHUFFLE, "FUNCTION", "Function in SOURCE: keys are sorted by its result.",
+    )] = None
+    group_key: Annotated[str | None, _code(
+        SHUFFLE, "FUNCTION", "Function in SOURCE: keys with the same result are reduced together.",
+    )] = None
+    sort_values: Annotated[bool | str, _code(SHUFFLE, "", "Sort the values of each key.")] = False
+    descending: Annotated[bool, Option(SHUFFLE, "Sort keys in descending order.")] = False
+    total_order: Annotated[bool, Option(
+        SHUFFLE, "Sort keys across all output files, not only within each.",
+    )] = False
+    max_splits: Annotated[int, Option(
+        TASKS, "Read only so many splits, from the beginning of the input.", (0, 10**9),
+        default_text="0, all",
+    )] = 0
+    stable_splits: Annotated[bool, Option(
+        TASKS, "Cut the outputs of earlier steps at places that don't depend on their sizes.",
+    )] = False
+
+    cpus: Annotated[int, Option(
+        NEEDS, "CPUs that are reserved for each task, and the threads of its libraries.",
+        (0, 10_000), default_text="0, those of one slot",
+    )] = 0
+    memory: Annotated[int, Option(
+        NEEDS, "Memory that is reserved for each task, such as 4GiB.", (0, 1 << 50),
+        metavar="SIZE", default_text="none",
+    )] = 0
+    gpus: Annotated[int, Option(
+        NEEDS, "GPUs that each task has for itself.", (0, 1000),
+    )] = 0
+
+
+class LineOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """The line format of executables, for jobs of kind "executables"."""
+
+    field_separator: Annotated[str, Option(
+        PROGRAMS, "Separates the fields in lines from mappers to reducers.", default_text="a tab",
+    )] = "\t"
+    output_separator: Annotated[str, Option(
+        PROGRAMS, "Separates key and value in the output.", default_text="a tab",
+    )] = "\t"
+    key_fields: Annotated[int, Option(
+        PROGRAMS, "Number of leading fields that are the key.", (1, 10**9),
+    )] = 1
+    partition_fields: Annotated[int, Option(
+        PROGRAMS, "Number of leading key fields that select the reducer.", (0, 10**9),
+        default_text="all",
+    )] = 0
+    reads_keys: bool = False
+    """This and `whole_files` follow from the input format."""
+    whole_files: bool = False
+# fmt: on
+
+
+class Declared(NamedTuple):
+    """One option. Of a union of types, `kind` is the first."""
+
+    name: str
+    kind: type
+    default: Any
+    about: Option
+
+
+@functools.cache
+def declared(options: type[msgspec.Struct]) -> tuple[Declared, ...]:
+    """The options that one of the classes here declares.
+
+    >>> [(one.kind, one.default) for one in declared(JobOptions) if one.name == "max_attempts"]
+    [(<class 'int'>, 4)]
+    """
+    defaults = options()
+    return tuple(
+        Declared(name, _kind(hint.__origin__), getattr(defaults, name), hint.__metadata__[0])
+        for name, hint in typing.get_type_hints(options, include_extras=True).items()
+        if typing.get_origin(hint) is Annotated
+    )
+
+
+def names(options: type[msgspec.Struct], *, is_code: bool | None = None) -> tuple[str, ...]:
+    """The names of all its options, or of those that are code, or of the others."""
+    return tuple(one.name for one in declared(options) if is_code in (None, one.about.is_code))
+
+
+def _kind(hint: Any) -> Any:
+    return dict if typing.get_origin(hint) is dict else next(iter(typing.get_args(hint)), hint)
+
+
+def check(options: type[msgspec.Struct], values: object) -> None:
+    """Raise `JobError` if an attribute of `values` is not valid for its option."""
+    for name, _, default, about in declared(options):
+        value = getattr(values, name)
+        about.check(value)
+        is_word = bool(about.word) and value == about.word
+        if about.range is not None and not (is_word or (value is None and default is None)):
+            check_range(name, value, *about.range)
+
+
+def check_range(name: str, value: Any, least: float, most: float) -> None:
+    """Raise `JobError` unless `value` is a number from `least` to `most`."""
+    is_number = isinstance(value, numbers.Real)
+    if not (is_number and least <= value <= most):
+        raise JobError(f"{name} must be from {least} to {most:,}, not {value!r}")
+
+
+def suggestion(name: str, known: Iterable[str]) -> str:
+    """For the error about an unknown option.
+
+    >>> suggestion("overwite", ["overwrite", "reuse"]), suggestion("colour", ["reuse"])
+    (' (did you mean overwrite?)', '')
+    """
+    import difflib  # only errors need it
+
+    return "".join(
+        f" (did you mean {one}?)" for one in difflib.get_close_matches(name, known, 1, 0.75)
+    )

@@ -1,0 +1,67 @@
+"""What this machine has for tasks, as far as this process may use it."""
+
+import itertools
+import os
+import re
+from pathlib import Path
+
+from dynamo.cpus import usable_cpus, usable_memory_bytes
+from mapreduce.engine.processes.worker_limits import WorkerLimits
+
+VISIBLE_DEVICES = "CUDA_VISIBLE_DEVICES"
+_INDEX = re.compile(r"\+?[0-9]+")
+
+
+def gpu_devices(device_files: Path = Path("/dev")) -> tuple[str, ...]:
+    """The GPUs as CUDA names them: those in CUDA_VISIBLE_DEVICES, or else all of NVIDIA's. A
+    container has device files only for its own."""
+    count = len(list(device_files.glob("nvidia[0-9]*")))
+    if VISIBLE_DEVICES in os.environ:
+        return _visible(os.environ[VISIBLE_DEVICES], count)
+    # Slurm unsets the variable in a job without GPUs, which still sees the files of other jobs.
+    if _is_in_slurm_job() and os.environ.get("SLURM_GPUS_ON_NODE") != str(count):
+        return ()
+    return tuple(map(str, range(count)))
+
+
+def gpu_restriction() -> str:
+    """What has chosen this process's GPUs, for messages; "" if it may use all of the machine."""
+    if VISIBLE_DEVICES in os.environ:
+        return VISIBLE_DEVICES
+    return "the Slurm job" if _is_in_slurm_job() else ""
+
+
+def _is_in_slurm_job() -> bool:
+    return "SLURM_JOB_ID" in os.environ
+
+
+def _visible(variable: str, count: int) -> tuple[str, ...]:
+    """The devices that CUDA finds in its variable: indexes or UUIDs, up to the first invalid one.
+    A device that is named twice hides all. `count` is the number of device files; without any, as
+    in WSL, every index is valid.
+
+    Sources: the CUDA Programming Guide on environment variables, and PyTorch's tests of them.
+
+    >>> _visible("0, 2,-1,1", 4), _visible("1,4,0", 4), _visible("0,1,0", 4)
+    (('0', '2'), ('1',), ())
+    """
+    names = [name.strip() for name in variable.split(",")]
+    devices: list[str] = []
+    if names[0].startswith(("GPU-", "MIG-")):
+        devices += itertools.takewhile(lambda name: name[:4] == names[0][:4], names)
+    else:
+        for index in map(_INDEX.match, names):  # CUDA ignores what follows the digits
+            if index is None or 0 < count <= int(index[0]):
+                break
+            devices.append(str(int(index[0])))
+    return tuple(devices) if len(set(devices)) == len(devices) else ()
+
+
+def whole(processes: int = 0) -> WorkerLimits:
+    """All of it, for the local runner. Who asks for more `processes` than there are CPUs gets a CPU
+    for each."""
+    return WorkerLimits(
+        cpus=max(processes, usable_cpus()),
+        memory_bytes=usable_memory_bytes(),
+        gpu_devices=gpu_devices(),
+    )

@@ -1,0 +1,132 @@
+"""Measures the resources that a process and its descendants use.
+
+While the first process lives, all of them can be found by descent: a task's process adopts orphans
+(`killing.adopt_orphans`), and so does the first process of a sandbox.
+
+Memory and open files are read from /proc (proc(5)), because psutil neither tells shared memory from
+mapped files, which cost nothing, nor lists deleted files.
+"""
+
+import contextlib
+import errno
+import math
+import os
+import signal
+import stat
+from pathlib import Path
+
+from mapreduce.engine.processes import killing
+
+_PROC = "/proc"
+_BLOCK_BYTES = 512
+"""The unit of `st_blocks` (stat(2))."""
+_ENTRY_BYTES = 4096
+"""An empty file counts this much: it takes a name and an inode, and a disk can run out of
+inodes."""
+_UNREADABLE = (errno.ENAMETOOLONG, errno.EACCES)
+"""The errors of a folder that is too deep for a path, and of one without permissions."""
+
+
+def processes_of(leader: int) -> list[int]:
+    """A process and all its descendants, zombies included."""
+    return [leader, *killing.descendants(leader)]
+
+
+def stop(leader: int) -> None:
+    """Stop a process and its descendants, also those that start meanwhile."""
+    killing.stop_all(lambda: set(processes_of(leader)), scans=1)
+
+
+def resume(leader: int) -> None:
+    for process in processes_of(leader):
+        killing.send(process, signal.SIGCONT)
+
+
+def cpu_s(processes: list[int]) -> float:
+    """The processor time of these processes and of all children that they have waited for."""
+    import psutil  # late, as most workers never measure
+
+    total_s = 0.0
+    for process in processes:
+        with contextlib.suppress(psutil.Error):
+            used = psutil.Process(process).cpu_times()
+            total_s += used.user + used.system + used.children_user + used.children_system
+    return total_s
+
+
+def memory_bytes(processes: list[int], enough: int) -> int:
+    """The memory that these processes use.
+
+    Shared pages count once. This takes long to measure, so a quick sum, in which they count for
+    each process, is returned if it is less than `enough`.
+    """
+    quick = sum(_memory_bytes(p, "status", ("RssAnon", "RssShmem", "VmSwap")) for p in processes)
+    if quick < enough:
+        return quick
+    wanted = ("Pss_Anon", "Pss_Shmem", "SwapPss")
+    return sum(_memory_bytes(process, "smaps_rollup", wanted) for process in processes)
+
+
+def _memory_bytes(process: int, file: str, names: tuple[str, ...]) -> int:
+    kib = 0
+    for line in _read(f"{_PROC}/{process}/{file}").splitlines():
+        name, _, value = line.partition(b":")
+        if name.decode() in names:
+            kib += int(value.split()[0])
+    return kib << 10
+
+
+def disk_bytes(folder: str, processes: list[int]) -> float:
+    """The disk space of the files in a folder, and of deleted files that these processes have open.
+    Infinite if a folder can't be read."""
+    return _folder_bytes(folder) + sum(_unnamed(processes).values())
+
+
+def _folder_bytes(folder: str) -> float:
+    total, waiting = 0.0, [folder]
+    while waiting:
+        try:
+            with os.scandir(waiting.pop()) as entries:
+                for entry in entries:
+                    with contextlib.suppress(FileNotFoundError):
+                        size = entry.stat(follow_symlinks=False).st_blocks * _BLOCK_BYTES
+                        total += max(size, _ENTRY_BYTES)
+                    if entry.is_dir(follow_symlinks=False):
+                        waiting.append(entry.path)
+        except OSError as error:
+            if error.errno in _UNREADABLE:
+                return math.inf
+    return total
+
+
+def open_files(process: int) -> set[str]:
+    """The paths of its open files and devices. Empty if it has ended, and outside of Linux."""
+    paths = set()
+    with contextlib.suppress(OSError):
+        for link in Path(_PROC, str(process), "fd").iterdir():
+            with contextlib.suppress(OSError):  # it was closed meanwhile
+                paths.add(str(link.readlink()))
+    return paths
+
+
+def _unnamed(processes: list[int]) -> dict[tuple[int, int], int]:
+    """The sizes of open files that were deleted or are in memory (memfd_create(2)), by device and
+    inode."""
+    sizes = {}
+    for process in processes:
+        with contextlib.suppress(OSError):
+            for fd in os.listdir(f"{_PROC}/{process}/fd"):  # noqa: PTH208
+                with contextlib.suppress(OSError):
+                    file = os.stat(f"{_PROC}/{process}/fd/{fd}")  # noqa: PTH116
+                    if stat.S_ISREG(file.st_mode) and not file.st_nlink:
+                        sizes[file.st_dev, file.st_ino] = file.st_blocks * _BLOCK_BYTES
+    return sizes
+
+
+def _read(path: str) -> bytes:
+    """The content of a file in /proc; empty if the process has exited."""
+    try:
+        with open(path, "rb", buffering=0) as file:  # noqa: PTH123
+            return file.read()
+    except OSError:
+        return b""

@@ -1,0 +1,101 @@
+"""The commit: the output of a subjob becomes visible, complete or not at all.
+
+Attempts write parts without a name. When all tasks are done, the masters *decide* which attempts
+have won, and the leader *publishes* their parts. A later leader finds the decision, and publishes
+the same parts. If that fails, the leader *retracts* what has become visible.
+
+These are procedures of a run's `Lifecycle`, so each `yield from requests...` is one piece of I/O.
+`mapreduce.data.outputs` changes the files.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+from dynamo.errors import DynamoError
+from mapreduce.data.outputs import Part, is_main
+from mapreduce.engine.runs import requests, schemas
+from mapreduce.engine.runs.procedures import Procedure, Steps
+from mapreduce.engine.runs.requests import Commit, Decision
+from mapreduce.engine.runs.run import Run, digests_of
+from mapreduce.engine.runs.subjob import Subjob
+from mapreduce.errors import JobFailed, OutputExists
+
+
+class Committer:
+    """Commits the subjobs of one run. `summarize` returns the contents of `_SUCCESS`, and
+    `on_killed` is called if the user's kill has stopped a commit."""
+
+    def __init__(
+        self, run: Run, summarize: Callable[[], dict[str, Any]], on_killed: Callable[[], None]
+    ) -> None:
+        self.decided: Mapping[str, Decision] = {}
+        """What earlier leaders have decided, by subjob."""
+        self._run = run
+        self._summarize = summarize
+        self._on_killed = on_killed
+
+    def commit(self, subjob: Subjob) -> Procedure:
+        """Publish the output of a subjob whose tasks are done, for users or for later steps."""
+        decision = self.decided.get(subjob.name) or (yield from self._decide(subjob))
+        if not isinstance(decision, Commit):
+            raise DynamoError("an earlier master has ended the job")
+        if subjob is self._run.last:
+            yield from self._publish_output(decision)
+        elif not subjob.sampling:
+            parts = [part for part in subjob.parts() if is_main(part.name)]
+            subjob.digests = digests_of(parts, "")
+            yield from requests.Publish(subjob, parts, decision.summary)
+
+    def _decide(self, subjob: Subjob) -> Steps[Decision]:
+        """Propose the winners to the masters, and return what they decide."""
+        run = self._run
+        entries = yield from requests.LastEntries(subjob)
+        proposal = Commit({"job": run.spec.name}, entries)
+        if subjob is run.last:
+            parts, rewritten = run.output_parts(), b""
+            if run.writes_files:
+                yield from requests.CheckNames([part.name for part in parts])
+            yield from self._look_at_old_output(parts)
+            if run.update or schemas.differing(parts):
+                rewritten = yield from self._unify_schemas(parts)
+            proposal = Commit(self._summarize(), entries, rewritten)
+        return (yield from requests.Decide(subjob, proposal))
+
+    def _look_at_old_output(self, parts: Sequence[Part]) -> Procedure:
+        if self._run.update:
+            yield from requests.AwaitTurn()
+        elif self._run.replaces_output and self._run.spec.partition_by:
+            self._run.driver_notes += yield from requests.FindDropped(parts)
+
+    def _unify_schemas(self, parts: Sequence[Part]) -> Steps[bytes]:
+        """Rewrite parts to one schema. This waits for tasks, so the user can still kill the run."""
+        try:
+            return (yield from requests.UnifySchemas(parts))
+        except Exception:
+            if self._run.kill_wanted:
+                self._on_killed()
+            raise
+
+    def _publish_output(self, commit: Commit) -> Procedure:
+        run = self._run
+        try:
+            if commit.rewritten:
+                run.rewritten = yield from requests.ReadRewritten(commit.rewritten)
+            run.visible = tuple(run.output_parts())
+            run.last.digests = digests_of(run.visible, run.merged_name)
+            yield from requests.Publish(run.last, run.visible, commit.summary, run.merged_name)
+        except OutputExists:
+            raise  # another job has written there, and keeps its files
+        except Exception as error:
+            yield from requests.DecideRetraction()
+            raise DynamoError((yield from self.retract(str(error)))) from error
+
+    def retract(self, reason: str) -> Steps[str]:
+        """Remove the visible output of a commit that failed for `reason`. Returns the reason, with
+        a note if something could not be removed."""
+        try:
+            yield from requests.Retract(reason)
+        except JobFailed as failed:
+            self._run.keep_parts = True
+            return str(failed)
+        return reason

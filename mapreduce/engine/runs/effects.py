@@ -1,0 +1,156 @@
+"""The requests of a run (`mapreduce.engine.runs.requests`) that all drivers carry out in the same
+way. Everything here blocks on files or on the store."""
+
+import functools
+from collections.abc import Iterable, Sequence
+
+from dynamo.store import Store
+from mapreduce.data import inputs, outputs
+from mapreduce.data.formats import hive
+from mapreduce.data.inputs import overlooked
+from mapreduce.data.outputs import turns
+from mapreduce.engine.plan import auto_reducers, provenance, store_keys
+from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.specs import TaskResult
+from mapreduce.engine.runs import named_files, piece_deletion, tables
+from mapreduce.engine.runs.requests import Publish
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.runs.subjob import Layout, Subjob
+from mapreduce.engine.scheduling.events import AttemptId
+from mapreduce.engine.shuffle import sampling
+
+
+def plan_first(store: Store, run: Run) -> None:
+    """Plan the subjobs that need no other. Raises `InputMissing`, also for a later step."""
+    for subjob in run.ready():
+        subjob.layout = plan_splits(store, run, subjob)
+    for step in filter(run.plan.needs, range(len(run.spec.steps))):
+        read = zip(run.inputs(step), run.plan.input_steps(step))
+        if own := [given for given, writer in read if writer is None]:
+            inputs.check(run.files, own, store)
+
+
+def plan_splits(store: Store, run: Run, subjob: Subjob) -> Layout:
+    """List and split a subjob's inputs. Raises `InputMissing` and `OutputChanged`."""
+    with overlooked.collected() as hidden:
+        splits = _split_inputs(store, run, subjob)
+    warnings = hidden.warnings(part.path for split in splits for part in split.slices)
+    run.driver_notes += [Note(topic="warning", text=text) for text in warnings]
+    splits = splits[: run.spec.steps[subjob.step].max_splits or None]
+    partitions = _choose_partitions(run, subjob, splits)
+    if subjob.sampling:  # one partition has no split points, so nothing is read for them
+        splits = sampling.chosen(splits if partitions > 1 else [inputs.Split(())], partitions)
+    return make_layout(store, run, subjob, splits, partitions)
+
+
+def _split_inputs(store: Store, run: Run, subjob: Subjob) -> list[inputs.Split]:
+    spec, step, writers = run.spec, run.spec.steps[subjob.step], run.plan.input_steps(subjob.step)
+    reads_files = None in writers
+    of_steps = {index for index, writer in enumerate(writers) if writer is not None}
+    listed = run.listings.of(store, subjob.step)
+    for given in filter(lambda given: given.partitions, run.plan.files(subjob.step)):
+        missed = hive.near_misses(
+            given.partitions, (file.path for file in listed.get(given.path, ()))
+        )
+        run.driver_notes += [Note(topic="warning", text=text) for text in missed]
+    splits = inputs.plan(
+        run.files,
+        run.inputs(subjob.step),
+        store,
+        listed=listed,
+        split_bytes=spec.split_bytes,
+        least_split_bytes=spec.least_split_bytes,
+        task_per_file=spec.task_per_file and reads_files,
+        combine_files=spec.combine_files or not reads_files,
+        # An async mapper can't run more calls at a time than its task has records.
+        least_numbers=step.concurrency if spec.combine_files else 0,
+        prefers_small=spec.limits_tasks,
+        stable_inputs=of_steps if step.stable_splits else (),
+    )
+    run.check_sizes(subjob.step, splits)
+    return splits
+
+
+def _choose_partitions(run: Run, subjob: Subjob, splits: Sequence[inputs.Split]) -> int:
+    wanted = run.spec.steps[subjob.step].reducers
+    if wanted != "auto":
+        return wanted
+    samples = (need.result for need in subjob.needs if need.sampling and need.result)
+    sampled = next((sample.partitions for sample in samples), 0)
+    return sampled or auto_reducers.for_splits(splits, run.spec)
+
+
+def make_layout(
+    store: Store, run: Run, subjob: Subjob, splits: Sequence[inputs.Split], partitions: int
+) -> Layout:
+    """Make the layout: ask which nodes will store the pieces of each reduce task."""
+    reducers = 1 if subjob.sampling else partitions
+    if run.files == "local":
+        return Layout(splits, ((),) * reducers, partitions)
+    keys = (store_keys.reducer_key(subjob.name, index) for index in range(reducers))
+    return Layout(splits, tuple(map(store.locate, keys)), partitions)
+
+
+def publish(store: Store, run: Run, request: Publish, *, sandboxed: bool = False) -> None:
+    """Make the winners' parts visible in the subjob's output folder."""
+    subjob, is_last = request.subjob, request.subjob is run.last
+    if run.files == "store":
+        between = store_keys.step_digests(run.id, subjob.step)
+        prefix = store_keys.output_digests(run.id) if is_last else between
+        provenance.save_digests(store, prefix, subjob.digests)
+    folder = run.open_output(store, run.folder(subjob.step))
+    folder.on_progress = lambda done, total: setattr(run, "written_keys", (done, total))
+    folder.on_wait = lambda reason: setattr(run, "commit_waits_for", reason)
+    parts, summary, merged = request.parts, request.summary, request.merged
+    if is_last and run.writes_files:
+        parts = named_files.prepared(folder, parts)
+    if is_last and run.update:
+        tables.commit(store, run, folder, parts, summary, sandboxed=sandboxed)
+        return
+    folder.check_distinct(part.name for part in parts)
+    if is_last and run.replaces_output:
+        check = functools.partial(
+            run.listings.check_unchanged, store, named_files.replaced_in(folder)
+        )
+        with turns.replacing(folder, run.unique_id, check):
+            folder.replace(run.unique_id, parts, summary, merged, of_any_job=run.spec.overwrite)
+    else:
+        folder.commit(parts, summary, merged)
+
+
+def delete(store: Store, run: Run, results: Iterable[tuple[AttemptId, TaskResult]]) -> None:
+    """Delete what unused attempts have written."""
+    keys: list[str] = []
+    for attempt, result in results:
+        subjob = run.subjobs[attempt.task.job]
+        keys += store_keys.own_block_keys(subjob.name, result.pieces)
+        for part in () if run.keep_parts else result.parts:
+            folder = run.folder(subjob.step) if outputs.is_main(part.name) else run.spec.output
+            run.open_output(store, folder).discard(part)
+    _delete_blocks(store, run, keys)
+
+
+def delete_pieces(
+    store: Store, run: Run, subjob: Subjob, results: Sequence[TaskResult] | None
+) -> None:
+    """Delete the pieces of a subjob, as `DeletePieces` asks."""
+    pieces = (piece for result in results or () for piece in result.pieces)
+    keys = store_keys.own_block_keys(subjob.name, pieces)
+    if run.files == "store":
+        piece_deletion.drop(store, store_keys.pieces_of_subjob(subjob.name), keys)
+    else:
+        _delete_blocks(store, run, keys)
+
+
+def _delete_blocks(store: Store, run: Run, keys: Iterable[str]) -> None:
+    """Delete the keys by name. Only a cluster has replicas that may miss a delete."""
+    if run.files == "store":
+        piece_deletion.delete(store, keys)
+    else:
+        for some in piece_deletion.in_slices(keys):
+            store.multi_delete(some)
+
+
+def delete_files(store: Store, run: Run, subjob: Subjob) -> None:
+    """Delete the files that a subjob has written for later steps."""
+    outputs.open_output(run.files, run.folder(subjob.step), store, run.id).retract()

@@ -1,0 +1,440 @@
+"""The life of a run as a state machine: `Lifecycle.handle(event, now) -> list[Action]`.
+
+It reads no clock and does no I/O. The master, the runners on one machine, Spark and the simulation
+all drive it, through `mapreduce.engine.runs.tracker`.
+
+Another master may already lead while this one still works, and this one may die after any action.
+So four rules hold:
+
+- A subjob's tasks start only when every later leader would find its layout.
+- An output is published only after the masters have decided its commit. The decision and the
+  journal name the winners, so every leader publishes the same parts.
+- Nothing is deleted that a later leader might choose, or whose readers it might run again.
+- The final record is stored after the cleanup, so a new leader repeats one that was cut short.
+"""
+
+import contextlib
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+from msgspec.structs import replace
+
+from mapreduce.data.locations import KEYS
+from mapreduce.engine.plan.specs import TaskResult
+from mapreduce.engine.runs import journal_entries, requests
+from mapreduce.engine.runs.commit import Committer
+from mapreduce.engine.runs.hooks import Hooks, Reporter, as_won
+from mapreduce.engine.runs.journal_entries import Entry, JournalState
+from mapreduce.engine.runs.procedures import Procedure, Procedures, Request, Steps
+from mapreduce.engine.runs.requests import Commit, StoredRun
+from mapreduce.engine.runs.run import End, Run
+from mapreduce.engine.runs.subjob import Subjob, WholeSubjob
+from mapreduce.engine.scheduling import events
+from mapreduce.engine.scheduling.events import AttemptId, JobState
+
+ATTEMPTS_EACH = 1_000_000
+"""Each leader numbers its attempts from the next million on, so that numbers never repeat: no task
+has a million attempts. Failures and losses are bounded (`retry`). But a reduce may be lost once for
+each of the job's maps, and there is no bound for attempts that are preempted or killed by users."""
+CLEANUP_TRIES = 10
+CLEANUP_RETRY_S = 1.0
+LATE_CLEANUP_S = 3.0
+"""Killed attempts may write pieces for this long; then a run is cleaned up a second time."""
+
+
+class Begin(NamedTuple):
+    """Start a new run. The driver has planned and stored the layouts of the subjobs that are ready,
+    because a job whose input is missing must be refused before anything is stored."""
+
+
+class TakeOver(NamedTuple):
+    """Continue the run of an earlier leader, which began `age_s` ago. `workers` may still run
+    attempts of it."""
+
+    age_s: float
+    workers: tuple[str, ...] = ()
+
+
+class Kill(NamedTuple):
+    """The user has killed the run; if `interrupted`, with Ctrl-C. A master that kills it gives a
+    `reason`."""
+
+    interrupted: bool = False
+    reason: str = ""
+
+
+class Pause(NamedTuple):
+    """The user has paused or resumed the run."""
+
+    paused: bool
+
+
+class Answer(NamedTuple):
+    """The driver has carried out a request, or has failed to."""
+
+    request: Request[Any]
+    result: Any = None
+    error: Exception | None = None
+
+
+class Ended(NamedTuple):
+    """Tell the users that the run has ended. Its cleanup follows."""
+
+    end: End
+
+
+Event = Begin | TakeOver | Kill | Pause | Answer | events.Action
+"""What the scheduler decides about the run's subjobs is an event here."""
+Action = Request[Any] | Entry | events.Event | Ended
+"""A request to answer, an entry to append to the journal, an event for the scheduler, or news."""
+
+
+class Lifecycle:
+    """Takes one run from its start, or from a takeover, to its final record."""
+
+    def __init__(self, run: Run, hooks: Hooks, reporter: Reporter) -> None:
+        self.run = run
+        self.is_loading = False
+        """True during a takeover, until the scheduler has the run's subjobs."""
+        self.hooks = hooks
+        self._reporter = reporter
+        self._whole: Mapping[str, WholeSubjob[Any]] | None = None if hooks.supplies else {}
+        """The subjobs that the hooks supply as a whole. Until they are known, none begins."""
+        self._actions: list[Action] = []
+        self._procedures = Procedures(self._emit)
+        self._now = self._began_at = 0.0
+        self._committer = Committer(
+            run,
+            summarize=lambda: reporter.summary(run, self._now - self._began_at),
+            on_killed=lambda: self._end(End(JobState.KILLED)),
+        )
+        self._kill_reason = ""
+        self._unused: list[tuple[AttemptId, TaskResult]] = []
+
+    @property
+    def is_idle(self) -> bool:
+        """True if it waits for no answer."""
+        return not self._procedures
+
+    def handle(self, event: Event, now: float) -> list[Action]:
+        """Apply `event`, and return the actions it requires. `now`, in seconds, never decreases."""
+        self._now, self._actions = now, []
+        match event:
+            case Begin() if self.hooks.supplies:
+                self._began_at = now
+                self._procedures.start(self._settle_whole())
+            case Begin():
+                self._began_at = now
+                for subjob in self.run.ready():
+                    subjob.is_begun = True
+                    self.hooks.subjob_continues(subjob, 0, ())
+                    self._schedule(subjob, self.run.started(subjob))
+                self._kill_if_wanted()
+            case TakeOver(age_s, workers):
+                self._began_at = now - age_s
+                self._procedures.start(self._take_over(workers))
+            case Kill(interrupted, reason):
+                self._kill_reason = reason
+                self.run.kill_wanted, self.run.is_interrupted = True, interrupted
+                self._kill_if_wanted()
+            case Pause(paused):
+                self.run.paused = paused
+                for subjob in self.run.running():
+                    self._emit((events.JobPaused if paused else events.JobResumed)(subjob.name))
+            case Answer(request, result, error):
+                self._procedures.answer(request, result, error)
+            case _:
+                self._on_scheduler_action(event)
+        self._procedures.wake()
+        if not self.run.ending and (procedure := self.hooks.background()):
+            self._procedures.start(procedure)
+        return self._actions
+
+    def _on_scheduler_action(self, action: events.Action) -> None:
+        subjobs = self.run.subjobs
+        match action:
+            case events.AttemptWon(attempt=attempt, result=result):
+                self._emit(action)
+                self.hooks.task_changed(action)
+                if attempt.task.kind == "map":
+                    subjobs[attempt.task.job].on_map_won(result)
+                # This is in time, because a stage gets no backups before its first result.
+                if result.is_async and self.run.spec.backups is None:
+                    self._emit(events.BackupsForbidden(attempt.task.job))
+            case events.OutputLost():
+                self._emit(action)
+                self.hooks.task_changed(action)
+            case events.FailureCounted():
+                self._emit(action)
+            case events.DiscardResult(attempt=attempt, result=result, winner=winner):
+                if winner:
+                    self._emit(winner)
+                self._discard(attempt, result)
+            case events.KillAttempt() if self.run.is_closed:
+                # Its worker was paused, and the attempt may have written after the cleanup.
+                self._procedures.start(self._sweep_later())
+            case events.CommitJob(job=job):
+                self._procedures.start(self._commit(subjobs[job]))
+            case events.JobEnded(job=job, state=state, error=error):
+                self._on_subjob_ended(subjobs[job], End(state, error))
+
+    def _emit(self, action: Action) -> None:
+        self._actions.append(action)
+
+    # Starting subjobs ----------------------------------------------------------------------------
+
+    def _advance(self) -> None:
+        """Begin all subjobs whose inputs are there."""
+        self._kill_if_wanted()
+        if not (self.run.ending or self.run.kill_wanted or self._whole is None):
+            for subjob in self.run.ready():
+                subjob.is_begun = True
+                if whole := self._whole.get(subjob.name):
+                    subjob.layout, done = whole.layout, as_won(whole.by_task(subjob.name), 0)
+                    self._schedule(subjob, replace(self.run.started(subjob), done=done))
+                else:
+                    self._procedures.start(self._begin(subjob))
+
+    def _settle_whole(self) -> Procedure:
+        """Decide which subjobs are supplied as a whole, once for all leaders: such a subjob lacks
+        its output if only other such subjobs read it."""
+        is_settled = self._whole is not None
+        whole = yield from self.hooks.run_begins(self._spare_attempt, is_settled=is_settled)
+        if not (is_settled or self.run.ending):
+            try:
+                yield from requests.SaveWhole(whole)
+            except Exception as error:
+                self._end(End(JobState.FAILED, f"the job could not be planned: {error}"))
+                return
+            yield from requests.ConfirmTerm()
+            self._whole = whole
+            self._advance()
+
+    def _begin(self, subjob: Subjob) -> Procedure:
+        """Plan the subjob's splits, store them, and give its tasks to the scheduler."""
+        if not subjob.layout.splits:
+            try:
+                subjob.layout = yield from requests.PlanSplits(subjob)
+                yield from requests.SaveLayout(subjob)
+            except Exception as error:
+                reason = f"step {subjob.step + 1} could not be planned: {error}"
+                self._end(End(JobState.FAILED, reason))
+                return
+            yield from requests.ConfirmTerm()
+        done = yield from self.hooks.subjob_begins(subjob, self._spare_attempt, self._now)
+        if not self.run.ending:
+            self._actions += done
+            started = replace(self.run.started(subjob), done=tuple(done))
+            if self.hooks.supplies:
+                started = replace(started, first_attempt=self._spare_attempt + 1)
+            self._schedule(subjob, started)
+            self._kill_if_wanted()
+
+    @property
+    def _spare_attempt(self) -> int:
+        """The number before this leader's first attempts. Supplied results get it."""
+        return ATTEMPTS_EACH * self.run.takeovers
+
+    def _schedule(self, subjob: Subjob, started: events.JobStarted) -> None:
+        subjob.is_scheduled = True
+        self._emit(started)
+
+    def _take_over(self, workers: tuple[str, ...]) -> Procedure:
+        """Continue the subjobs that have begun, or end the run as an earlier leader has decided."""
+        run, self.is_loading = self.run, True
+        stored = yield from requests.Load()
+        run.takeovers += 1
+        yield from requests.SaveTakeover()
+        yield from requests.ConfirmTerm()  # or two leaders might use the same numbers for attempts
+        journals = self._restore(stored)
+        decided = stored.decisions.get(run.last.name)
+        winners = [won for done, _ in journals.values() for won in done]
+        if stored.is_retracted:
+            named = (part for result in stored.results.values() for part in result.named_parts)
+            own = (part for won in winners for part in won.result.parts)
+            run.visible = tuple(run.published((*own, *named)))
+            reason = yield from self._committer.retract("the output could not be committed")
+            decided = End(JobState.FAILED, reason)
+        self.is_loading = False
+        if isinstance(decided, End):
+            self._end(decided, is_decided=True)
+            for winner in winners:
+                self._discard(winner.attempt, winner.result)
+            return
+        for subjob, (done, failed) in journals.items():
+            if self.hooks.supplies and not done:  # the hooks may not have been asked yet
+                subjob.is_begun = False
+                continue
+            first_attempt = self._spare_attempt + 1
+            self.hooks.subjob_continues(subjob, self._spare_attempt, done)
+            started = replace(run.started(subjob), resumed=True, workers=workers)
+            started = replace(started, done=done, failed=failed, first_attempt=first_attempt)
+            self._schedule(subjob, started)
+        if self.hooks.supplies:
+            self._whole = stored.whole
+            self._procedures.start(self._settle_whole())
+        # The last leader may have died while it deleted their data.
+        finished = (subjob for subjob in run.subjobs.values() if subjob.result)
+        self._procedures.start(self._free(dict.fromkeys(finished)))
+        self._advance()
+
+    def _restore(self, stored: StoredRun) -> dict[Subjob, JournalState]:
+        """Bring the run to the stored state. Returns the subjobs that have to continue."""
+        self.run.replaces_output |= stored.replaces_output
+        self._committer.decided = stored.decisions
+        journals = {}
+        for name, subjob in self.run.subjobs.items():
+            subjob.result = stored.results.get(name)
+            subjob.is_begun = name in stored.results or name in stored.begun
+            if name in stored.begun:
+                subjob.layout, entries = stored.begun[name]
+                decision = stored.decisions.get(name)
+                decided = decision.entries if isinstance(decision, Commit) else None
+                journals[subjob] = journal_entries.replay(entries, decided)
+        return journals
+
+    # Committing ----------------------------------------------------------------------------------
+
+    def _commit(self, subjob: Subjob) -> Procedure:
+        """Commit a subjob whose tasks are done, and tell the scheduler how that has ended."""
+        try:
+            yield from self.hooks.subjob_is_done(subjob)
+            yield from self._committer.commit(subjob)
+        except Exception as error:
+            self._emit(events.CommitFailed(subjob.name, str(error)))
+        else:
+            self.hooks.subjob_is_published(subjob)
+            self._emit(events.JobCommitted(subjob.name))
+
+    def _on_subjob_ended(self, subjob: Subjob, end: End) -> None:
+        if end.state is JobState.FAILED and len(self.run.spec.steps) > 1:
+            end = End(end.state, f"step {subjob.step + 1}: {end.error}")
+        subjob.has_ended = True
+        if end.state is not JobState.SUCCEEDED or subjob is self.run.last:
+            self._end(end)
+        elif not self.run.ending:
+            self._procedures.start(self._finish(subjob))
+
+    def _finish(self, subjob: Subjob) -> Procedure:
+        result = self._reporter.subjob_result(self.run, subjob)
+        try:
+            yield from requests.SaveResult(subjob, result)
+        except Exception as error:
+            reason = f"the result of step {subjob.step + 1} could not be stored: {error}"
+            self._end(End(JobState.FAILED, reason))
+        else:
+            map_results = subjob.map_results()
+            subjob.finish(result)
+            self._procedures.start(self._free({subjob: map_results}))
+            self._advance()
+
+    def _free(self, finished: Mapping[Subjob, Sequence[TaskResult] | None]) -> Procedure:
+        """Delete the pieces of subjobs whose results are stored, and the files whose last readers
+        they were. A run that ends may keep its work, so it leaves the rest to its cleanup."""
+        for subjob, map_results in finished.items():
+            if not self.run.ending:
+                yield from _delete_pieces(subjob, map_results)
+        while not self.run.ending and (unread := self.run.unread()):
+            unread[0].has_files = False
+            with contextlib.suppress(Exception):  # the sweep finds what is left
+                yield from requests.DeleteFiles(unread[0])
+
+    # Ending --------------------------------------------------------------------------------------
+
+    def _kill_if_wanted(self) -> None:
+        """Have the scheduler end a killed run's subjobs, unless they are being committed."""
+        if self.run.kill_wanted and not (self.is_loading or self.run.ending):
+            for subjob in self.run.running():
+                self._emit(events.JobKilled(subjob.name))
+            if not self.run.running():
+                self._end(End(JobState.KILLED))
+
+    def _end(self, end: End, is_decided: bool = False) -> None:
+        if not self.run.ending:
+            if end.state is JobState.KILLED and not is_decided:
+                end = End(end.state, self._kill_reason)
+            self.run.ending = end
+            for subjob in self.run.running():
+                self._emit(events.JobKilled(subjob.name, by_user=False))
+            self._procedures.start(self._close(end, is_decided or end.state is JobState.SUCCEEDED))
+
+    def _close(self, end: End, is_decided: bool) -> Procedure:
+        run = self.run
+        if not is_decided:
+            run.kept = yield from self.hooks.run_fails(end)
+            if run.kept and end.error:
+                end = End(end.state, f"{end.error.rstrip()}\n{run.kept}")
+            yield from requests.Decide(run.last, end)
+        run.end = end
+        self._emit(Ended(end))
+        yield lambda: len(self._procedures) == 1 and not run.running()
+        is_clean = False
+        if _is_traceable(run) and not self.hooks.supplies:
+            is_clean = yield from _delete_pieces(run.last, run.last.map_results())
+        yield from _ask_with_retries(
+            requests.SaveHistory(),
+            requests.Sweep(has_pieces=not is_clean),
+            requests.SaveEnd(),
+            requests.FlushJournal(),  # what it has not written yet would not be deleted
+            requests.Forget(),
+        )
+        run.is_closed = True
+        if not is_clean:
+            yield from self._sweep_later()
+
+    def _sweep_later(self) -> Procedure:
+        yield from requests.Wait(LATE_CLEANUP_S)
+        yield from _ask_with_retries(requests.SweepAgain())
+
+    def _discard(self, attempt: AttemptId, result: TaskResult) -> None:
+        self._unused.append((attempt, result))
+        if len(self._unused) == 1:
+            self._procedures.start(self._delete_unused())
+
+    def _delete_unused(self) -> Procedure:
+        """Delete the output of attempts once no later leader can choose them: the journal names
+        other winners, or the masters have decided that the run ends."""
+        while count := len(self._unused):
+            yield from requests.FlushJournal()
+            yield from requests.ConfirmTerm()
+            yield lambda: self.run.end or not self.run.ending
+            with contextlib.suppress(Exception):  # the sweep finds what is left
+                yield from requests.Delete(self._unused[:count])
+            del self._unused[:count]
+
+
+def _delete_pieces(subjob: Subjob, map_results: Sequence[TaskResult] | None) -> Steps[bool]:
+    """Delete a subjob's pieces. Returns False after a failure; the sweep finds what is left."""
+    subjob.has_pieces = False
+    try:
+        yield from requests.DeletePieces(subjob, map_results)
+    except Exception:
+        return False
+    return True
+
+
+def _ask_with_retries(*cleanup: Request[None]) -> Procedure:
+    """Ask for all requests in order, and again after a failure, `CLEANUP_TRIES` times at most."""
+    for _ in range(CLEANUP_TRIES):
+        try:
+            for request in cleanup:
+                yield from request
+            return
+        except Exception:  # whatever it is, the run must be closed in the end
+            yield from requests.Wait(CLEANUP_RETRY_S)
+
+
+def _is_traceable(run: Run) -> bool:
+    """True if the results of a run name all that its attempts have stored: it has one subjob and
+    one master, and no attempt has failed, was killed or lost, or may have outlived a process.
+    The parts of an output keys:PREFIX are left to the second cleanup, because a later leader reads
+    them until the final record is stored."""
+    return (
+        run.end == End(JobState.SUCCEEDED)
+        and len(run.subjobs) == 1
+        and not run.spec.output.startswith(KEYS)
+        and not (run.takeovers or run.rewritten or run.spec.attempts_outlive_processes)
+        and all(
+            attempt.state == "succeeded" for task in run.last.tasks() for attempt in task.attempts
+        )
+    )

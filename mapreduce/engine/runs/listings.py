@@ -1,0 +1,129 @@
+"""The files that the inputs of a run name.
+
+A run lists each input once, when a step first needs it, so all its steps read one version of a
+table. Before it replaces files that it has read, it makes sure that they are still that version.
+"""
+
+import os
+import threading
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+
+from dynamo.store import Store
+from mapreduce.data import inputs
+from mapreduce.data.inputs import Files, InputSpec
+from mapreduce.data.inputs.sources import InputFile
+from mapreduce.data.locations import is_url, source_of
+from mapreduce.data.outputs.parts import Choice
+from mapreduce.engine.plan.plan import Plan
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.errors import InputChanged, InputMissing
+
+Listed = dict[str, list[InputFile]]
+"""By the input's path, without a slash at its end."""
+
+
+class Listings:
+    """Those of one run. `steps` has the step of each of its subjobs. Threads may share it."""
+
+    def __init__(self, files: Files, spec: JobSpec, steps: Iterable[int]) -> None:
+        self._files, self._spec, self._plan = files, spec, Plan(spec)
+        self._readers = Counter(path for step in steps for path in self._paths(step))
+        self._lock = threading.Lock()
+        self._kept: Listed = {}
+        """Only those that another subjob or the commit needs."""
+
+    def of(
+        self, store: Store, step: int, ahead: Listed | None = None
+    ) -> dict[str, list[InputFile]]:
+        """The user's files that a step reads, for `inputs.plan`. Raises `InputMissing`.
+
+        To look at a step before its time, give `ahead`. New listings go there, and don't bind the
+        run unless it `keep`s them.
+        """
+        given = self._given(step)
+        found = {} if ahead is None else ahead
+        with self._lock:
+            found |= self.kept_for([step])
+            for one in given:
+                if _key(one) not in found:
+                    found[_key(one)] = self._list(store, one)
+            if ahead is None:
+                self.keep(step, found)
+        return {one.path: found[_key(one)] for one in given}
+
+    def keep(self, step: int, listed: Listed) -> None:
+        """Bind the run to those of the listings that a step has read."""
+        for path in self._paths(step) & listed.keys():
+            if self._readers[path] > 1 or self._may_be_replaced(listed[path]):
+                self._kept.setdefault(path, listed[path])
+
+    def kept_for(self, steps: Iterable[int]) -> Listed:
+        """What the next leader must know of these steps."""
+        paths = {path for step in steps for path in self._paths(step)}
+        return {path: self._kept[path] for path in sorted(paths) if path in self._kept}
+
+    def restore(self, listed: Listed) -> None:
+        """Continue with what an earlier leader has kept."""
+        for path, files in listed.items():
+            if self._kept.setdefault(path, files) != files:
+                raise InputChanged(f"two masters have listed other files of {path!r}: run it again")
+
+    def check_unchanged(self, store: Store, is_replaced: Choice) -> None:
+        """Raise `InputChanged` if the commit would undo a change that was made to an input since
+        it was listed. `is_replaced` gets names in the output."""
+        for path, given in {_key(one): one for one in self._spec.inputs}.items():
+            if path not in self._kept or not self._may_be_replaced(self._kept[path]):
+                continue
+            try:
+                now = self._in_output(self._list(store, given))
+            except InputMissing:
+                now = {}
+            differing = (
+                name for name, _ in now.items() ^ self._in_output(self._kept[path]).items()
+            )
+            if name := min(filter(is_replaced, differing), default=""):
+                raise InputChanged(
+                    f"another program has {'written' if name in now else 'removed'} {name} in "
+                    f"{self._spec.output} since this job read it, and the commit would undo that: "
+                    "nothing was changed, so run the job again"
+                )
+
+    def _given(self, step: int) -> list[InputSpec]:
+        read = self._plan.files(step)
+        return [one for one in read if source_of(self._files, one.path) not in ("key", "range")]
+
+    def _paths(self, step: int) -> set[str]:
+        return set(map(_key, self._plan.files(step)))
+
+    def _list(self, store: Store, given: InputSpec) -> list[InputFile]:
+        spec = self._spec
+        return inputs.find(self._files, given, store, spec.split_bytes, spec.task_per_file)
+
+    def _may_be_replaced(self, files: Sequence[InputFile]) -> bool:
+        """An empty listing does not show where it is."""
+        replaces = self._spec.overwrite or self._spec.overwrite_partitions
+        return replaces and (not files or bool(self._in_output(files)))
+
+    def _in_output(self, files: Iterable[InputFile]) -> Mapping[str, str]:
+        """The versions of those files that are in the job's output, by their names there."""
+        output = self._spec.output
+        folders = {_without_scheme(output)}
+        if output.startswith("file://") or (self._files == "local" and not is_url(output)):
+            folders.add(os.path.realpath(_without_scheme(output)))
+        return {
+            path.removeprefix(f"{folder}/"): file.version
+            for file in files
+            for path in (_without_scheme(file.path), file.real_path)
+            for folder in folders
+            if path.startswith(f"{folder}/")
+        }
+
+
+def _key(given: InputSpec) -> str:
+    return given.path.rstrip("/")
+
+
+def _without_scheme(path: str) -> str:
+    """s3:// and s3a:// name the same files."""
+    return (path.partition("://")[2] if is_url(path) else path).rstrip("/")

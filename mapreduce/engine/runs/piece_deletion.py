@@ -1,0 +1,129 @@
+"""Removes pieces from a cluster's store, and again from nodes that were down.
+
+All pieces of a subjob or a run are *dropped* by their prefix, with one call to each node. Where
+others with that prefix must stay, or a node is of 0.2.0, they are *deleted* by name, which costs
+more than it did to put them.
+
+Pieces are ephemeral, so no anti-entropy tells a node what it has missed. Instead the prefix or the
+names are stored as *pending*, and the leading master repeats them. Everything here blocks on the
+store.
+"""
+
+import contextlib
+import itertools
+import secrets
+import zlib
+from collections.abc import Iterable, Iterator, Sequence
+
+from dynamo.errors import DynamoError, ReadOnly
+from dynamo.store import Dropped, Store, drop_ephemeral
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.shuffle.pieces import KEPT_PIECE_TTL_S
+
+SLICE_KEYS = 1024
+"""So many keys are deleted with one call. The requests of other jobs are served in between."""
+CONFIRM_S, CONFIRM_KEY_S = 1.0, 0.005
+"""How long all replicas have to confirm a slice, and how much longer for each of its keys."""
+
+NOTHING_LEFT = Dropped(0, is_confirmed=True)
+OPEN, CLEAN = b"open", b"clean"
+"""The values of a pending drop: it is clean if its last repetition has found nothing left."""
+
+
+def repeat_pending(store: Store) -> None:
+    """Repeat drops and deletions, each up to the first that some node still does not confirm."""
+    _repeat_deletions(store)
+    _repeat_drops(store)
+
+
+# By prefix ---------------------------------------------------------------------------------------
+
+
+def drop(store: Store, prefix: str, known_keys: Iterable[str] = ()) -> None:
+    """Remove all blocks with `prefix`. If they must go by name, `known_keys` need no listing.
+
+    A drop may arrive or be repeated at any later time. So every later leader must already be able
+    to see that these pieces are not needed: from the subjob's result, or the decision on the run.
+    """
+    dropped = drop_ephemeral(store, prefix)
+    if dropped is None:
+        delete(store, known_keys)
+        delete_listed(store, prefix)
+    elif dropped != NOTHING_LEFT:
+        # A full disk takes only deletes. After an outage, though, the caller must try again.
+        with contextlib.suppress(DynamoError if dropped.is_confirmed else ReadOnly):
+            store.put(store_keys.PENDING_DROPS + prefix, OPEN, ttl_s=KEPT_PIECE_TTL_S)
+
+
+def _repeat_drops(store: Store) -> None:
+    """A drop is pending until it has found nothing twice in a row. Once is not enough: a late put
+    may be in flight, or a copy may move to a node that has just been swept."""
+    for pending in store.list(store_keys.PENDING_DROPS):
+        prefix = pending.removeprefix(store_keys.PENDING_DROPS)
+        dropped = drop_ephemeral(store, prefix)
+        if dropped is None:  # the node that was down is of 0.2.0, and only it has the blocks
+            count = delete_listed(store, prefix, r=len(store.locate(prefix)))
+            dropped = Dropped(count, is_confirmed=True)
+        before, state = store.get(pending).value, CLEAN if dropped == NOTHING_LEFT else OPEN
+        if before == state == CLEAN:
+            store.delete(pending, durable=False)
+        elif before != state:
+            with contextlib.suppress(DynamoError):  # if disks are full, the next drop may help
+                store.put(pending, state, ttl_s=KEPT_PIECE_TTL_S, durable=False)
+        if not dropped.is_confirmed:
+            return
+
+
+# By name -----------------------------------------------------------------------------------------
+
+
+def in_slices(keys: Iterable[str]) -> Iterator[list[str]]:
+    rest = iter(keys)
+    return iter(lambda: list(itertools.islice(rest, SLICE_KEYS)), [])
+
+
+def delete(store: Store, keys: Iterable[str]) -> int:
+    """Delete blocks of pieces, and return how many. Each slice is pending until all replicas have
+    confirmed it. Raises `DynamoError` without a quorum."""
+    count, do_all_answer = 0, True
+    for some in in_slices(keys):
+        pending = store_keys.PENDING_DELETIONS + secrets.token_hex(8)
+        with contextlib.suppress(DynamoError):  # a full disk takes only deletes
+            store.put(pending, zlib.compress("\n".join(some).encode()), ttl_s=KEPT_PIECE_TTL_S)
+        do_all_answer = do_all_answer and _is_deleted_everywhere(store, some)
+        store.multi_delete([pending] if do_all_answer else some, durable=False)
+        count += len(some)
+    return count
+
+
+def delete_listed(store: Store, prefix: str, r: int | None = None) -> int:
+    """Delete the blocks with `prefix` that `r` replicas list, and return how many."""
+    if count := delete(store, store.list(prefix, r=r)):
+        # A delete removes only the versions that its coordinator knows, which may have been down
+        # when a block was written. A read finds them.
+        for key in store.list(prefix, r=r):
+            store.delete(key, context=store.get(key, r=r).context, durable=False)
+            delete(store, [key])
+    return count
+
+
+def _repeat_deletions(store: Store) -> None:
+    for pending in store.list(store_keys.PENDING_DELETIONS):
+        for value in store.get(pending).values:
+            keys = list(filter(store_keys.block_name, zlib.decompress(value).decode().split("\n")))
+            # While a replica is down, one key for each preference list shows that at little cost.
+            probes = list({store.locate(key): key for key in keys}.values())
+            if not (_is_deleted_everywhere(store, probes) and _is_deleted_everywhere(store, keys)):
+                return
+        store.delete(pending, durable=False)
+
+
+def _is_deleted_everywhere(store: Store, keys: Sequence[str]) -> bool:
+    if not keys:
+        return True
+    replicas, timeout_s = len(store.locate(keys[0])) or None, CONFIRM_S + CONFIRM_KEY_S * len(keys)
+    try:
+        deleted = store.multi_delete(keys, w=replicas, timeout_s=timeout_s, durable=False)
+    except DynamoError:
+        return False
+    return all(set(store.locate(key)) <= set(written.nodes) for key, written in deleted.items())

@@ -1,0 +1,119 @@
+"""Gives all parts of an output one schema, before they are committed: the column types of Parquet,
+or the header of rows that were dicts.
+
+Each task finds the column types from its own values, so one part may have integers where another
+has floats, only nulls, or no rows. Other programs take the first part's schema for that of all, and
+fail or round. So the parts that differ from the common schema are written again, each by a
+task. The run's driver only compares their descriptions, and writes the parts without rows.
+"""
+
+import json
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from msgspec.structs import replace
+
+from mapreduce.data import formats
+from mapreduce.data.outputs import Output, Part, is_main, named_output_of
+from mapreduce.engine.plan.specs import JobSpec, RewriteTask, SubjobSpec
+from mapreduce.engine.runs import tables
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
+from mapreduce.errors import BadRecord, JobError
+
+
+def differing(parts: Iterable[Part]) -> dict[str, list[Part]]:
+    """All parts of the outputs that have several schemas, by name; "" is the main output."""
+    outputs = defaultdict(list)
+    for part in parts:
+        if part.schema:
+            outputs[named_output_of(part.name)].append(part)
+    return {name: own for name, own in outputs.items() if _is_open({part.schema for part in own})}
+
+
+def _is_open(schemas: set[str]) -> bool:
+    """Empty dicts in Parquet need the fields of other parts, so alone they are refused too."""
+    return len(schemas) > 1 or any("struct<>" in schema for schema in schemas)
+
+
+def unify(
+    run: Run, folder: Output, parts: Sequence[Part], errand: str, *, sandboxed: bool = False
+) -> tuple[list[Part], list[RewriteTask]]:
+    """What has to replace some of a job's `parts`: parts without rows, which this writes, and the
+    tasks of the subjob `errand` that write the others. Raises `JobError` if there is no common
+    schema. Parts for a table get its columns; see `tables.columns_to_fit` for `sandboxed`."""
+    spec, outputs = run.spec, differing(parts)
+    if table := tables.columns_to_fit(run, folder, parts, sandboxed=sandboxed):
+        outputs[""] = [part for part in parts if part.schema and is_main(part.name)]
+    empty: list[Part] = []
+    tasks: list[RewriteTask] = []
+    for name, own in outputs.items():
+        is_parquet = spec.outputs.get(name, spec.output_format).startswith("parquet")
+        schema, others = (_one_schema if is_parquet else _one_header)(own, "" if name else table)
+        for part in others:
+            attempt = AttemptId(TaskId(errand, "map", len(tasks)), 1)
+            task = RewriteTask(attempt=attempt, part=part, schema=schema)
+            if part.records:
+                tasks.append(task)
+            else:
+                empty.append(rewrite(spec, folder, task))
+    return empty, tasks
+
+
+def _one_header(parts: Sequence[Part], table: str) -> tuple[str, list[Part]]:
+    """The common schema, and the parts that have another."""
+    headers = [table or "[]", *(part.schema for part in parts)]
+    names = list(dict.fromkeys(name for header in headers for name in json.loads(header)))
+    return json.dumps(names), [part for part in parts if json.loads(part.schema) != names]
+
+
+def _one_schema(parts: Sequence[Part], table: str) -> tuple[str, list[Part]]:
+    """The same for Parquet."""
+    from mapreduce.data.formats.parquet import schemas  # it needs pyarrow
+
+    with_rows = [part for part in parts if part.records]
+    deciding = with_rows or [part for part in parts if part.schema != schemas.NO_COLUMNS]
+    common = schemas.describe(schemas.common({part.name: part.schema for part in deciding}, table))
+    return common, [part for part in parts if not schemas.are_equal(part.schema, common)]
+
+
+def subjob_of(run: Run, errand: str) -> SubjobSpec:
+    """The subjob of the tasks that `unify` returns. They run none of the job's code, so they have
+    neither its needs nor its limits."""
+    steps = tuple(replace(step, cpus=0, memory=0, gpus=0) for step in run.spec.steps)
+    spec = replace(run.spec, steps=steps, time_limit_s=0.0, memory_limit_bytes=0)
+    return SubjobSpec(
+        name=errand, spec=spec, run=run.id, update=run.update, code=run.code, output=spec.output
+    )
+
+
+def rewrite(spec: JobSpec, folder: Output, task: RewriteTask) -> Part:
+    """Write a part with the common schema. Raises `JobError` if that would change a value."""
+    part = task.part
+    output_format = spec.outputs.get(named_output_of(part.name), spec.output_format)
+    form: Any = formats.writing(output_format)
+    blocks = folder.read_part(part) if part.records else ()
+    if output_format.startswith("parquet"):
+        written = _as_parquet(spec, folder, task, blocks, form.compress)
+    else:
+        content = form.with_header(json.loads(task.schema), blocks, part.name, part.schema)
+        written = folder.write(part.name, "rewritten", content)
+    return replace(written, schema=task.schema)
+
+
+def _as_parquet(
+    spec: JobSpec, folder: Output, task: RewriteTask, blocks: Iterable[bytes], compress: str
+) -> Part:
+    from mapreduce.data.formats.parquet import schemas, writing  # they need pyarrow
+
+    name, schema = task.part.name, schemas.described(task.schema)
+    try:
+        return folder.write(name, "rewritten", writing.rewritten(blocks, schema, compress))
+    except BadRecord as error:
+        is_table = spec.updates_table and is_main(name)
+        whole = "the files of the table" if is_table else "the parts of the output together"
+        raise JobError(
+            f"{whole} need {schemas.as_options(schema)}, and a value in {name} does not fit: "
+            f"{error}; {schemas.TABLE_REMEDY if is_table else schemas.REMEDY}"
+        ) from None

@@ -1,0 +1,207 @@
+"""A subjob: the part of a run that the scheduler sees as one job, and the specs of its tasks.
+
+A subjob is a step, or the sampling before a step with a total order: a small MapReduce whose one
+reducer stores the split points of the partitions.
+"""
+
+import hashlib
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Generic, NamedTuple, Protocol, TypeVar
+
+import msgspec
+
+from mapreduce.data.inputs import Split
+from mapreduce.data.outputs import Part, is_main
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.specs import MapOutputUpdate, MapTask, ReduceTask, TaskResult, TaskSpec
+from mapreduce.engine.runs.counters import TotalCounters, locality_counters
+from mapreduce.engine.runs.map_updates import MapOutputUpdates
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
+from mapreduce.engine.scheduling.status import JobStatus, TaskStatus
+from mapreduce.engine.shuffle import map_output
+
+Result = TypeVar("Result", bound=TaskResult)
+
+
+class TaskTables(Protocol):
+    """What a run reads of its scheduler (`mapreduce.engine.scheduling.status.StatusViews`)."""
+
+    def status(self, job: str) -> JobStatus: ...
+
+    def tasks(self, job: str) -> list[TaskStatus]: ...
+
+    def map_results(self, job: str) -> list[Any]: ...
+
+    def results(self, job: str) -> list[Any]: ...
+
+
+class Layout(msgspec.Struct, frozen=True):
+    """The tasks of a subjob: a split for each map, and for each reduce the nodes of its pieces."""
+
+    splits: Sequence[Split] = ()
+    reduce_nodes: tuple[tuple[str, ...], ...] = ()
+    partitions: int = 0
+    """The number of reducers of the step, as decided when it, or its sampling, was planned."""
+
+
+class SubjobResult(msgspec.Struct, frozen=True, kw_only=True):
+    """What the rest of a run needs to know of a subjob whose output is published. The run's
+    `Reporter` adds fields in a subclass, which the engine carries unread."""
+
+    counters: dict[str, int] = {}
+    named_parts: tuple[Part, ...] = ()
+    """The parts of named outputs, which are published with the job's output."""
+    sizes: dict[str, int] = {}
+    """The files that it has written for later steps: name -> size in bytes."""
+    partitions: int = 0
+    """`Layout.partitions` of the subjob."""
+    versions: dict[str, str] = {}
+    """Of the same files, a digest of the content."""
+
+
+class WholeSubjob(NamedTuple, Generic[Result]):
+    """The supplied results of all tasks of a subjob. They have no pieces, and parts of the main
+    output only if something will read them."""
+
+    maps: tuple[Result, ...]
+    reduces: tuple[Result, ...]
+    partitions: int = 0
+    """`Layout.partitions` of the subjob."""
+
+    @property
+    def layout(self) -> Layout:
+        """A layout with the right numbers of tasks, which have nothing to read."""
+        return Layout([Split(())] * len(self.maps), ((),) * len(self.reduces), self.partitions)
+
+    def by_task(self, subjob: str) -> dict[TaskId, Result]:
+        maps = (TaskId(subjob, "map", index) for index in range(len(self.maps)))
+        reduces = (TaskId(subjob, "reduce", index) for index in range(len(self.reduces)))
+        return dict(zip(maps, self.maps)) | dict(zip(reduces, self.reduces))
+
+
+class Subjob:
+    """One subjob of a run. `step` counts from 0. `needs` are the subjobs that must finish first."""
+
+    def __init__(
+        self,
+        run: str,
+        tables: TaskTables,
+        step: int,
+        needs: Sequence["Subjob"],
+        *,
+        sampling: bool = False,
+    ) -> None:
+        self.name = store_keys.subjob(run, step, sampling)
+        self.step = step
+        self.sampling = sampling
+        self.needs = needs
+        self.layout = Layout()
+        self.is_begun = False
+        """True from the moment at which it is planned or loaded."""
+        self.is_scheduled = False
+        """True once this leader's scheduler has been told to run it."""
+        self.has_ended = False
+        """True once the scheduler has ended it, in any state."""
+        self.result: SubjobResult | None = None
+        """Set when later subjobs may read its output. The last subjob never has one."""
+        self.has_pieces = self.has_files = True
+        """False once this leader has begun to delete its pieces, or its files for later steps."""
+        self.digests: dict[str, bytes] = {}
+        """The digests of the pickled files that this leader has published, by name."""
+        self.hook_notes: Callable[[Subjob], Iterable[Note]] = lambda subjob: ()
+        """What the run's hooks have to tell the user about it."""
+        self.updates = MapOutputUpdates()
+        self._tables = tables
+        self._final_status: JobStatus | None = None
+        self._counters = TotalCounters()
+
+    def __repr__(self) -> str:
+        return self.name
+
+    @property
+    def reducers(self) -> int:
+        """The number of its reduce tasks, once it is planned."""
+        return len(self.layout.reduce_nodes)
+
+    @property
+    def is_running(self) -> bool:
+        return self.is_scheduled and not self.has_ended
+
+    # Tasks ---------------------------------------------------------------------------------------
+
+    def task_spec(self, attempt: AttemptId, failures: int = 0) -> TaskSpec:
+        """The spec of an attempt. `failures` is the number of earlier failures of its task."""
+        index = attempt.task.index
+        if attempt.task.kind == "map":
+            return MapTask(attempt=attempt, failures=failures, split=self.layout.splits[index])
+        results = self.map_results()
+        return ReduceTask(
+            attempt=attempt,
+            failures=failures,
+            pieces=map_output.for_reducer((result.map_output for result in results), index),
+            maps_left=len(self.layout.splits) - len(results),
+            known_maps=self.updates.won,
+        )
+
+    def on_map_won(self, result: TaskResult) -> None:
+        """Note a finished map. Running reduces get its pieces with the next updates."""
+        self.updates.map_finished(result)
+
+    def take_due_updates(self) -> list[tuple[str, MapOutputUpdate]]:
+        """The updates to send to early reduces now, each with its worker."""
+        if not self.updates:
+            return []
+        results = self.map_results()
+        return self.updates.due(results, len(self.layout.splits) - len(results))
+
+    # Results -------------------------------------------------------------------------------------
+
+    def status(self) -> JobStatus:
+        return self._final_status or self._tables.status(self.name)
+
+    def tasks(self) -> list[TaskStatus]:
+        return self._tables.tasks(self.name)
+
+    def map_results(self) -> list[TaskResult]:
+        return self._tables.map_results(self.name)
+
+    def results(self) -> list[Any]:
+        """The results of the winning attempts: the maps, then the reduces."""
+        return self._tables.results(self.name)
+
+    def parts(self) -> list[Part]:
+        """What the winning attempts have written, named outputs included."""
+        return [part for result in self.results() for part in result.parts]
+
+    def counters(self) -> Counter[str]:
+        """The sums over the winning attempts so far. A sampling counts nothing."""
+        if self.result:
+            return Counter(self.result.counters)
+        if self.sampling or not self.is_scheduled:
+            return Counter()
+        counters = self._counters.of(self.results())
+        counters.update(locality_counters(self.status()))
+        return counters
+
+    def as_result(self) -> SubjobResult:
+        """The result of the subjob, which has succeeded."""
+        parts = [] if self.sampling else self.parts()
+        return SubjobResult(
+            counters=dict(self.counters()),
+            named_parts=tuple(part for part in parts if not is_main(part.name)),
+            sizes={part.name: part.size_bytes for part in parts if is_main(part.name)},
+            partitions=self.layout.partitions,
+            versions={
+                part.name: hashlib.sha256(part.digests).hexdigest()[:32]
+                for part in parts
+                if is_main(part.name) and part.digests is not None
+            },
+        )
+
+    def finish(self, result: SubjobResult) -> None:
+        """Keep only `result` and the status: the scheduler may now forget the tasks."""
+        self._final_status = self.status()
+        self.result, self.layout = result, Layout()
+        self.updates, self._counters = MapOutputUpdates(), TotalCounters()

@@ -1,0 +1,243 @@
+"""The output of a job as a table that grows: the options `append` and `overwrite_partitions`.
+
+New files must be like those that stay: in their format, their partition columns and the types of
+their columns. `mapreduce.data.outputs.updates` has the commit.
+"""
+
+import json
+import tempfile
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from pathlib import PurePosixPath
+from typing import Any
+
+from dynamo.store import Store
+from mapreduce.data import codecs, formats
+from mapreduce.data.formats import hive
+from mapreduce.data.outputs import Output, Part, holds_output, is_main
+from mapreduce.data.outputs.parts import tag_for, tag_in
+from mapreduce.data.outputs.updates import Schemas, TableUpdate
+from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.runs import table_warnings
+from mapreduce.engine.runs.run import Run
+from mapreduce.errors import JobError
+
+
+def check_output(spec: JobSpec, folder: Output) -> None:
+    """Raise `JobError` unless the job may write to the folder."""
+    entries = folder.check_free(spec.changes_output)
+    if spec.updates_table:
+        _check_layout(spec, folder, filter(holds_output, entries))
+
+
+def columns_to_fit(run: Run, folder: Output, parts: Sequence[Part], *, sandboxed: bool) -> str:
+    """The columns of the files that stay next to `parts`, as a `Part.schema`; "" if there are none,
+    or if the format has none. Files of `sandboxed` tasks are not opened. The run gets warnings if
+    the parts don't suit the table."""
+    if not run.update:
+        return ""
+    update = _update(run, folder)
+    with update.alone():
+        columns = _union(run.spec, _kept_schemas(run.spec, update, parts, sandboxed))
+    run.driver_notes += _notes(_warnings(run.spec, update, parts, columns))
+    return columns
+
+
+def commit(
+    store: Store,
+    run: Run,
+    folder: Output,
+    parts: Sequence[Part],
+    summary: Mapping[str, Any],
+    *,
+    sandboxed: bool,
+) -> None:
+    """Add the parts to the table. Another process may have changed it since `columns_to_fit`, so
+    they are checked once more."""
+    spec, update = run.spec, _update(run, folder)
+
+    def check() -> Schemas:
+        run.listings.check_unchanged(store, update.is_replaced(parts))
+        schemas = _kept_schemas(spec, update, parts, sandboxed)
+        if own := _schema_of(parts):
+            if _is_parquet(spec) and schemas:
+                from mapreduce.data.formats.parquet.schemas import check_fits  # it needs pyarrow
+
+                check_fits(own, _union(spec, schemas))
+            schemas.setdefault(own, []).append(tag_for(folder.update))
+        return schemas
+
+    update.commit(parts, summary, check)
+
+
+def _update(run: Run, folder: Output) -> TableUpdate:
+    return TableUpdate(folder, run.table_files, replaces_partitions=run.spec.overwrite_partitions)
+
+
+# Warnings ----------------------------------------------------------------------------------------
+
+
+def dropped_partitions(folder: Output, parts: Iterable[Part]) -> list[Note]:
+    """A warning if `parts`, which replace all that the folder has, lack some of its partitions."""
+    return _notes(table_warnings.dropped(str(folder), folder.names(), (one.name for one in parts)))
+
+
+def _warnings(
+    spec: JobSpec, update: TableUpdate, parts: Sequence[Part], columns: str
+) -> Iterator[str]:
+    table = str(update.folder)
+    old = table_warnings.by_partition(update.files.items())
+    new = table_warnings.by_partition((part.name, part.size_bytes) for part in parts)
+    if spec.overwrite_partitions:
+        yield from table_warnings.shrunk(table, old, new)
+    yield from table_warnings.doubled(table, old, new)
+    own = dict.fromkeys(part.schema for part in parts if is_main(part.name))
+    # An old day that is written again need not have the columns that came later.
+    replaced = set(map(tag_in, filter(update.is_replaced(parts), update.files)))
+    before = {one: tags for one, tags in update.known_schemas().items() if replaced & set(tags)}
+    columns = _union(spec, before) or columns
+    yield from table_warnings.lacking(table, _names_in(spec, [columns]), _names_in(spec, own))
+
+
+def _notes(warnings: Iterable[str]) -> list[Note]:
+    return [Note(topic="warning", text=text) for text in warnings]
+
+
+# Format and partition columns --------------------------------------------------------------------
+
+
+def _check_layout(spec: JobSpec, folder: Output, names: Iterable[str]) -> None:
+    extension = _plain_extension(f"part{formats.writing(spec.output_format).extension}")
+    for name in names:
+        if (columns := ",".join(hive.columns_in(name))) != spec.partition_by:
+            theirs = f"is partitioned by {columns}" if columns else "has no partitions"
+            raise JobError(
+                f"the table {folder} {theirs}, and the job has partition_by={spec.partition_by!r}: "
+                f"give partition_by={columns!r}, or name another output"
+            )
+        if _plain_extension(name) != extension:
+            raise JobError(
+                f"the table {folder} has files such as {name}, and the job writes the format "
+                f"{spec.output_format.partition(':')[0]}: give the table's format, or name another "
+                "output"
+            )
+
+
+def _plain_extension(name: str) -> str:
+    """The extension of a part's format, whatever its compression.
+
+    >>> _plain_extension("day=1/part-00003.0002.csv.gz"), _plain_extension("part-00003")
+    ('.csv', '')
+    """
+    suffixes = (one for one in PurePosixPath(name).suffixes if one not in codecs.SUFFIXES)
+    return "".join(one for one in suffixes if one[1:].isalpha() and one[1:] != tag_in(name))
+
+
+# Columns -----------------------------------------------------------------------------------------
+
+
+def _schema_of(parts: Iterable[Part]) -> str:
+    """That of the main output, whose parts have the same one by now."""
+    return next((part.schema for part in parts if is_main(part.name)), "")
+
+
+def _is_parquet(spec: JobSpec) -> bool:
+    return spec.output_format.startswith("parquet")
+
+
+def _kept_schemas(
+    spec: JobSpec, update: TableUpdate, parts: Sequence[Part], sandboxed: bool
+) -> Schemas:
+    """Those of the files that stay, in the order in which they came. All files of one commit have
+    the same schema, so one of them is opened if `_SUCCESS` does not know it."""
+    kept = update.kept(parts)
+    _check_layout(spec, update.folder, kept)
+    if not sandboxed:
+        _check_header(spec, update.folder, kept, _schema_of(parts))
+    by_tag = defaultdict(list)
+    for name in sorted(kept, key=kept.__getitem__):
+        by_tag[tag_in(name)].append(name)
+    known = {tag: schema for schema, tags in update.known_schemas().items() for tag in tags}
+    schemas: Schemas = {}
+    for tag in filter(by_tag.__contains__, known | dict.fromkeys(sorted(by_tag))):
+        schema = known.get(tag, "")
+        if not schema and _schema_of(parts):
+            schema = _stored_schema(spec, update.folder, by_tag[tag], sandboxed)
+        if schema:
+            schemas.setdefault(schema, []).append(tag)
+    return schemas
+
+
+def _stored_schema(spec: JobSpec, folder: Output, names: Sequence[str], sandboxed: bool) -> str:
+    """The schema of the first of these files that has rows; "" if none has."""
+    if sandboxed:
+        raise JobError(
+            f"the columns of the table {folder} can't be checked, because the files of sandboxed "
+            'tasks are not opened: write a new table with append=True or overwrite="partitions" '
+            "from the first job on"
+        )
+    read = _parquet_schema if _is_parquet(spec) else _header
+    return next(filter(None, (read(spec, folder, name) for name in names)), "")
+
+
+def _parquet_schema(spec: JobSpec, folder: Output, name: str) -> str:
+    from mapreduce.data.formats.parquet.schemas import of_file  # it needs pyarrow
+
+    with tempfile.TemporaryFile() as copy:  # the footer is at the end, and the file may be large
+        copy.writelines(folder.read(name))
+        return of_file(copy, f"{folder}/{name}")
+
+
+def _header(spec: JobSpec, folder: Output, name: str) -> str:
+    if not getattr(formats.writing(spec.output_format), "has_header", False):
+        return ""
+    row = _first_row(spec, folder, name)
+    return "" if row is None else json.dumps(row)
+
+
+def _check_header(spec: JobSpec, folder: Output, kept: Mapping[str, int], schema: str) -> None:
+    """Refuse files without a header for a table whose files begin with the names in `schema`.
+    Readers would take the first row of each new file for its header."""
+    if not (kept and schema) or getattr(formats.writing(spec.output_format), "has_header", True):
+        return
+    name = max(kept, key=kept.__getitem__)  # a smaller one may be empty
+    first, own = set(_first_row(spec, folder, name) or ()), set(json.loads(schema))
+    if first and (first <= own or own <= first):
+        raise JobError(
+            f"the files of the table {folder} have a header, such as {name}, and the job writes "
+            "none: leave header=no out, because each file needs its own header"
+        )
+
+
+def _first_row(spec: JobSpec, folder: Output, name: str) -> list[Any] | None:
+    """The fields of a file's first row; their names if the job's format has a header."""
+    codec = codecs.codec_of(name)
+    written = ":".join(one for one in spec.output_format.split(":") if "compress=" not in one)
+    rows = formats.decode_output(
+        written + f":compress={codec}" * bool(codec), folder.read(name), name
+    )
+    return next((list(row) for _, row in rows), None)
+
+
+def _union(spec: JobSpec, schemas: Schemas) -> str:
+    """One schema with the columns of all, except the partition columns. An older file may have
+    one of those, but new files would get it with nulls, which hide the values of their folders."""
+    if not schemas:
+        return ""
+    in_folders = spec.partition_by.split(",") if spec.partition_by else []
+    if _is_parquet(spec):
+        from mapreduce.data.formats.parquet.schemas import of_table  # it needs pyarrow
+
+        return of_table(schemas, without=in_folders)
+    return json.dumps([name for name in _names_in(spec, schemas) if name not in in_folders])
+
+
+def _names_in(spec: JobSpec, schemas: Iterable[str]) -> list[str]:
+    """The columns of all, in order."""
+    parse: Callable[[str], Iterable[str]] = json.loads
+    if _is_parquet(spec):
+        from mapreduce.data.formats.parquet.schemas import described  # it needs pyarrow
+
+        parse = described
+    return list(dict.fromkeys(name for one in schemas if one for name in parse(one)))

@@ -1,0 +1,159 @@
+"""Which pending task runs on which worker: near its data, if the wait for that is short.
+
+The rule is delay scheduling (Zaharia et al., "Delay Scheduling", EuroSys 2010): for a bounded time
+a task declines workers far from its data, because a near one is usually free soon. It waits first
+for a worker at a node with a replica, then for one on a machine with a replica, and then takes any.
+It does not wait for a level that has no live worker.
+
+In the paper the job waits, so short tasks near the data can renew its wait while other workers are
+idle (SPARK-18886). Here each task has its own wait.
+
+A task that has failed goes before all others, and does not wait for a near worker: if the job is
+going to fail, its user should learn that early.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from itertools import islice
+
+from mapreduce.engine.scheduling import reservations, retry
+from mapreduce.engine.scheduling.events import Locality
+from mapreduce.engine.scheduling.pending_tasks import PendingTasks, Queue
+from mapreduce.engine.scheduling.policy import Policy
+from mapreduce.engine.scheduling.stages import ScheduledSubjob, Stage
+from mapreduce.engine.scheduling.task_table import Task, Worker
+from mapreduce.engine.scheduling.workers import Workers
+
+Pair = tuple[Task, Worker]
+Free = Callable[[], Iterator[Worker]]
+"""Returns the workers that may get a task, most idle slots first."""
+Avoids = Callable[[Task, Worker], bool]
+"""True if the task should wait for another worker."""
+
+TRIED = 8
+"""How many tasks of a queue are tried for a worker. The first one fits unless it failed there. If
+the first `TRIED` all failed there, the tasks after them wait until one of these accepts it."""
+
+
+def queue(stage: Stage, task: Task, workers: Workers, now: float, policy: Policy) -> None:
+    """Queue `task` for a slot from `now` on."""
+    task.waiting_since = now
+    hosts = workers.hosts_of(task.nodes)
+    host_from = now + policy.locality_wait_s if workers.any_on(task.nodes) else now
+    any_from = host_from + policy.host_wait_s if hosts else host_from
+    stage.waiting.add(task, hosts, host_from, any_from)
+
+
+def choose(
+    job: ScheduledSubjob,
+    stage: Stage,
+    workers: Workers,
+    now: float,
+    policy: Policy,
+    least_idle: float,
+    reserved: reservations.Reserved,
+) -> Pair | None:
+    """The next task of `stage` to start and its worker, or None if none should start now. Only
+    workers with at least `least_idle` idle slots are considered."""
+    if not len(stage.waiting) or not workers.any_free:
+        return None
+    free: Free = partial(workers.by_freedom, (), least_idle)
+    if job.excluded or job.options.request or reserved:  # there may be many: filter them only once
+        free = partial(iter, reservations.with_room(job, workers, reserved, least_idle))
+    first = next(free(), None)
+    if first is None:
+        return None
+    if not (stage.waiting.at_node or stage.waiting.failed):  # so most take the first worker
+        for task in stage.waiting.for_any_worker(now):
+            if not (task.failed_on or task.unread_on):
+                return task, first
+    avoids = partial(avoids_worker, job, workers=workers, now=now, policy=policy)
+    return (
+        _choose_retry(job, stage.waiting, workers, free, avoids)
+        or _choose_at_node(stage.waiting, workers, free, avoids)
+        or _choose_on_host(stage.waiting, workers, free, avoids, now)
+        or _choose_anywhere(stage.waiting, free, avoids, now)
+    )
+
+
+def _choose_retry(
+    job: ScheduledSubjob, waiting: PendingTasks, workers: Workers, free: Free, avoids: Avoids
+) -> Pair | None:
+    """Choose a task that has failed, and a worker for it. A worker on which it has failed may be
+    broken, so the task goes first there only if it has failed on all that could run it."""
+    for task in _first(waiting.failed):
+        has_untried = any(
+            worker.name not in task.failed_on for worker in reservations.capable(job, workers)
+        )
+        shunned = task.failed_on if has_untried else ()
+        allowed = (worker for worker in free() if worker.name not in shunned)
+        if accepted := [worker for worker in allowed if not avoids(task, worker)]:
+            near = (worker for worker in accepted if worker.node in task.nodes)
+            return task, next(near, accepted[0])
+    return None
+
+
+def _choose_at_node(
+    waiting: PendingTasks, workers: Workers, free: Free, avoids: Avoids
+) -> Pair | None:
+    if workers.free_nodes.keys().isdisjoint(waiting.at_node):
+        return None
+    for worker in free():
+        for task in _first(waiting.at_node.get(worker.node)):
+            if not avoids(task, worker):
+                return task, worker
+    return None
+
+
+def _choose_on_host(
+    waiting: PendingTasks, workers: Workers, free: Free, avoids: Avoids, now: float
+) -> Pair | None:
+    if waiting.host_from > now or workers.free_hosts.keys().isdisjoint(waiting.at_host):
+        return None
+    for worker in free():
+        for task in _first(waiting.at_host.get(worker.host)):
+            if task.host_from <= now and not avoids(task, worker):
+                return task, worker
+    return None
+
+
+def _choose_anywhere(waiting: PendingTasks, free: Free, avoids: Avoids, now: float) -> Pair | None:
+    tasks = waiting.for_any_worker(now)
+    if tasks and (tasks[0].failed_on or tasks[0].unread_on):
+        tasks = waiting.for_any_worker(now, TRIED)
+    for task in tasks:
+        for worker in free():
+            if not avoids(task, worker):
+                return task, worker
+    return None
+
+
+def _first(queue: Queue | None) -> Iterable[Task]:
+    return islice(queue.values(), TRIED) if queue else ()
+
+
+def avoids_worker(
+    job: ScheduledSubjob, task: Task, worker: Worker, workers: Workers, now: float, policy: Policy
+) -> bool:
+    """True if `task` failed on `worker`, or could not read its pieces there, and should wait for
+    another worker that exists."""
+    waited_s = now - task.waiting_since
+    is_kept = worker.name in task.failed_on and retry.kept_for(job, task, workers)
+    if is_kept and waited_s < policy.last_attempt_wait_s:
+        return True
+    if worker.name in task.unread_on and waited_s < policy.unread_wait_s:
+        return workers.any_but(task.unread_on)
+    if worker.name in task.failed_on and waited_s < policy.other_worker_wait_s:
+        return len(set(task.failed_on)) < workers.usable
+    return False
+
+
+def locality(task: Task, worker: Worker | None, workers: Workers) -> Locality:
+    """How near `task` runs to its data on `worker`, which is None if the worker is gone."""
+    if not task.nodes:
+        return Locality.ANY
+    if worker and worker.node in task.nodes:
+        return Locality.NODE
+    if worker and worker.host and any(workers.hosts.get(n) == worker.host for n in task.nodes):
+        return Locality.HOST
+    return Locality.REMOTE

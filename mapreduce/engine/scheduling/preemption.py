@@ -1,0 +1,89 @@
+"""Preemption: taking slots back from a person who has more than their share.
+
+Shares alone only decide who gets a slot that becomes free, and beside long tasks that may take
+hours. With `Policy.preempt_after_s`, a task that has waited so long takes the slot of the youngest
+attempt of the person with the most slots (as in Hadoop's fair scheduler). That person must keep at
+least as many slots as the waiting one then has, so two people never take a slot from each other in
+turns. Nothing is killed unless the task can start in its place.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+from mapreduce.engine.scheduling import fairness, placement, reservations
+from mapreduce.engine.scheduling.policy import Policy
+from mapreduce.engine.scheduling.stages import Person, ScheduledSubjob
+from mapreduce.engine.scheduling.task_table import Attempt, Task, Worker
+from mapreduce.engine.scheduling.workers import Workers
+
+
+class Preemption(NamedTuple):
+    """Kill `victims`, and start `task` of `job` on their `worker`."""
+
+    job: ScheduledSubjob
+    task: Task
+    worker: Worker
+    victims: list[Attempt]
+
+
+def choose(
+    jobs: Mapping[str, ScheduledSubjob], workers: Workers, now: float, policy: Policy
+) -> Preemption | None:
+    """The next preemption among the running `jobs`, or None."""
+    most = max((job.person.slots for job in jobs.values()), default=0)
+    for job in fairness.in_turn(job for job in jobs.values() if job.person.slots + 2 <= most):
+        for task in job.current.waiting.for_any_worker(now, placement.TRIED):
+            if now - task.waiting_since < policy.preempt_after_s:
+                continue
+            usable = (
+                worker
+                for worker in reservations.capable(job, workers)
+                if worker.takes_tasks
+                and not placement.avoids_worker(job, task, worker, workers, now, policy)
+            )
+            if possible := list(_possible(job, task, usable, jobs)):
+                return max(possible, key=lambda one: _preference(one.victims[-1], jobs))
+    return None
+
+
+def _possible(
+    job: ScheduledSubjob, task: Task, workers: Iterable[Worker], jobs: Mapping[str, ScheduledSubjob]
+) -> Iterator[Preemption]:
+    for worker in workers:
+        # Where tasks are prefetched they are short, and a slot is free soon.
+        if worker.idle >= 0 and (victims := _victims(job, worker, jobs)):
+            yield Preemption(job, task, worker, victims)
+
+
+def _victims(
+    job: ScheduledSubjob, worker: Worker, jobs: Mapping[str, ScheduledSubjob]
+) -> list[Attempt]:
+    """The attempts whose end makes room for a task of `job` on `worker`; none if the shares don't
+    allow that."""
+    claim, free = worker.claim(job.options.request), worker.free
+    least = job.person.slots + claim.slots
+    victims: list[Attempt] = []
+    taken: Counter[Person] = Counter()
+    attempts = sorted(worker.attempts.values(), key=lambda one: _preference(one, jobs))
+    for attempt in reversed(attempts):
+        person = jobs[attempt.id.task.job].person
+        keeps_enough = person.slots - taken[person] - attempt.claim.slots >= least
+        if keeps_enough and claim.lacks(free.plus(attempt.claim)) != claim.lacks(free):
+            victims.append(attempt)
+            taken[person] += attempt.claim.slots
+            free = free.plus(attempt.claim)
+    if not claim.fits(free):
+        return []
+    for attempt in list(victims):  # a later one may have freed enough without it
+        if claim.fits(free.minus(attempt.claim)):
+            victims.remove(attempt)
+            free = free.minus(attempt.claim)
+    return victims
+
+
+def _preference(attempt: Attempt, jobs: Mapping[str, ScheduledSubjob]) -> tuple[int, int, float]:
+    """Highest for the youngest attempt of the person with the most slots. Of attempts that an
+    earlier leader has started only the progress is known."""
+    slots = jobs[attempt.id.task.job].person.slots
+    return slots, attempt.began, 0.0 if attempt.began else -attempt.progress

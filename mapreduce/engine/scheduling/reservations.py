@@ -1,0 +1,87 @@
+"""Where a task with a request fits, and what is kept free for it until it does.
+
+Small tasks would take each slot as it becomes free, and a large one would wait for ever. So a job
+whose turn it is, and whose task fits nowhere, reserves on the worker that lacks the least. Jobs
+after it in turn leave that free (as in YARN's capacity scheduler). Slots are reserved only once the
+memory and the GPUs are free, so a queue for a GPU leaves no CPU idle.
+
+A job with a kept place (`places`) reserves the slot that it had last.
+
+Reservations are not stored: they follow from the order of the jobs at each decision.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from mapreduce.engine.scheduling.resources import NOTHING, ONE_SLOT, Claim
+from mapreduce.engine.scheduling.stages import ScheduledSubjob
+from mapreduce.engine.scheduling.task_table import Worker
+from mapreduce.engine.scheduling.workers import Workers
+
+Reserved = dict[str, Claim]
+"""Worker -> what is kept free there."""
+
+
+class Reservation(NamedTuple):
+    worker: str
+    claim: Claim
+
+
+def capable(job: ScheduledSubjob, workers: Workers) -> list[Worker]:
+    """The workers that are large enough for the tasks of `job`, and do not drain. Excluded ones
+    count only if there is no other."""
+    request = job.options.request
+    large = [w for w in workers if not w.draining and w.capacity.meets(request, w.slots)]
+    return [worker for worker in large if worker.name not in job.excluded] or large
+
+
+def with_room(
+    job: ScheduledSubjob, workers: Workers, reserved: Reserved, least_idle: float
+) -> list[Worker]:
+    """The workers that may get a task of `job` now, most idle slots first. Only tasks without a
+    request are prefetched."""
+    if job.options.request:
+        fitting = (worker for worker, lack in _lacks(job, workers, reserved) if not any(lack))
+        return sorted(fitting, key=lambda worker: (-worker.idle, worker.name))
+    return [
+        worker
+        for worker in workers.by_freedom(job.excluded, least_idle)
+        if not (kept := reserved.get(worker.name, NOTHING).slots) or worker.idle > kept
+    ]
+
+
+def wanted(job: ScheduledSubjob, workers: Workers, reserved: Reserved) -> Reservation | None:
+    """What to keep free for the next task of `job`; None if it needs no reservation, or if no
+    worker is large enough."""
+    if not job.options.request or not len(job.current.waiting):
+        return Reservation(job.place, ONE_SLOT) if job.place else None
+    nearest = min(_lacks(job, workers, reserved), key=_distance, default=None)
+    if nearest is None or not any(nearest[1]):
+        return None
+    worker, lack = nearest
+    claim = worker.claim(job.options.request)
+    needs_more_than_slots = lack.memory_bytes or lack.gpus
+    return Reservation(worker.name, claim._replace(slots=0) if needs_more_than_slots else claim)
+
+
+def add(reserved: Reserved, job: ScheduledSubjob, workers: Workers) -> int:
+    """Add the reservation of `job`, if it wants one. Returns the number of its slots."""
+    new = wanted(job, workers, reserved)
+    if new is None:
+        return 0
+    reserved[new.worker] = reserved.get(new.worker, NOTHING).plus(new.claim)
+    return new.claim.slots
+
+
+def _lacks(
+    job: ScheduledSubjob, workers: Workers, reserved: Reserved
+) -> Iterator[tuple[Worker, Claim]]:
+    for worker in capable(job, workers):
+        if worker.takes_tasks:
+            free = worker.free.minus(reserved.get(worker.name, NOTHING))
+            yield worker, worker.claim(job.options.request).lacks(free)
+
+
+def _distance(candidate: tuple[Worker, Claim]) -> tuple[int, int, int, str]:
+    worker, lack = candidate
+    return lack.gpus, lack.memory_bytes, lack.slots, worker.name

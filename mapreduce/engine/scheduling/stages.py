@@ -1,0 +1,214 @@
+"""The scheduler's state of a job and its two stages: which tasks are pending, running or done.
+
+Counts are updated with each change, so that no query iterates over all tasks.
+"""
+
+from collections import Counter, deque
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Any, Literal
+
+from mapreduce.engine.scheduling.events import AttemptId, JobStarted, JobState, TaskId
+from mapreduce.engine.scheduling.pending_tasks import PendingTasks
+from mapreduce.engine.scheduling.task_table import Attempt, AttemptState, Task
+
+REMEMBERED = 200
+"""How many of the last finished tasks are used to estimate durations and rates."""
+
+LATEST = 500
+"""How many of the last ended attempts of a stage `status.latest_tasks` returns."""
+
+
+class Stage:
+    """The map or the reduce tasks of a job."""
+
+    def __init__(
+        self, job: str, kind: Literal["map", "reduce"], nodes: tuple[tuple[str, ...], ...]
+    ) -> None:
+        self.kind = kind
+        self.tasks = [Task(TaskId(job, kind, i), near) for i, near in enumerate(nodes)]
+        self.waiting = PendingTasks()
+        self.backing_off: dict[int, float] = {}
+        """Index of a failed task -> the time of its next attempt."""
+        self.running: dict[AttemptId, Attempt] = {}
+        self.slots = 0
+        """How many slots the running attempts take."""
+        self.running_tasks = 0
+        """How many tasks run. With backups this is less than the number of attempts."""
+        self.done = 0
+        self.started_at: float | None = None
+        self.ended_at: float | None = None
+        self.ended: Counter[AttemptState] = Counter()
+        """Ended attempts by state."""
+        self.preempted = 0
+        """How many attempts were killed for the share of another person."""
+        self.localities: Counter[str] = Counter()
+        """Winning attempts by locality."""
+        self.durations: deque[float] = deque(maxlen=REMEMBERED)
+        """Durations of the last winning attempts, in seconds."""
+        self.completion_times: deque[float] = deque(maxlen=REMEMBERED)
+        self.latest: deque[Attempt] = deque(maxlen=LATEST)
+        """The last attempts that have ended."""
+
+    @property
+    def complete(self) -> bool:
+        return self.done == len(self.tasks)
+
+    @property
+    def has_unstarted(self) -> bool:
+        """True if a task is pending or backing off."""
+        return bool(len(self.waiting) or self.backing_off)
+
+    def clear(self) -> None:
+        """Drop all pending tasks, as the job has ended."""
+        self.waiting = PendingTasks()
+        self.backing_off.clear()
+
+    def unqueue(self, task: Task) -> None:
+        """Remove `task` from the tasks that are pending or backing off."""
+        self.waiting.remove(task)
+        self.backing_off.pop(task.id.index, None)
+
+    def begin(self, task: Task, attempt: Attempt) -> None:
+        self.unqueue(task)
+        if not task.running:
+            self.running_tasks += 1
+        task.attempts[attempt.id.number] = attempt
+        self.running[attempt.id] = attempt
+        self.slots += attempt.claim.slots
+
+    def end(self, attempt: Attempt, state: AttemptState) -> None:
+        """End `attempt` in `state`, or change the state of an attempt that has ended."""
+        task = self.tasks[attempt.id.task.index]
+        before, attempt.state = attempt.state, state
+        self.ended[state] += 1
+        if before is not AttemptState.RUNNING:
+            self.ended[before] -= 1
+            return
+        del self.running[attempt.id]
+        self.slots -= attempt.claim.slots
+        self.latest.append(attempt)
+        if not task.running:
+            self.running_tasks -= 1
+
+    def win(self, task: Task, attempt: Attempt, result: Any) -> None:
+        self.unqueue(task)
+        task.winner, task.result = attempt, result
+        self.done += 1
+        self.localities[attempt.locality.value] += 1
+
+    def lose_output(self, task: Task) -> None:
+        """Count the finished `task` as not done, because its output is lost."""
+        if task.winner:
+            self.end(task.winner, AttemptState.OUTPUT_LOST)
+            self.localities[task.winner.locality.value] -= 1
+            self.done -= 1
+            self.ended_at = None
+        task.winner, task.result = None, None
+
+
+@dataclass(slots=True, eq=False)
+class Person:
+    """Someone who runs jobs. Each has an equal share of the slots."""
+
+    name: str
+    slots: int = 0
+    """How many slots the attempts of all their jobs take."""
+    served: int = 0
+    """The number of their last assignment among those of everyone; 0 before the first."""
+    places: int = 0
+    """How many of their jobs have a kept place."""
+
+
+@dataclass(slots=True, eq=False)
+class ScheduledSubjob:
+    """A subjob as the scheduler sees it. Its events and tables call it a job."""
+
+    id: str
+    options: JobStarted
+    """The event that has started it, with its priority, limits and so on."""
+    person: Person
+    maps: Stage
+    reduces: Stage
+    started_at: float
+    is_recovering: bool = False
+    """True after a takeover, while workers report the attempts they have; no task is assigned."""
+    awaited_workers: set[str] = field(default_factory=set)
+    """The workers that have yet to do so, where known."""
+    paused: bool = False
+    state: JobState = JobState.RUNNING
+    committing: bool = False
+    kill_wanted: bool = False
+    """Killed during the commit. If the commit succeeds the job has succeeded, else it is killed."""
+    error: str = ""
+    first_error: str = ""
+    """The error of the first failed attempt, with its task and worker."""
+    ended_at: float | None = None
+    backups_started: int = 0
+    failed_on: dict[str, set[TaskId]] = field(default_factory=dict)
+    """Worker -> the tasks that failed on it."""
+    excluded: dict[str, None] = field(default_factory=dict)
+    """The workers that get no more tasks of this job, oldest exclusion first."""
+    siblings: "list[ScheduledSubjob]" = field(default_factory=list, repr=False)
+    """The other running jobs of its group."""
+    place: str = ""
+    """The worker on which a slot is kept for its next stage
+    (`mapreduce.engine.scheduling.places`)."""
+
+    @classmethod
+    def of(cls, event: JobStarted, person: Person, now: float) -> "ScheduledSubjob":
+        maps = Stage(event.job, "map", event.map_nodes)
+        reduces = Stage(event.job, "reduce", event.reduce_nodes)
+        return cls(event.job, event, person, maps, reduces, now, paused=event.paused)
+
+    @property
+    def group(self) -> str:
+        return self.options.group or self.id
+
+    @property
+    def stages(self) -> tuple[Stage, Stage]:
+        return self.maps, self.reduces
+
+    @property
+    def current(self) -> Stage:
+        """The stage whose tasks have a right to slots."""
+        return self.reduces if self.maps.complete else self.maps
+
+    @property
+    def slots(self) -> int:
+        """How many slots the job and its siblings have."""
+        slots = self.maps.slots + self.reduces.slots
+        for sibling in self.siblings:
+            slots += sibling.maps.slots + sibling.reduces.slots
+        return slots
+
+    @property
+    def running(self) -> int:
+        """How many attempts the job and its siblings have."""
+        running = len(self.maps.running) + len(self.reduces.running)
+        for sibling in self.siblings:
+            running += len(sibling.maps.running) + len(sibling.reduces.running)
+        return running
+
+    @property
+    def has_room(self) -> bool:
+        """True if the job may have another slot."""
+        if self.paused or self.is_recovering:
+            return False
+        limit = self.options.max_running
+        return not limit or self.running < limit
+
+    @property
+    def early_reduces(self) -> Iterator[Attempt]:
+        """Running reduces that still wait for maps."""
+        if not self.maps.complete:
+            for attempt in self.reduces.running.values():
+                if attempt.early:
+                    yield attempt
+
+    def stage(self, kind: str) -> Stage:
+        return self.maps if kind == "map" else self.reduces
+
+    def task(self, task: TaskId) -> Task | None:
+        tasks = self.stage(task.kind).tasks
+        return tasks[task.index] if 0 <= task.index < len(tasks) else None

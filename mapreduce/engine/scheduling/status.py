@@ -1,0 +1,414 @@
+"""The status of jobs, tasks and workers: read-only copies of the scheduler's tables."""
+
+import math
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+import msgspec
+
+from mapreduce.engine.scheduling import fairness, reservations
+from mapreduce.engine.scheduling.events import AttemptId, JobState, Locality, TaskId
+from mapreduce.engine.scheduling.places import Places
+from mapreduce.engine.scheduling.policy import Policy
+from mapreduce.engine.scheduling.resources import NOTHING, Capacity
+from mapreduce.engine.scheduling.stages import Person, ScheduledSubjob, Stage
+from mapreduce.engine.scheduling.task_table import Attempt, AttemptState, Task, Worker
+from mapreduce.engine.scheduling.usage import Usage
+from mapreduce.engine.scheduling.workers import Workers
+
+RATE_WINDOW_S = 10.0
+"""The rate of a stage is measured over this time."""
+PEOPLE_NAMED = 3
+"""How many of the people that a job waits for are named."""
+
+
+class StageStatus(msgspec.Struct, frozen=True, kw_only=True):
+    """The numbers of map or of reduce tasks in each state, and their times in seconds."""
+
+    total: int = 0
+    waiting: int = 0
+    running: int = 0
+    done: int = 0
+    failed_attempts: int = 0
+    """Attempts that ended with an error."""
+    lost_attempts: int = 0
+    """Attempts that were lost with their worker, or whose output or input was lost."""
+    preempted_attempts: int = 0
+    """Attempts that were killed because their person had more than their share."""
+    localities: dict[str, int] = {}
+    """Winning attempts by locality: "node", "host", "remote" or "any"."""
+    started_at: float | None = None
+    ended_at: float | None = None
+    seconds: float | None = None
+    """From its start to its end, or until now; None before its start."""
+    waits: dict[str, int] = {}
+    """Reason for which tasks wait, as a text -> number of tasks."""
+    rate: float = 0.0
+    """Finished tasks per second, measured recently."""
+    seconds_left: float | None = None
+    """The estimated time until the stage is done, or None if unknown."""
+    underway: float = 0.0
+    """The summed progress of the running tasks, where 1 is one whole task."""
+
+
+class JobStatus(msgspec.Struct, frozen=True, kw_only=True):
+    """The progress of a job: `JobHandle.status` returns it, and a `progress` function gets it.
+
+    `state` equals "new", "running", "succeeded", "failed" or "killed". `error` says why the job
+    failed. `map` and `reduce` count the tasks of the current step, as in `status.map.done`.
+    """
+
+    job: str
+    state: JobState
+    error: str
+    committing: bool
+    map: StageStatus
+    reduce: StageStatus
+    started_at: float | None
+    """None for a job that has never run."""
+    ended_at: float | None
+    step: int = 1
+    """The current step, from 1 to `steps`; `map` and `reduce` are its stages."""
+    steps: int = 1
+    sampling: bool = False
+    """True while the input is sampled for the step's total order."""
+    written_keys: tuple[int, int] = (0, 0)
+    """From the commit of an output keys:PREFIX on: how many pairs it has put, and of how many."""
+    verified_bytes: tuple[int, int] = (0, 0)
+    """With reuse on a cluster: how much cached output the master has verified, and of how much."""
+    first_error: str = ""
+    """The error of the first failed attempt, with its task and worker."""
+    paused: bool = False
+    set_aside: tuple[str, ...] = ()
+    """Excluded workers: too many tasks of this job have failed there."""
+    backups: int = 0
+    """How many backup attempts were started."""
+    parallel: "tuple[JobStatus, ...]" = ()
+    """The later steps that have started while the current one runs."""
+
+
+class RunningAttempt(msgspec.Struct, frozen=True):
+    """An attempt that has been running on `worker` for `seconds`."""
+
+    attempt: AttemptId
+    worker: str
+    seconds: float
+
+
+class AttemptStatus(msgspec.Struct, frozen=True, kw_only=True):
+    """One attempt. Times are the scheduler's `now`."""
+
+    number: int
+    worker: str
+    locality: Locality
+    state: str
+    """running, succeeded, failed, lost, killed, or spoiled: succeeded, but its output was lost."""
+    started_at: float
+    ended_at: float | None
+    backup: bool = False
+    usage: Usage | None = None
+    """None unless its process has reported its end."""
+
+    @property
+    def seconds(self) -> float:
+        return (self.ended_at or self.started_at) - self.started_at
+
+
+class TaskStatus(msgspec.Struct, frozen=True, kw_only=True):
+    """One task and all its attempts."""
+
+    id: TaskId
+    state: str
+    """waiting, running or done."""
+    attempts: tuple[AttemptStatus, ...]
+
+
+class WorkerStatus(msgspec.Struct, frozen=True):
+    """A worker. `silent_s` is the time since its last report. A `draining` worker gets no further
+    tasks."""
+
+    name: str
+    node: str
+    slots: int
+    running: int
+    silent_s: float
+    draining: bool = False
+    host: str = ""
+    state: str = ""
+    """idle, or a list of: mapping, waiting for maps, reducing, stopping (killing tasks that are not
+    needed). For a worker that is gone: lost or stopped."""
+    strikes: int = 0
+    """How many reports in a row it has missed."""
+    done: int = 0
+    """Its winning attempts since this leader began."""
+    failed: int = 0
+    """Its failed attempts since this leader began."""
+    capacity: Capacity = Capacity()
+    claimed: dict[str, int] = {}
+    """The "slots", "memory_bytes" and "gpus" that its attempts take."""
+    python: str = ""
+    """Its version of Python, such as "3.11.7". The master adds this; "" if it is not known."""
+    version: str = ""
+    """Its version of this package, likewise."""
+    trouble: str = ""
+    """Why it has stepped back, likewise. It is `draining` until the trouble ends."""
+
+
+class Scoreboard(msgspec.Struct, frozen=True):
+    """Every worker known to the leading master. A worker with `strikes` strikes is lost."""
+
+    strikes: int
+    strike_s: float
+    """A worker gets a strike each time it has been silent for this long."""
+    workers: list[WorkerStatus]
+    gone: list[WorkerStatus]
+    """Workers that were lost or stopped and have not returned."""
+
+
+class StatusViews:
+    """What drivers see of the scheduler's tables, which `SchedulerTables` has."""
+
+    policy: Policy
+    _jobs: dict[str, ScheduledSubjob]
+    _active: dict[str, ScheduledSubjob]
+    _people: dict[str, Person]
+    _places: Places
+    _workers: Workers
+    _now: float
+
+    def knows(self, job: str) -> bool:
+        """True if the other methods work for `job`. They raise KeyError for an unknown one."""
+        return job in self._jobs
+
+    def status(self, job: str) -> JobStatus:
+        known = self._jobs[job]
+        return JobStatus(
+            job=job,
+            state=known.state,
+            error=known.error,
+            committing=known.committing and not known.state.ended,
+            map=stage_status(known, known.maps, self._waits(known, known.maps), self._now),
+            reduce=stage_status(known, known.reduces, self._waits(known, known.reduces), self._now),
+            started_at=known.started_at,
+            ended_at=known.ended_at,
+            first_error=known.first_error,
+            paused=known.paused,
+            set_aside=tuple(sorted(known.excluded)),
+            backups=known.backups_started,
+        )
+
+    def running(self, job: str) -> list[RunningAttempt]:
+        """The running attempts of `job`, oldest first."""
+        attempts = (a for stage in self._jobs[job].stages for a in stage.running.values())
+        oldest_first = sorted(attempts, key=lambda a: (a.given_at, a.id))
+        return [RunningAttempt(a.id, a.worker, self._now - a.given_at) for a in oldest_first]
+
+    def tasks(self, job: str) -> list[TaskStatus]:
+        """All tasks of `job` and when they ran: the maps, then the reduces."""
+        return [_task(task) for stage in self._jobs[job].stages for task in stage.tasks]
+
+    def latest_tasks(self, job: str) -> list[TaskStatus]:
+        """The tasks of all running attempts, and of the last `LATEST` of each stage that have
+        ended."""
+        known = self._jobs[job]
+        attempts = (a for stage in known.stages for a in (*stage.latest, *stage.running.values()))
+        tasks = {attempt.id.task: known.task(attempt.id.task) for attempt in attempts}
+        return [_task(task) for task in tasks.values() if task]
+
+    def map_results(self, job: str) -> list[Any]:
+        """The results of the winning map attempts, in task order, without unfinished tasks."""
+        return _results(self._jobs[job].maps)
+
+    def reduce_results(self, job: str) -> list[Any]:
+        """The results of the winning reduce attempts, in task order."""
+        return _results(self._jobs[job].reduces)
+
+    def results(self, job: str) -> list[Any]:
+        """The results of all winning attempts: the maps, then the reduces."""
+        return self.map_results(job) + self.reduce_results(job)
+
+    def workers(self) -> list[WorkerStatus]:
+        """The live workers, sorted by name."""
+        return self._worker_statuses(self._workers)
+
+    def scoreboard(self) -> Scoreboard:
+        """The state of every worker that has reported to this scheduler, lost ones included."""
+        return Scoreboard(
+            strikes=self.policy.strikes,
+            strike_s=self.policy.worker_timeout_s / self.policy.strikes,
+            workers=self.workers(),
+            gone=self._worker_statuses(self._workers.gone(), gone=True),
+        )
+
+    def _in_turn(self) -> list[ScheduledSubjob]:
+        """The jobs that may get a slot or keep one free, in turn."""
+        if self._places:
+            return fairness.in_turn((*self._active.values(), *self._places.between_steps()))
+        return fairness.in_turn(self._active.values())
+
+    def _waits(self, job: ScheduledSubjob, stage: Stage) -> dict[str, int]:
+        """How many tasks of `stage` wait for each reason."""
+        backing_off = len(stage.backing_off)
+        waiting = len(stage.tasks) - stage.done - stage.running_tasks - backing_off
+        counts = {self._reason(job, stage): waiting} if waiting > 0 and not job.state.ended else {}
+        return counts | ({"for another try after it failed": backing_off} if backing_off else {})
+
+    def _reason(self, job: ScheduledSubjob, stage: Stage) -> str:
+        """The first reason why pending tasks can't start."""
+        workers, request = self._workers, job.options.request
+        if job.is_recovering:
+            return "for workers to tell what they still run"
+        if job.paused:
+            return "the job is paused"
+        if stage is not job.current:
+            return f"for {len(job.maps.tasks) - job.maps.done} maps"
+        if not workers.usable:
+            return "no worker is alive" if not len(workers) else "all workers are drained or unfit"
+        if not job.has_room:
+            return f"the job may run {job.options.max_running} tasks at once"
+        if request and not reservations.capable(job, workers):
+            return f"for a worker with {request}: none has that much"
+        if self._could_start(job):
+            return "for a worker near its data, or another than it failed on"
+        wanted = f"for {request} to be free on one worker" if request else "for a free slot"
+        return wanted + _holders(job, self._people.values())
+
+    def _could_start(self, job: ScheduledSubjob) -> bool:
+        """True if a worker has room for a task of `job` that no job before it keeps free."""
+        if not self._workers.any_free:
+            return False
+        reserved: reservations.Reserved = {}
+        jobs = self._in_turn()
+        for other in fairness.reserving(jobs, self._workers, reserved):
+            if other is job:
+                break
+        least_idle = 1 if job in fairness.not_prefetched(jobs, self._workers.slots) else -math.inf
+        return bool(reservations.with_room(job, self._workers, reserved, least_idle))
+
+    def _worker_statuses(self, workers: Iterable[Worker], gone: bool = False) -> list[WorkerStatus]:
+        return [
+            WorkerStatus(
+                name=worker.name,
+                node=worker.node,
+                slots=worker.slots,
+                running=0 if gone else len(worker.attempts),
+                silent_s=self._now - worker.seen_at,
+                draining=worker.draining,
+                host=worker.host,
+                state=_activity(worker, self._jobs, gone),
+                strikes=worker.strikes,
+                done=self._workers.done[worker.name],
+                failed=self._workers.failed[worker.name],
+                capacity=worker.capacity,
+                claimed=(NOTHING if gone else worker.claimed)._asdict(),
+            )
+            for worker in sorted(workers, key=lambda worker: worker.name)
+        ]
+
+
+def stage_status(
+    job: ScheduledSubjob, stage: Stage, waits: dict[str, int], now: float
+) -> StageStatus:
+    rate = recent_rate(stage, now)
+    ended_at = now if stage.ended_at is None else stage.ended_at
+    return StageStatus(
+        total=len(stage.tasks),
+        waiting=len(stage.tasks) - stage.done - stage.running_tasks,
+        running=stage.running_tasks,
+        done=stage.done,
+        failed_attempts=stage.ended[AttemptState.FAILED],
+        lost_attempts=stage.ended[AttemptState.LOST] + stage.ended[AttemptState.OUTPUT_LOST],
+        preempted_attempts=stage.preempted,
+        localities=dict(+stage.localities),
+        started_at=stage.started_at,
+        ended_at=stage.ended_at,
+        seconds=None if stage.started_at is None else ended_at - stage.started_at,
+        waits=waits,
+        rate=rate,
+        seconds_left=None if job.state.ended else seconds_left(stage, rate, now),
+        underway=_underway(stage),
+    )
+
+
+def _holders(job: ScheduledSubjob, people: Iterable[Person]) -> str:
+    """Whom `job` waits for, as the end of a reason; "" if nobody else has a slot."""
+    held = {
+        person.name or "users without a name": person.slots
+        for person in people
+        if person is not job.person
+    }
+    held[f"other jobs of {job.person.name}".removesuffix(" of ")] = job.person.slots - job.slots
+    most = [name for name in sorted(held, key=lambda name: (-held[name], name)) if held[name]]
+    named = [f"{held[name]:,} by {name}" for name in most[:PEOPLE_NAMED]]
+    if rest := sum(held[name] for name in most[PEOPLE_NAMED:]):
+        named.append(f"{rest:,} by others")
+    return f"; slots in use: {' and '.join(named)}" if named else ""
+
+
+def recent_rate(stage: Stage, now: float) -> float:
+    """Finished tasks of `stage` per second, over the last `RATE_WINDOW_S`."""
+    recent = [at for at in stage.completion_times if now - at <= RATE_WINDOW_S]
+    if not recent or stage.started_at is None:
+        return 0.0
+    if len(recent) == stage.completion_times.maxlen:
+        since = recent[0]
+    else:
+        since = max(stage.started_at, now - RATE_WINDOW_S)
+    return len(recent) / max(now - since, 1e-3)
+
+
+def seconds_left(stage: Stage, rate: float, now: float) -> float | None:
+    """The estimated time until `stage` is done: the remaining work divided by the recent rate, or
+    by the rate since its start if no task has ended recently."""
+    if stage.started_at is None or stage.complete:
+        return None
+    underway = _underway(stage)
+    if not rate:
+        rate = (stage.done + underway) / max(now - stage.started_at, 1e-3)
+    left = len(stage.tasks) - stage.done - underway
+    return max(0.0, left) / rate if rate else None
+
+
+def _underway(stage: Stage) -> float:
+    return sum(attempt.progress for attempt in stage.running.values() if not attempt.backup)
+
+
+def _activity(worker: Worker, jobs: Mapping[str, ScheduledSubjob], gone: bool) -> str:
+    """What a worker is doing, as `WorkerStatus.state`."""
+    if gone:
+        return "lost" if worker.strikes else "stopped"
+    attempts = sorted(worker.attempts.values(), key=lambda attempt: attempt.id)
+    activities = dict.fromkeys(_activity_of(a, jobs[a.id.task.job]) for a in attempts)
+    if worker.orphans:
+        activities["stopping"] = None
+    return ", ".join(activities) or "idle"
+
+
+def _activity_of(attempt: Attempt, job: ScheduledSubjob) -> str:
+    if attempt.id.task.kind == "map":
+        return "mapping"
+    return "waiting for maps" if attempt.early and not job.maps.complete else "reducing"
+
+
+def _task(task: Task) -> TaskStatus:
+    began = (a for a in task.attempts.values() if a.state is not AttemptState.RETURNED)
+    attempts = sorted(began, key=lambda attempt: attempt.id.number)
+    state = "done" if task.winner else "running" if task.running else "waiting"
+    return TaskStatus(id=task.id, state=state, attempts=tuple(map(_attempt, attempts)))
+
+
+def _attempt(attempt: Attempt) -> AttemptStatus:
+    return AttemptStatus(
+        number=attempt.id.number,
+        worker=attempt.worker,
+        state=attempt.state.value,
+        locality=attempt.locality,
+        started_at=attempt.given_at,
+        ended_at=attempt.ended_at,
+        backup=attempt.backup,
+        usage=attempt.usage,
+    )
+
+
+def _results(stage: Stage) -> list[Any]:
+    return [task.result for task in stage.tasks if task.winner]

@@ -1,0 +1,106 @@
+"""Total order: each partition is a range of the key order. Split points separate the ranges.
+
+The split points are computed from a sample of the keys (`mapreduce.engine.shuffle.sampling`). They
+affect how even the partitions are, never the content of the whole output. (Hadoop's `InputSampler`
+and `TotalOrderPartitioner` sample the input's keys. We sample the mapper's output, so a mapper may
+change the key.)
+"""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from itertools import accumulate
+from typing import Any
+
+from mapreduce.engine.shuffle.ordering import Ordering
+from mapreduce.values.portable_hash import common_shape, shape_of
+
+HEAVY = 1.1
+"""A key with more than this many times the share of a partition is heavy."""
+NEARLY_HALF = 0.45
+"""A key with more than this part of all data is heavy, however few partitions there are."""
+
+
+def borders(keys: Sequence[Any], weights: Sequence[float], partitions: int) -> list[Any]:
+    """The split points: the first key of each partition except the first. They make the partitions
+    as even as possible. `keys` are distinct and in order.
+
+    A key is never split. A key that weighs more than an even partition gets one to itself where
+    possible, and the other keys are divided evenly without it. With fewer keys than partitions the
+    last partitions are empty.
+
+    >>> borders("abcdef", [1, 1, 1, 1, 1, 1], 3), borders("abcdef", [1, 1, 9, 1, 1, 1], 3)
+    (['c', 'e'], ['c', 'd'])
+    """
+    if len(keys) <= partitions:
+        return list(keys[1:])
+    even = _even_share(weights, partitions)
+    ends = list(accumulate((min(weight, even) for weight in weights), initial=0.0))
+    split_points = []
+    at = 0
+    for left in range(partitions, 1, -1):
+        target = ends[at] + (ends[-1] - ends[at]) / left
+        nearest = bisect_left(ends, target)
+        if target - ends[nearest - 1] < ends[nearest] - target:
+            nearest -= 1
+        # Every partition gets at least one key, the remaining ones too.
+        at = min(max(nearest, at + 1), len(keys) - left + 1)
+        split_points.append(keys[at])
+    return split_points
+
+
+def _even_share(weights: Sequence[float], partitions: int) -> float:
+    """The weight of an even partition, without the keys that weigh more and get one each."""
+    rest = sum(weights)
+    for weight in sorted(weights, reverse=True)[: partitions - 1]:
+        if weight * partitions <= rest:
+            break
+        rest -= weight
+        partitions -= 1
+    return rest / partitions
+
+
+def heavy(
+    keys: Sequence[Any], weights: Sequence[float], partitions: int
+) -> Iterator[tuple[Any, float]]:
+    """Keys that make their partition too large wherever the split points are, heaviest first, each
+    with its part of the total weight.
+
+    >>> list(heavy("abc", [1, 2, 1], 4)), list(heavy("abc", [1, 1, 1], 3))
+    ([('b', 0.5)], [])
+    """
+    least = min(HEAVY / partitions, NEARLY_HALF) * sum(weights)
+    too_large = [(weight, index) for index, weight in enumerate(weights) if weight > least]
+    for weight, index in sorted(too_large, key=lambda item: (-item[0], item[1])):
+        yield keys[index], weight / sum(weights)
+
+
+class RangePartitioner:
+    """Finds the partition of a key from the split points.
+
+    >>> where = RangePartitioner(["b", "c", "e"], Ordering())
+    >>> [where(key, 4) for key in ("a", "b", "d", "z")]
+    [0, 1, 2, 3]
+    >>> RangePartitioner(["e", "c", "b"], Ordering(descending=True)).each(["z", "e", "d", "c", "a"])
+    [0, 1, 1, 2, 3]
+    """
+
+    def __init__(self, split_points: Sequence[Any], ordering: Ordering) -> None:
+        self._ordering = ordering
+        self._points = list(reversed(split_points) if ordering.descending else split_points)
+        self._ranks = [ordering.rank(key) for key in self._points]
+        self._shape = shape_of(self._points)
+
+    def __call__(self, key: Any, partitions: int) -> int:
+        return self.each([key])[0]
+
+    def each(self, keys: Collection[Any]) -> list[int]:
+        """The partition of each key; faster than one call for each."""
+        ranking = self._ordering.ranking(common_shape(self._shape, shape_of(keys)))
+        points: Sequence[Any] = self._ranks
+        ranks: Iterable[Any] = map(self._ordering.rank, keys)
+        if ranking is None:
+            points, ranks = self._points, keys
+        if not self._ordering.descending:
+            return [bisect_right(points, rank) for rank in ranks]
+        # In descending order a split point is the greatest key of its partition.
+        return [len(points) - bisect_left(points, rank) for rank in ranks]

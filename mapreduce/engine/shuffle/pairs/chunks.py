@@ -1,0 +1,93 @@
+"""The encoded values of a map task in plain Python, laid out as in core/chunks.pxi.
+
+All codes are in one array of bytes, where each key has a linked list of chunks. So values need no
+objects, and as many bytes as in the compiled core.
+"""
+
+from array import array
+from typing import Any
+
+from mapreduce.engine.shuffle.pairs.coded_values import Unpicklable
+from mapreduce.engine.shuffle.pairs.footprint import UNIT
+
+_CHUNK_BYTES = 4096
+"""The capacity of a key's chunks doubles up to this."""
+_HEAD_BYTES = 16
+
+Link = Any
+"""The values of a key, which are one of these:
+
+- a number from 0: it has had only the buffer's first value, so often;
+- bytes: the code of its only value. Most keys have one after a combiner, and a chunk takes longer;
+- a negative number: minus the index of its last chunk.
+"""
+
+
+class Chunks:
+    """Chunks follow each other in `_data`. The first is empty, so that no link is minus 0."""
+
+    def __init__(self) -> None:
+        self.size = 0
+        """In bytes, with a head for each chunk."""
+        self._data = bytearray()
+        self._limits, self._previous = array("Q", [0]), array("q", [0])
+        """Where each chunk ends, and the link that its key had before."""
+        self._free, self._counts = array("H", [0]), array("H", [0])
+        """The unused bytes of each chunk, and its number of values."""
+        self._unpicklable: dict[int, Unpicklable] = {}
+        """Each has an empty chunk."""
+
+    def append(self, link: Link, codes: bytes | Unpicklable, count: int = 1) -> Link:
+        """Add values to those of a key."""
+        size = capacity = len(codes)
+        if type(link) is bytes:
+            self.size -= _HEAD_BYTES + _padded(len(link))
+            link = self.add(0, link, 1, _padded(len(link)))
+        if isinstance(codes, Unpicklable):
+            self._unpicklable[len(self._limits)] = codes
+            self.size += size
+            return self.add(link, b"", 1, 0)
+        if link == 0 and count == 1:
+            self.size += _HEAD_BYTES + _padded(size)
+            return codes
+        if link < 0:
+            last = -link
+            if size <= (free := self._free[last]):
+                start = self._limits[last] - free
+                self._data[start : start + size] = codes
+                self._free[last] = free - size
+                self._counts[last] += count
+                return link
+            doubled = 2 * (self._limits[last] - self._limits[last - 1])
+            capacity = max(size, min(doubled, _CHUNK_BYTES))
+        return self.add(link, codes, count, _padded(capacity))
+
+    def add(self, link: Link, codes: bytes, count: int, capacity: int) -> Link:
+        """Begin a new chunk for a key."""
+        self._data += codes.ljust(capacity)
+        self._limits.append(len(self._data))
+        self._free.append(capacity - len(codes))
+        self._counts.append(count)
+        self._previous.append(link)
+        self.size += _HEAD_BYTES + capacity
+        return 1 - len(self._limits)
+
+    def read(self, link: Link) -> tuple[int, list[Any], list[int]]:
+        """How often a key had the first value, the codes in each of its chunks, and their
+        numbers."""
+        if type(link) is bytes:
+            return 0, [link], [1]
+        if link >= 0:
+            return link, [], []
+        codes, counts, limits = [], [], self._limits
+        while link < 0:
+            at = -link
+            used = self._data[limits[at - 1] : limits[at] - self._free[at]]
+            codes.append(bytes(used) or self._unpicklable[at])
+            counts.append(self._counts[at])
+            link = self._previous[at]
+        return link, codes[::-1], counts[::-1]
+
+
+def _padded(size: int) -> int:
+    return size + -size % UNIT

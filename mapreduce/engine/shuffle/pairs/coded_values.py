@@ -1,0 +1,87 @@
+"""The values of a key in a map task's buffer in plain Python: some counted, the others encoded."""
+
+import itertools
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any
+
+from mapreduce.engine.shuffle.blocks import BLOCK_BYTES, CUT_VALUES
+from mapreduce.engine.shuffle.codes import code_of, copies, decoded, singleton_of
+from mapreduce.engine.shuffle.combining import KeyValues
+from mapreduce.engine.shuffle.pairs.object_buffer import NOTHING
+from mapreduce.engine.shuffle.pairs.packing import CodedEntry
+from mapreduce.engine.shuffle.sizes import deep_size
+from mapreduce.values.snapshots import snapshot
+
+_LIST_VALUES = 4096
+"""A combiner gets more values than this lazily."""
+_DECODED_CODES = 64
+"""It then decodes so many codes or chunks at a time."""
+
+
+class Unpicklable:
+    """Takes the place of a value's code. A combiner may still make another value of it."""
+
+    def __init__(self, value: Any) -> None:
+        self.value = snapshot(value)
+        self._size = deep_size(value)
+
+    def __len__(self) -> int:
+        return self._size
+
+
+class FirstValue:
+    """The first value of a buffer, if it is immutable. It is only counted until another comes."""
+
+    def __init__(self, value: Any = NOTHING) -> None:
+        self.value = value
+        self._code = b"" if value is NOTHING else code_of(value)
+        self._singleton = singleton_of(self._code, NOTHING) if self._code else NOTHING
+
+    def is_decoded_from(self, code: object) -> bool:
+        """True if another object with this code can be counted too: both decode to one object."""
+        return self._singleton is not NOTHING and code == self._code
+
+    def followed_by(self, repeats: int, codes: list[Any], count: int) -> KeyValues:
+        """The `count` values of a key: `repeats` times this one, then those in `codes`.
+
+        All are decoded, never the mapper's objects. So a combiner's results can't show which were
+        counted, or whether the core has had them.
+        """
+        copied = repeats if self._singleton is NOTHING else 0
+        if count <= _LIST_VALUES and copied * len(self._code) <= BLOCK_BYTES:
+            shared = [self._singleton] * (repeats - copied)
+            return shared + _objects([self._code * copied, *codes]) if copied or codes else shared
+        if copied:
+            return _ManyValues(partial(copies, self._code, repeats), codes, count)
+        return _ManyValues(partial(itertools.repeat, self._singleton, repeats), codes, count)
+
+    def entries(self, key_code: bytes, repeats: int) -> Iterator[CodedEntry]:
+        while repeats:
+            count = min(repeats, CUT_VALUES, BLOCK_BYTES // len(self._code) or 1)
+            yield key_code, count, self._code * count
+            repeats -= count
+
+
+class _ManyValues:
+    """The values of a key, decoded in parts while they are read."""
+
+    def __init__(self, counted: Callable[[], Iterator[Any]], codes: list[Any], count: int) -> None:
+        self._counted, self._codes, self._count = counted, codes, count
+
+    def __len__(self) -> int:
+        return self._count
+
+    def __iter__(self) -> Iterator[Any]:
+        codes, step = self._codes, _DECODED_CODES
+        parts = (_objects(codes[at : at + step]) for at in range(0, len(codes), step))
+        return itertools.chain(self._counted(), itertools.chain.from_iterable(parts))
+
+
+def _objects(codes: list[Any]) -> list[Any]:
+    try:
+        joined = b"".join(codes)
+    except TypeError:
+        lists = ([one.value] if type(one) is Unpicklable else decoded(one) for one in codes)
+        return list(itertools.chain.from_iterable(lists))
+    return decoded(joined)

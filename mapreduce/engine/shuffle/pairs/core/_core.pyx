@@ -1,0 +1,47 @@
+# cython: language_level=3, infer_types=True, auto_pickle=False
+# cython: boundscheck=False, wraparound=False, cdivision=True
+"""The compiled core of the shuffle of pairs. Each included file says what it is for.
+
+_core.pyi describes the interface. `make core` compiles it after a change, `make fuzz-core` runs it
+under AddressSanitizer.
+"""
+
+cimport cython
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from cpython.exc cimport PyErr_CheckSignals
+from cpython.long cimport PyLong_AsLongLongAndOverflow
+from cpython.mem cimport PyMem_RawFree, PyMem_RawRealloc
+from cpython.unicode cimport PyUnicode_AsUTF8AndSize, PyUnicode_DecodeUTF8
+from libc.math cimport fabs, isnan
+from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
+from libc.string cimport memcmp, memcpy, memset
+
+from functools import partial
+from itertools import chain, repeat, starmap
+from pickle import dumps, loads
+
+from mapreduce.engine.shuffle.ordering import PLAIN as PLAIN_ORDER
+from mapreduce.engine.shuffle.ordering import call_for
+from mapreduce.values.portable_hash import written
+from mapreduce.engine.shuffle.blocks import CorruptBlock, unpicklable
+from mapreduce.engine.shuffle.codes import copies, singleton_of
+from mapreduce.engine.shuffle.combining import fold_failed
+from mapreduce.errors import is_pair
+from mapreduce.values.snapshots import snapshot
+
+cdef extern from *:
+    const unsigned long SOURCE_CHECKSUM  # setup.py defines it
+    void prefetch "__builtin_prefetch"(const void* address) noexcept
+
+source_checksum = SOURCE_CHECKSUM
+
+include "memory.pxi"
+include "values.pxi"
+include "ranks.pxi"
+include "sorting.pxi"
+include "blocks.pxi"
+include "table.pxi"
+include "chunks.pxi"
+include "queue.pxi"
+include "buffer.pxi"
+include "merge.pxi"

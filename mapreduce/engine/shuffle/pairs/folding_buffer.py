@@ -1,0 +1,93 @@
+"""The buffer of a map task in plain Python, if its combiner is a function of two values."""
+
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from mapreduce.api import Pair
+from mapreduce.engine.shuffle.blocks import unpicklable
+from mapreduce.engine.shuffle.codes import code_of
+from mapreduce.engine.shuffle.combining import Fold, fold_failed
+from mapreduce.engine.shuffle.ordering import Ordering
+from mapreduce.engine.shuffle.pairs.buffer import CombineKey
+from mapreduce.engine.shuffle.pairs.footprint import EMPTY_BYTES, NUMBER_BYTES, KeyFootprint
+from mapreduce.engine.shuffle.pairs.object_buffer import BATCH_PAIRS, NOTHING, ObjectBuffer, refusal
+from mapreduce.engine.shuffle.pairs.packing import CodedEntry
+from mapreduce.engine.shuffle.partitioning import Partitioning
+from mapreduce.engine.shuffle.sizes import Mean
+from mapreduce.errors import is_pair
+from mapreduce.values.aggregates import PLAIN_NUMBERS
+from mapreduce.values.canonical import CANONICAL
+from mapreduce.values.snapshots import IMMUTABLE, snapshot
+
+
+class FoldingBuffer(ObjectBuffer):
+    """Stores one value for each key, and folds each new value into it.
+
+    It stores snapshots, as the mapper may change its objects. For keys and numbers it counts the
+    bytes that the core would need. The size of other values is estimated from a sample: that is
+    enough to distinguish texts from images.
+    """
+
+    def __init__(self, ordering: Ordering, partitioning: Partitioning, fold: Fold) -> None:
+        super().__init__(ordering, partitioning)
+        self._fold = fold
+        self._footprint = KeyFootprint(ordering)
+        self.held_bytes = self._keys_bytes = EMPTY_BYTES
+        self._sizes = Mean()
+        # The core hands over after the first such value, so on both paths the second is measured.
+        self._interval, self._until_measured = 1, 2
+
+    def _take(self, pairs: Iterable[Pair], limit_bytes: int) -> None:
+        values, get = self._groups, self._groups.get
+        function = self._fold.function
+        added = PLAIN_NUMBERS if self._fold.is_sum else ()
+        for pair in pairs:
+            try:
+                if type(pair) is not tuple and not is_pair(pair):
+                    raise TypeError
+                key, value = pair
+                held = get(key, NOTHING)
+            except (TypeError, ValueError) as error:
+                raise refusal(pair, error) from None
+            try:
+                if type(held) in added and type(value) in added:
+                    values[key] = held + value  # faster than a call
+                    continue
+                if type(value) not in IMMUTABLE:
+                    value = snapshot(value)
+                if held is NOTHING and type(key) not in CANONICAL:
+                    key = self._register(key)
+                    held = get(key, NOTHING)
+                folded = value if held is NOTHING else function(held, value)
+            except Exception as error:
+                error = fold_failed(function, error, key, held, value)
+                raise error
+            # `held` and `value` are our own, but the function may keep a reference to a new object.
+            is_safe = folded is held or folded is value or type(folded) in IMMUTABLE
+            values[key] = folded if is_safe else snapshot(folded)
+            kind = type(folded)
+            if kind not in PLAIN_NUMBERS or (kind is int and folded.bit_length() > 128):
+                self._until_measured -= 1
+            if held is NOTHING or not self._until_measured:
+                self._charge(pair[0] if held is NOTHING else NOTHING, folded, limit_bytes)
+                if self.held_bytes > limit_bytes:
+                    break
+
+    def _charge(self, new_key: Any, folded: Any, limit_bytes: int) -> None:
+        if new_key is not NOTHING:
+            self._keys_bytes += self._footprint.add(new_key) + NUMBER_BYTES
+        if not self._until_measured:
+            most = limit_bytes // (8 * self._sizes.add(folded))
+            self._interval = max(1, min(2 * self._interval, BATCH_PAIRS, most))
+            self._until_measured = self._interval
+        self.held_bytes = self._keys_bytes + len(self._groups) * self._sizes.size
+
+    def combine(self, function: CombineKey, least: int) -> tuple[int, int]:
+        return 0, 0
+
+    def _entries(self, stored: Iterable[tuple[Any, Any]]) -> Iterator[CodedEntry]:
+        for key, value in stored:
+            key_code, code = code_of(key), code_of(value)
+            if not (key_code and code):
+                raise unpicklable(key, value)
+            yield key_code, 1, code

@@ -1,0 +1,108 @@
+"""The map side in plain Python: a `PairBuffer` that groups by objects, so it takes any keys.
+
+    ListBuffer     without a combiner: a list of encoded values for each key
+    FoldingBuffer  with a `Fold`: one value for each key
+    ChunkBuffer    with another combiner: chunks of encoded values for each key
+
+All store the same codes as the compiled core. Those with a combiner are also full at the same pair
+(`footprint`).
+"""
+
+import itertools
+import operator
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from mapreduce.api import Pair
+from mapreduce.engine.shuffle.blocks import Block
+from mapreduce.engine.shuffle.ordering import Ordering
+from mapreduce.engine.shuffle.pairs.buffer import Rest
+from mapreduce.engine.shuffle.pairs.originals import Originals
+from mapreduce.engine.shuffle.pairs.packing import CodedEntry, packed
+from mapreduce.engine.shuffle.partitioning import Partitioning
+from mapreduce.errors import BadPair, NotAPair, is_pair
+from mapreduce.values.snapshots import snapshot
+
+BATCH_PAIRS = 4096
+NOTHING: Any = object()
+
+
+class ObjectBuffer(ABC):
+    """`_groups` has what the buffer stores for each canonical key."""
+
+    is_uniform = False
+
+    def __init__(self, ordering: Ordering, partitioning: Partitioning) -> None:
+        self.records = self.held_bytes = 0
+        self._ordering = ordering
+        self._partitioning = partitioning
+        self._groups: dict[Any, Any] = {}
+        self._originals = Originals()
+
+    def __len__(self) -> int:
+        return len(self._groups)
+
+    @property
+    def is_distinct(self) -> bool:
+        return False
+
+    def gather(self, pairs: Iterator[Pair], limit_bytes: int) -> Rest:
+        while True:
+            # The unused ticks show how many pairs there were. To count each pair would be slower.
+            ticks = itertools.repeat(True, BATCH_PAIRS)
+            batch = itertools.compress(itertools.islice(pairs, BATCH_PAIRS), ticks)
+            self._take(batch, limit_bytes)
+            taken = BATCH_PAIRS - operator.length_hint(ticks)
+            self.records += taken
+            if taken and self.held_bytes > limit_bytes:
+                return pairs
+            if taken < BATCH_PAIRS:
+                return None
+            if self.is_distinct:
+                return pairs
+
+    def pieces(self) -> Iterator[tuple[int, Iterable[Block]]]:
+        keys = self._originals.of(self._groups)
+        for partition, part in enumerate(self._partitioning.divide(keys, keys)):
+            if part:
+                yield partition, packed(self._entries(self._with_stored(part)))
+
+    def _with_stored(self, keys: Any) -> Iterator[tuple[Any, Any]]:
+        """Some keys in order, each with what the buffer stores for it."""
+        keys = self._ordering.sorted(keys)
+        return zip(keys, map(self._groups.__getitem__, self._originals.canonical(keys)))
+
+    def _register(self, key: Any) -> Any:
+        """The canonical key for one that `_groups` does not have as it is."""
+        return self._originals.register(snapshot(key), self._groups)
+
+    @abstractmethod
+    def _take(self, pairs: Iterable[Pair], limit_bytes: int) -> None:
+        """Take pairs until they end, or `held_bytes` is over the limit."""
+
+    @abstractmethod
+    def _entries(self, stored: Iterable[tuple[Any, Any]]) -> Iterator[CodedEntry]:
+        """Raises `BadPair` for a pair that can't be pickled."""
+
+
+def refusal(pair: Any, error: Exception) -> Exception:
+    """The error for an object that can't be unpacked, or whose key can't be looked up."""
+    if not is_pair(pair):
+        return NotAPair(pair)
+    if _is_hashable(pair[0]):
+        return error
+    wrong = BadPair(
+        f"{repr(pair[0])[:60]} can't be a key: {error}; a key must be hashable, such as a text, a "
+        "number, or a tuple of these"
+    )
+    wrong.is_about = lambda other: not _is_hashable(other[0])
+    return wrong
+
+
+def _is_hashable(key: Any) -> bool:
+    try:
+        hash(key)
+    except TypeError:
+        return False
+    return True

@@ -1,0 +1,49 @@
+"""Makes the blocks of a map task's pieces from encoded keys and values."""
+
+import pickle
+import struct
+from collections.abc import Iterable, Iterator
+
+from mapreduce.engine.shuffle.blocks import (
+    BLOCK_BYTES,
+    Block,
+    Packed,
+    PackedColumns,
+    encoded_content,
+)
+from mapreduce.engine.shuffle.codes import decoded
+
+CodedEntry = tuple[bytes, int, bytes]
+"""The code of a key, the number of some of its values, and their codes."""
+_SIZES_BYTES = 8
+
+
+def packed(entries: Iterable[CodedEntry]) -> Iterator[Block]:
+    """Encode a sorted run as blocks. An entry that is larger than a block gets one for itself."""
+    keys, sizes, values = list[bytes](), list[int](), list[bytes]()
+    size_bytes = 0
+    for key, count, codes in entries:
+        size_bytes += len(key) + len(codes)
+        if size_bytes > BLOCK_BYTES and keys:
+            yield _joined(keys, sizes, values)
+            keys, sizes, values, size_bytes = [], [], [], len(key) + len(codes)
+        keys.append(key)
+        sizes += count, len(codes)
+        values.append(codes)
+        size_bytes += _SIZES_BYTES
+    if keys:
+        yield _joined(keys, sizes, values)
+
+
+def stored(columns: PackedColumns, records: int) -> Block:
+    """A block for the store. One that is too large has a single pair, which the error names."""
+    content = Packed(*columns)
+    key = decoded(content.keys)[0] if records == 1 else None
+    block = encoded_content(pickle.dumps(content, protocol=5), records, key)
+    assert block is not None
+    return block
+
+
+def _joined(keys: list[bytes], sizes: list[int], values: list[bytes]) -> Block:
+    columns = b"".join(keys), struct.pack(f"<{len(sizes)}I", *sizes), b"".join(values), b""
+    return stored(columns, sum(sizes[::2]))

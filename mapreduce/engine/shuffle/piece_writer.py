@@ -1,0 +1,53 @@
+"""Stores the runs of a map attempt as pieces, one for each partition of a run."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+import msgspec
+
+from mapreduce.engine.shuffle.blocks import Block
+from mapreduce.engine.shuffle.pieces import LineForm, Piece, Put
+
+
+@dataclass
+class PieceWriter:
+    """Stores the blocks of one map attempt with `put`."""
+
+    map_index: int
+    attempt: int
+    put: Put
+    runs: int = 0
+    """The number of runs. Blocks belong to the last one."""
+    _pieces: dict[tuple[int, int], Piece] = field(default_factory=dict)
+
+    @property
+    def pieces(self) -> tuple[Piece, ...]:
+        """All pieces, in order of run and partition."""
+        return tuple(self._pieces[key] for key in sorted(self._pieces))
+
+    @property
+    def records(self) -> int:
+        """The number of values in all pieces."""
+        return sum(piece.records for piece in self._pieces.values())
+
+    def write(
+        self,
+        partition: int,
+        blocks: Iterable[Block],
+        lines: LineForm | None = None,
+        is_table: bool = False,
+    ) -> None:
+        """Add blocks to the piece of a partition. `lines` is the form of its lines."""
+        run = self.runs - 1
+        piece = self._pieces.get((run, partition)) or Piece(
+            self.map_index, self.attempt, partition, run, 0, 0, 0, lines, is_table
+        )
+        count, records, size_bytes = piece.blocks, piece.records, piece.size_bytes
+        for block in blocks:
+            self.put(partition, run, count, block.data)
+            count += 1
+            records += block.records
+            size_bytes += block.size_bytes
+        self._pieces[run, partition] = msgspec.structs.replace(
+            piece, blocks=count, records=records, size_bytes=size_bytes
+        )

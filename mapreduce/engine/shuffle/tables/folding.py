@@ -1,0 +1,285 @@
+"""Folds the values of each key in tables, before the pairs become Python objects.
+
+Map tasks fold the tables of a mapper (`folded`), and both they and reduce tasks fold the results
+again (`merged`). The output is the same as for pairs. Tables of which Arrow would make something
+else stay as they are: those with nulls among the values, with other keys than texts, bytes and
+integers, and with sums that could exceed 64 bits.
+"""
+
+import functools
+import math
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, NamedTuple
+
+import pyarrow
+import pyarrow.compute
+from pyarrow import types
+
+import mapreduce.engine.shuffle.tables.blocks as table_blocks
+from mapreduce.api import Pair
+from mapreduce.data.columnar import folds
+from mapreduce.data.columnar.groups import Groups, codes_of_column
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows
+from mapreduce.data.columnar.vectors import column_of
+from mapreduce.data.formats.arrow.tables import PAIRS, TablePairs
+
+MEMORY_SHARE = 16
+"""Tables that are folded, sorted or merged together have at most 1/16 of the memory limit: their
+hash table and their new order take several times as much."""
+_REPEATING = 4
+_LEAST_SHRUNK = 0.9
+"""Keys repeat if folding tables together leaves less than this of their size."""
+_KEYS = (
+    *(types.is_string, types.is_large_string, types.is_binary, types.is_large_binary),
+    types.is_integer,
+)
+_VALUES = *_KEYS, types.is_boolean, types.is_float32, types.is_float64
+_EXACT_LIMIT = 1 << 53
+"""Up to here, floats have all integers."""
+
+Functions = dict[str, tuple[str | None, Callable[[Any, Groups], Any]]]
+"""The name of a new column -> the column to fold (None: the rows), and the kernel."""
+
+
+class Aggregate(NamedTuple):
+    """The kernels for a named reducer: from values, and from partial results."""
+
+    of_values: Functions
+    of_partials: Functions
+
+
+_COUNT: Functions = {"count": (None, folds.count)}
+_COUNTS: Functions = {"count": ("count", folds.total)}
+_SUM: Functions = {"value": ("value", folds.running_total)}
+_MIN: Functions = {"value": ("value", folds.minimum)}
+_MAX: Functions = {"value": ("value", folds.maximum)}
+AGGREGATES = {
+    "sum": Aggregate(_SUM, _SUM),
+    "min": Aggregate(_MIN, _MIN),
+    "max": Aggregate(_MAX, _MAX),
+    "count": Aggregate(_COUNT, _COUNTS),
+    "mean": Aggregate(_SUM | _COUNT, _SUM | _COUNTS),
+}
+
+
+class FoldedTable(NamedTuple):
+    """A table with the columns of `tables.blocks`, folded from `records` rows."""
+
+    table: Any
+    records: int
+
+    def pairs(self) -> Iterator[Pair]:
+        for batch in self.table.to_batches(PAIRS):
+            keys, _, values = table_blocks.as_objects(batch)
+            yield from zip(keys, values)
+
+
+Part = FoldedTable | Iterable[Pair]
+"""A part of the output of a map task."""
+
+
+def folded(
+    aggregate: str, results: Iterable[Part], limit_bytes: int, *, is_exact: bool
+) -> Iterator[Part]:
+    """The pairs of all results, with consecutive tables folded together, about `limit_bytes` at a
+    time. If the output `is_exact`, floats are not added up, as their sum depends on the order."""
+    prepared = (_prepared(aggregate, result, is_exact=is_exact) for result in results)
+    functions = AGGREGATES[aggregate].of_values
+    return map(functools.partial(_folded, functions), joined(prepared, limit_bytes))
+
+
+def merged(aggregate: str, parts: Iterable[Part], limit_bytes: int) -> Iterator[Part]:
+    """The same parts, with consecutive folded tables folded together. About `limit_bytes` of them
+    are in memory, or `_REPEATING` times as much if their keys repeat."""
+    held: list[FoldedTable] = []
+    held_bytes, allowed_bytes = 0, limit_bytes
+    for part in parts:
+        if not isinstance(part, FoldedTable) or (held and not _are_alike(part, held[0])):
+            yield from _merged(aggregate, held)
+            held, held_bytes = [], 0
+        if not isinstance(part, FoldedTable):
+            yield part
+            continue
+        held.append(part)
+        held_bytes += part.table.nbytes
+        if held_bytes <= allowed_bytes:
+            continue
+        held = _merged(aggregate, held)
+        left_bytes = sum(one.table.nbytes for one in held)
+        allowed_bytes = _REPEATING * limit_bytes
+        if left_bytes > min(_LEAST_SHRUNK * held_bytes, allowed_bytes / 2):
+            yield from held
+            held, left_bytes, allowed_bytes = [], 0, limit_bytes
+        held_bytes = left_bytes
+    yield from _merged(aggregate, held)
+
+
+def unfolded(parts: Iterable[Part], limit_bytes: int) -> Iterator[Part]:
+    """The same parts, with tables that are not folded as `FoldedTable`s, of about `limit_bytes`."""
+    return map(_as_folded, joined(map(_unfolded, parts), limit_bytes))
+
+
+def joined(items: Iterable[Any], limit_bytes: int) -> Iterator[Any]:
+    """The same items, with consecutive tables concatenated if they have the same columns, up to
+    `limit_bytes`. Use it with `map`, which does not keep a table while the next one is made."""
+    held: list[Any] = []
+    held_bytes = 0
+    for item in items:
+        size_bytes = item.nbytes if isinstance(item, pyarrow.Table) else None
+        if held and (
+            size_bytes is None
+            or held_bytes + size_bytes > limit_bytes
+            or not item.schema.equals(held[0].schema)
+        ):
+            yield pyarrow.concat_tables(held)
+            held, held_bytes = [], 0
+        if size_bytes is None:
+            yield item
+        else:
+            held.append(item)
+            held_bytes += size_bytes
+    if held:
+        yield pyarrow.concat_tables(held)
+
+
+def _unfolded(part: Part) -> Any:
+    """The table of a part, or the same part if a task would need Python to convert it."""
+    if not isinstance(part, TablePairs):
+        return part
+    keys, values = part.table.columns
+    is_plain = _is_any(keys.type, _KEYS) and _is_any(values.type, _VALUES)
+    table = pyarrow.table({"key": keys, "unfolded": values})
+    try:
+        table.validate(full=True)  # the bytes of texts may be invalid
+    except pyarrow.ArrowInvalid:
+        return part
+    return table if is_plain else part
+
+
+def _is_any(kind: Any, checks: Iterable[Callable[[Any], bool]]) -> bool:
+    return any(check(kind) for check in checks)
+
+
+def _are_alike(one: FoldedTable, other: FoldedTable) -> bool:
+    return bool(one.table.schema.equals(other.table.schema))
+
+
+def _merged(aggregate: str, parts: list[FoldedTable]) -> list[FoldedTable]:
+    """One table from some folded tables, or the same ones if they can't be folded together."""
+    if len(parts) < 2:
+        return parts
+    table = pyarrow.concat_tables([part.table for part in parts])
+    result = fold(table, AGGREGATES[aggregate].of_partials)
+    return parts if result is None else [FoldedTable(result, sum(part.records for part in parts))]
+
+
+def _folded(functions: Functions, part: Any) -> Part:
+    """A table as a folded one, or as pairs if it can't be folded."""
+    if not isinstance(part, pyarrow.Table):
+        return part  # type: ignore[no-any-return]
+    result = fold(part, functions)
+    return TablePairs(part) if result is None else FoldedTable(result, part.num_rows)
+
+
+def _as_folded(part: Any) -> Part:
+    """A table as if it were folded."""
+    return FoldedTable(part, part.num_rows) if isinstance(part, pyarrow.Table) else part
+
+
+def fold(table: Any, functions: Functions) -> Any:
+    """Fold the values of each key. None if a sum of integers could exceed 64 bits."""
+    groups = Groups(keys_of(table))
+    try:
+        results = {
+            name: kernel(column and table[column].combine_chunks(), groups)
+            for name, (column, kernel) in functions.items()
+        }
+    except NeedsRows:
+        return None
+    return pyarrow.table({"key": groups.keys.layout, **results})
+
+
+def keys_of(table: Any) -> ItemTable:
+    return ItemTable.of(table["key"].combine_chunks(), table.num_rows)
+
+
+def _largest(integers: Any) -> int:
+    """The largest absolute value."""
+    ends: dict[str, int | None] = pyarrow.compute.min_max(integers).as_py()
+    return max(abs(end or 0) for end in ends.values())
+
+
+def _prepared(aggregate: str, result: Part, *, is_exact: bool) -> Any:
+    """A table with the column `key`, and `value` if it is needed, or the same result if it can't be
+    folded in columns."""
+    if not isinstance(result, TablePairs):
+        return result
+    keys, values = result.table.columns
+    if not _is_any(keys.type, _KEYS):
+        return result
+    if aggregate == "count":
+        return pyarrow.table({"key": keys})
+    if values.null_count:
+        return result
+    if types.is_integer(values.type) and not types.is_uint64(values.type):
+        values = values.cast(pyarrow.int64())
+        if aggregate == "mean" and _largest(values) > _EXACT_LIMIT:
+            return result
+    elif is_exact or aggregate != "sum" or not _are_plain_floats(values):
+        return result
+    return pyarrow.table({"key": keys, "value": values})
+
+
+def is_empty(result: Part) -> bool:
+    """True for a table or a list without pairs."""
+    if isinstance(result, TablePairs):
+        return not result.table.num_rows
+    return isinstance(result, list | tuple) and not result
+
+
+def _are_plain_floats(values: Any) -> bool:
+    """True for floats of 64 bits without -0.0, of which Arrow's sum is 0.0."""
+    if not types.is_float64(values.type):
+        return False
+    least = pyarrow.compute.min(pyarrow.compute.divide(1.0, values))
+    return bool(least.as_py() != -math.inf)
+
+
+def has_plain_values(table: Any) -> bool:
+    """True if no value is null, NaN, infinite, or a partial result of "count" or "mean"."""
+    values = table.column(1)
+    if "count" in table.column_names or values.null_count:
+        return False
+    if not types.is_floating(values.type):
+        return True
+    return bool(pyarrow.compute.all(pyarrow.compute.is_finite(values)).as_py())
+
+
+def as_part(aggregate: str, table: Any) -> Any:
+    """A table as a `FoldedTable`, if it has partial results that can be folded together."""
+    functions = AGGREGATES[aggregate].of_partials if aggregate in AGGREGATES else ()
+    is_partial = table.column_names == ["key", *functions]
+    if is_partial and types.is_integer(table.column(1).type):
+        return FoldedTable(table, table.num_rows)
+    return table
+
+
+def sorted_results(table: Any) -> Any:
+    """The keys and the results of a reducer, from its partial results for all values. Rows are in
+    the plain order of keys."""
+    keys, *columns = table.columns
+    if len(columns) == 2:
+        total, count = (column.cast(pyarrow.float64(), safe=False) for column in columns)
+        columns = [pyarrow.compute.divide(total, count)]
+    return pyarrow.table({"key": keys, "value": columns[0]}).take(key_order(keys))
+
+
+def key_order(keys: Any) -> Any:
+    """The indices of keys in their plain order, in which None comes first. Equal keys keep their
+    order."""
+    return column_of(codes_of_column(keys.combine_chunks()).order())
+
+
+def runs_of(keys: Any) -> Any:
+    """The runs of equal keys in a column: the keys are in `values`, and the ends in `run_ends`."""
+    return pyarrow.compute.run_end_encode(keys.combine_chunks(), run_end_type=pyarrow.int64())

@@ -1,0 +1,85 @@
+"""The map side for pairs in `ItemTable`s: partitions them, and stores them as pieces."""
+
+import bisect
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from mapreduce.api import Pair
+from mapreduce.data import columnar
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.tables import ItemTable
+from mapreduce.engine.shuffle.blocks import BLOCK_BYTES, Block, encoded_content
+from mapreduce.engine.shuffle.contract import Collector
+from mapreduce.engine.shuffle.ordering import Ordering
+from mapreduce.engine.shuffle.partitioning import Partitioning
+from mapreduce.engine.shuffle.piece_writer import PieceWriter
+from mapreduce.engine.shuffle.pieces import Piece
+
+RUN_SHARE = 4
+"""A run has up to 1/4 of the memory limit. It is copied once, and its keys get codes."""
+
+
+@dataclass
+class ItemCollector:
+    """Stores tables, and gives rows to `rest`, which has the same writer. The operations that made
+    the tables have checked their keys, and have done the work of the combiner."""
+
+    writer: PieceWriter
+    partitioning: Partitioning
+    """By the default hash, or by the ranges of a total order."""
+    ordering: Ordering
+    rest: Collector
+
+    def __post_init__(self) -> None:
+        self.counters = self.rest.counters
+
+    def collect(self, pairs: Iterable[Pair]) -> None:
+        assert isinstance(pairs, TableStream)
+        for part in pairs.gather(RUN_SHARE).parts:
+            if isinstance(part, ItemTable):
+                self._write_run(part)
+            else:
+                self.rest.collect(part)
+            del part  # before the next one is gathered
+
+    def finish(self) -> tuple[Piece, ...]:
+        return self.rest.finish()
+
+    def _write_run(self, pairs: ItemTable) -> None:
+        self.counters["map_output_records"] += pairs.size
+        if self.writer.runs:  # the memory was full before this run
+            self.counters.update(spills=1, spilled_records=pairs.size)
+        self.writer.runs += 1
+        divide = self._by_hash if self.partitioning.is_default else self._by_range
+        for partition, own in divide(pairs) if self.partitioning.partitions > 1 else [(0, pairs)]:
+            blocks = (block for some in own.divide(BLOCK_BYTES) for block in _encode(some))
+            self.writer.write(partition, blocks, is_table=True)
+
+    def _by_hash(self, pairs: ItemTable) -> Iterator[tuple[int, ItemTable]]:
+        count = self.partitioning.partitions
+        numbers = columnar.hashing.partitions_of(pairs.keys, count)
+        return columnar.groups.divide(pairs, numbers, count)
+
+    def _by_range(self, pairs: ItemTable) -> Iterator[tuple[int, ItemTable]]:
+        """Among sorted keys, the partitioner of pairs finds each border with a few calls."""
+        pairs = pairs.take(columnar.groups.codes_of(pairs.keys, self.ordering.directions).order())
+
+        def partition_at(place: int) -> int:
+            return self.partitioning.numbers([pairs.keys.item(place)])[0]
+
+        start = 0
+        while start < pairs.size:
+            partition = partition_at(start)
+            stop = bisect.bisect_right(range(pairs.size), partition, start, key=partition_at)
+            yield partition, pairs.slice(start, stop)
+            start = stop
+
+
+def _encode(pairs: ItemTable) -> Iterator[Block]:
+    """One block, or several if one would be too large for the store."""
+    key = pairs.keys.item(0) if pairs.size == 1 else None  # it is needed for an error only
+    if block := encoded_content(columnar.arrays.encode(pairs), pairs.size, key):
+        yield block
+    else:
+        for half in pairs.slices(-(-pairs.size // 2)):
+            yield from _encode(half)

@@ -1,0 +1,259 @@
+"""The reduce side for pairs in `ItemTable`s: cuts a partition into ranges of keys that fit into
+memory.
+
+A small partition is one range. A larger one is spilled as sorted runs. Their merge compares only a
+few keys: it has a block of each run in memory, and takes from all of them the pairs before the
+least of their last keys. That key may go on in further blocks, so it is a range of its own.
+"""
+
+import bisect
+import contextlib
+import itertools
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from mapreduce.data import batching, columnar
+from mapreduce.data.columnar.stream import MOST_BYTES
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows
+from mapreduce.engine.shuffle.blocks import BLOCK_BYTES, Block, spilled_content, unpacked
+from mapreduce.engine.shuffle.contract import GroupingOptions
+from mapreduce.engine.shuffle.ordering import Descending, Ordering, Rank
+from mapreduce.engine.shuffle.pairs.grouping import SortedGroups
+from mapreduce.engine.shuffle.pieces import Group
+from mapreduce.engine.shuffle.runs import Runs, block_bytes_for
+
+HELD_SHARE = 2
+"""Pairs are held up to 1/2 of the memory limit, as they are copied once to become one table."""
+MERGE_SHARE = 8
+PORTION_SHARE = 16
+"""The shares of a block of each run, and of a table that is passed on."""
+CODE_BYTES = 24
+"""What counts for each pair besides its columns: its code, its group and its place."""
+
+
+def portion_bytes(memory_bytes: int) -> int:
+    return min(batching.BATCH_BYTES, memory_bytes // PORTION_SHARE)
+
+
+@dataclass
+class KeyRange:
+    """All pairs of some consecutive keys. To iterate over it makes their groups."""
+
+    tables: Iterable[ItemTable]
+    """Not sorted, but the pairs of a key are in their order."""
+    kinds: Sequence[ItemTable]
+    """An empty table for each stretch of the partition whose tables can be concatenated."""
+    options: GroupingOptions
+    is_one_key: bool = False
+    """If True, `tables` can be read only once, and may not fit into memory together."""
+    _is_counted: bool = field(default=False, init=False)
+
+    def __iter__(self) -> Iterator[Group]:
+        blocks = (some for table in self.tables for some in table.divide(BLOCK_BYTES))
+        for group in SortedGroups(blocks, self.options):
+            self.options.counters["reduce_input_groups"] += not self._is_counted
+            yield group
+
+    @property
+    def portion_bytes(self) -> int:
+        return portion_bytes(self.options.memory_bytes)
+
+    def grouped(self) -> tuple[ItemTable, "columnar.groups.Groups"]:
+        """All pairs as one table, and their groups. For pairs that map tasks have folded: a key
+        has few of them."""
+        self.tables = list(self.tables)
+        self.tables = [pairs := columnar.arrays.concatenate(self.tables)]
+        return pairs, self.group(pairs.keys)
+
+    def group(self, keys: ItemTable) -> "columnar.groups.Groups":
+        """Group the keys of all its pairs, and count them for the task."""
+        groups = columnar.groups.Groups(keys, self.options.ordering.directions)
+        self._count(groups.count, keys.size, *groups.largest())
+        return groups
+
+    def in_order(self) -> Iterator[ItemTable]:
+        """All pairs in the order of their keys."""
+        if self.is_one_key:
+            return self._of_one_key()
+        pairs, groups = self.grouped()
+        return _take(pairs, groups.order(), self.portion_bytes)
+
+    def first_pairs(self) -> ItemTable:
+        """The first pair of each key, in order."""
+        if self.is_one_key:
+            return next(self._of_one_key()).slice(0, 1)
+        pairs, groups = self.grouped()
+        return pairs.take(groups.firsts)
+
+    def _of_one_key(self) -> Iterator[ItemTable]:
+        size = 0
+        for table in self.tables:
+            size += table.size
+            self._count(int(not self._is_counted), table.size, table.keys.item(0), size)
+            yield table
+
+    def _count(self, groups: int, pairs: int, largest_key: object, largest_size: int) -> None:
+        self._is_counted = True
+        self.options.counters["reduce_input_groups"] += groups
+        progress = self.options.progress
+        progress.reduced += pairs
+        if largest_size > progress.largest_size:
+            progress.largest_key, progress.largest_size = largest_key, largest_size
+
+
+def key_ranges(tables: Iterable[ItemTable], options: GroupingOptions) -> Iterator[KeyRange]:
+    """The ranges of a partition with these pairs, in order. Read each before the next."""
+    limit_bytes, held_bytes = min(MOST_BYTES, options.memory_bytes // HELD_SHARE), 0
+    stretches: list[_Stretch] = []
+    with contextlib.ExitStack() as stack:
+        for table in tables:
+            if not (stretches and stretches[-1].add(table)):
+                stretches.append(stack.enter_context(contextlib.closing(_Stretch(table, options))))
+            held_bytes += table.size_bytes + table.size * CODE_BYTES
+            if held_bytes > limit_bytes:
+                for stretch in stretches:
+                    stretch.spill()
+                held_bytes = 0
+        kinds = [stretch.kind for stretch in stretches]
+        if any(stretch.has_spilled for stretch in stretches):
+            runs = [run for stretch in stretches for run in stretch.open_runs()]
+            for own, is_one_key in _merge(runs):
+                yield KeyRange(own, kinds, options, is_one_key)
+        elif stretches:
+            yield KeyRange([stretch.take_held() for stretch in stretches], kinds, options)
+
+
+def _take(pairs: ItemTable, places: Sequence[int], portion_bytes: int) -> Iterator[ItemTable]:
+    size = batching.fitting(pairs.size, pairs.size_bytes, portion_bytes)
+    return (pairs.take(places[start : start + size]) for start in range(0, pairs.size, size))
+
+
+class _Stretch(Runs):
+    """Consecutive tables that can be concatenated, such as those of one side of a join."""
+
+    def __init__(self, first: ItemTable, options: GroupingOptions) -> None:
+        super().__init__(options.scratch)
+        self.kind = columnar.arrays.without_items(first)
+        self._held = [first]
+        self._options = options
+        self._block_bytes = block_bytes_for(options.memory_bytes // MERGE_SHARE)
+
+    @property
+    def has_spilled(self) -> bool:
+        return bool(self._runs)
+
+    def add(self, table: ItemTable) -> bool:
+        """Hold a table. False if it is of another kind."""
+        if table.shape != self.kind.shape or table.types != self.kind.types:
+            try:
+                self.kind = columnar.arrays.concatenate([self.kind, table.slice(0, 0)])
+            except NeedsRows:
+                return False
+        self._held.append(table)
+        return True
+
+    def take_held(self) -> ItemTable:
+        held, self._held = self._held, []
+        return columnar.arrays.concatenate(held)
+
+    def spill(self) -> None:
+        """Write the held tables as a sorted run."""
+        if self._held:
+            pairs = self.take_held()
+            self._options.counters.update(spills=1, spilled_records=pairs.size)
+            self._runs.append(self._store_run(map(_encode, self._sort(pairs))))
+
+    def open_runs(self) -> list["_Run"]:
+        self.spill()
+        self._merge_in_passes(self._merge_runs)
+        return list(map(self._open, self._runs))
+
+    def _sort(self, pairs: ItemTable) -> Iterator[ItemTable]:
+        order = columnar.groups.codes_of(pairs.keys, self._options.ordering.directions).order()
+        return _take(pairs, order, self._block_bytes)
+
+    def _open(self, run: Path) -> "_Run":
+        return _Run(self._blocks(run, unpacked), self._options.ordering, self._block_bytes)
+
+    def _merge_runs(self, runs: list[Path]) -> Iterator[Block]:
+        for tables, is_one_key in _merge(list(map(self._open, runs))):
+            if not is_one_key:
+                tables = self._sort(columnar.arrays.concatenate(list(tables)))
+            yield from map(_encode, tables)
+
+
+class KeptTables(Runs):
+    """Tables to be read several times. All but the first are on the local disk."""
+
+    count = 0
+    _first: Sequence[ItemTable] = ()
+
+    def keep(self, tables: Iterator[ItemTable]) -> None:
+        """Call it once, with at least one table."""
+        self._first, self.count = [next(tables)], 1
+        for second in tables:
+            self._runs.append(
+                self._store_run(map(self._counted, itertools.chain([second], tables)))
+            )
+
+    def _counted(self, table: ItemTable) -> Block:
+        self.count += 1
+        return _encode(table)
+
+    def __iter__(self) -> Iterator[ItemTable]:
+        return itertools.chain(self._first, *(self._blocks(run, unpacked) for run in self._runs))
+
+
+def _encode(pairs: ItemTable) -> Block:
+    return spilled_content(columnar.arrays.encode(pairs), pairs.size)
+
+
+def _merge(runs: list["_Run"]) -> Iterator[tuple[Iterable[ItemTable], bool]]:
+    """The tables of each range, and whether it is a single key that must be streamed."""
+    while runs := [run for run in runs if run.fill()]:
+        last = min(run.last_rank() for run in runs)
+        if before := [table for run in runs if (table := run.take_before(last)).size]:
+            yield before, False
+        of_last = itertools.chain.from_iterable([run.take_all(last) for run in runs])
+        yield of_last, True
+        for _ in of_last:  # what the reducer has not read
+            pass
+
+
+class _Run:
+    """Reads a sorted run."""
+
+    def __init__(self, blocks: Iterator[ItemTable], ordering: Ordering, block_bytes: int) -> None:
+        self._blocks = blocks
+        self._ordering = ordering
+        self._block_bytes = block_bytes
+        self._pairs = next(blocks)
+
+    def fill(self) -> bool:
+        """Read on until a whole block is in memory, so that each range gets a good part of all
+        runs. False if no pair is left."""
+        while self._pairs.size_bytes < self._block_bytes and (block := next(self._blocks, None)):
+            self._pairs = columnar.arrays.concatenate([self._pairs, block])
+        return self._pairs.size > 0
+
+    def last_rank(self) -> Rank:
+        return self._rank(self._pairs.size - 1)
+
+    def take_before(self, rank: Rank) -> ItemTable:
+        """The pairs in memory with earlier keys."""
+        places = range(self._pairs.size if self._rank(0) < rank else 0)
+        return self._take(bisect.bisect_left(places, rank, key=self._rank))
+
+    def take_all(self, rank: Rank) -> Iterator[ItemTable]:
+        """All pairs of a key. No earlier key is left."""
+        while self.fill() and not rank < self._rank(0):
+            yield self._take(bisect.bisect_right(range(self._pairs.size), rank, key=self._rank))
+
+    def _rank(self, place: int) -> Rank:
+        rank = self._ordering.rank(self._pairs.keys.item(place))
+        return Descending(rank) if self._ordering.descending else rank
+
+    def _take(self, count: int) -> ItemTable:
+        taken, self._pairs = self._pairs.slice(0, count), self._pairs.slice(count)
+        return taken

@@ -1,0 +1,189 @@
+"""Reduces the pieces of a partition in columns."""
+
+import bisect
+import itertools
+import math
+import operator
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any, NamedTuple
+
+import pyarrow
+
+import mapreduce.engine.shuffle.tables.blocks as table_blocks
+import mapreduce.values.aggregates as aggregates
+from mapreduce.api import REDUCERS, Pair
+from mapreduce.data.columnar.arrays import concatenate
+from mapreduce.data.columnar.tables import ItemTable
+from mapreduce.data.formats.arrow.tables import TablePairs
+from mapreduce.engine.shuffle.blocks import unpacked
+from mapreduce.engine.shuffle.columns import ReducedGroups
+from mapreduce.engine.shuffle.contract import GroupingOptions
+from mapreduce.engine.shuffle.pairs.grouping import SortedGroups
+from mapreduce.engine.shuffle.piece_reader import decode_block, read_ahead
+from mapreduce.engine.shuffle.pieces import Fetch, Group, Piece
+from mapreduce.engine.shuffle.progress import ReduceProgress
+from mapreduce.engine.shuffle.tables.folding import (
+    AGGREGATES,
+    MEMORY_SHARE,
+    FoldedTable,
+    as_part,
+    fold,
+    has_plain_values,
+    joined,
+    key_order,
+    merged,
+    runs_of,
+    sorted_results,
+)
+from mapreduce.engine.shuffle.tables.key_ranges import KeyRange, key_ranges
+
+_ROWS_SHARE = 2
+"""Rows that are reduced in memory have at most 1/2 of the limit. To sort them takes the rest."""
+ROWS = 1 << 16
+"""About so many rows are Python objects at a time."""
+_AS_PY = operator.methodcaller("as_py")
+
+
+def reduce_tables(
+    aggregate: str, pieces: Sequence[Piece], fetch: Fetch, options: GroupingOptions
+) -> Iterator[Group]:
+    """The same as `reduce_or_group`, for pieces that are tables."""
+    memory_bytes, counters, progress = options.memory_bytes, options.counters, options.progress
+    blocks = progress.reading(read_ahead(pieces, fetch))
+    folding = (
+        as_part(aggregate, table_blocks.read(decode_block(block, unpacked))) for block in blocks
+    )
+    parts = merged(aggregate, folding, memory_bytes // MEMORY_SHARE)
+    first = list(itertools.islice(parts, 2))
+    if len(first) == 1 and isinstance(first[0], FoldedTable):
+        return ReducedGroups(_results(first[0].table, counters))
+    tables: Iterable[Any] = map(_table, itertools.chain(first, parts))
+    reducing = Reducing(aggregate, counters, progress)
+    if sum(piece.size_bytes for piece in pieces) <= memory_bytes // _ROWS_SHARE:
+        tables = list(joined(tables, memory_bytes))
+        if len(tables) == 1:
+            return ReducedGroups(reducing.table(tables.pop()))
+    else:
+        ranges = key_ranges(map(_as_pairs, tables), options)
+        ranges = itertools.chain([first_range := next(ranges)], ranges)
+        if len(first_range.kinds) == 1:
+            return ReducedGroups(itertools.chain.from_iterable(map(reducing.range, ranges)))
+        tables = (_as_table(pairs) for keys in ranges for pairs in keys.tables)
+    batches = itertools.chain.from_iterable(table.to_batches(ROWS) for table in tables)
+    return SortedGroups(map(table_blocks.as_objects, batches), options)
+
+
+def _table(part: Any) -> Any:
+    return part.table if isinstance(part, FoldedTable) else part
+
+
+def _as_pairs(table: Any) -> ItemTable:
+    named = {name: table[name].combine_chunks() for name in table.column_names}
+    return ItemTable.of((named["key"], named), table.num_rows)
+
+
+def _as_table(pairs: ItemTable) -> Any:
+    return pyarrow.table(pairs.values.row())
+
+
+class Reducing(NamedTuple):
+    """Reduces with the reducer `aggregate`. Returns the results in the order of keys."""
+
+    aggregate: str
+    counters: Counter[str]
+    progress: ReduceProgress
+
+    def table(self, table: Any) -> Iterable[Pair]:
+        """The results for all keys in a table."""
+        if isinstance(as_part(self.aggregate, table), FoldedTable):
+            folded = fold(table, AGGREGATES[self.aggregate].of_partials)
+            if folded is not None:
+                self.progress.reduced += table.num_rows
+                return _results(folded, self.counters)
+        return itertools.chain.from_iterable(map(self._sorted, _sorted_parts(table)))
+
+    def range(self, keys: KeyRange) -> Iterator[Pair]:
+        """The results for a range of keys."""
+        if not keys.is_one_key:
+            yield from self.table(_as_table(concatenate(list(keys.tables))))
+            return
+        tables = map(_as_table, keys.tables)
+        first = next(tables)
+        key = first["key"][0].as_py()
+        values = itertools.chain.from_iterable(map(self._values, itertools.chain([first], tables)))
+        self.counters["reduce_input_groups"] += 1
+        try:
+            yield from REDUCERS[self.aggregate]().reduce(key, values) or ()
+        except Exception as error:
+            self._note_key(error, key)
+            raise
+
+    def _sorted(self, table: Any) -> Iterator[Pair]:
+        """The results for sorted rows, from Python's own functions, which get a list for each key.
+
+        So they are those of the reducer's `reduce`, digit for digit. Arrow's would not be: Python's
+        `sum` compensates rounding errors since version 3.12.
+        """
+        functions = _OF_PLAIN_VALUES if has_plain_values(table) else _FUNCTIONS
+        runs = runs_of(table["key"])
+        keys, ends = runs.values.to_pylist(), runs.run_ends.to_pylist()
+        values = self._values(table)
+        of_keys = map(values.__getitem__, map(slice, [0, *ends], ends))
+        found: list[Any] = []
+        try:
+            found.extend(map(functions[self.aggregate], of_keys))
+        except Exception as error:
+            self._note_key(error, keys[len(found)])
+            raise
+        self.counters["reduce_input_groups"] += len(keys)
+        return zip(keys, found)
+
+    def _values(self, table: Any) -> list[Any]:
+        self.progress.reduced += table.num_rows
+        return table_blocks.values_of(table)
+
+    def _note_key(self, error: Exception, key: Any) -> None:
+        """Add to an error in which reducer and at which key it occurred."""
+        error.add_note(f'in the reducer "{self.aggregate}", at the key {key!r}')
+
+
+def _mean(values: Sequence[float]) -> float:
+    return math.fsum(values) / len(values)
+
+
+_FUNCTIONS: dict[str, Callable[[Any], Any]] = {
+    "sum": aggregates.total,
+    "count": aggregates.count,
+    "min": aggregates.minimum,
+    "max": aggregates.maximum,
+    "mean": aggregates.mean,
+    "list": list,
+}
+_OF_PLAIN_VALUES: dict[str, Callable[[Any], Any]] = {
+    "sum": sum,
+    "count": len,
+    "min": min,
+    "max": max,
+    "mean": _mean,
+    "list": list,
+}
+"""Faster functions with the same results, if a table `has_plain_values`."""
+
+
+def _sorted_parts(table: Any) -> Iterator[Any]:
+    """The rows in the order of keys, in parts of about `ROWS`. No key is in two of them."""
+    order = key_order(table["key"])
+    ends = runs_of(table["key"].take(order)).run_ends
+    start = 0
+    while start < table.num_rows:
+        place = bisect.bisect_left(ends, start + ROWS, hi=len(ends) - 1, key=_AS_PY)
+        stop = ends[place].as_py()
+        yield table.take(order[start:stop])
+        start = stop
+
+
+def _results(folded: Any, counters: Counter[str]) -> Iterable[Pair]:
+    """The results for a table with one row for each key."""
+    counters["reduce_input_groups"] += folded.num_rows
+    return TablePairs(sorted_results(folded))

@@ -1,0 +1,134 @@
+"""The context of one attempt at a task."""
+
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from dynamo.store import Store
+from mapreduce.api import Context, Step
+from mapreduce.data.formats import Batch
+from mapreduce.data.inputs import Files, InputSpec
+from mapreduce.engine.plan.specs import MapOutputUpdate, MapTask, SubjobSpec, TaskSpec, slices_of
+from mapreduce.engine.shuffle.ordering import Ordering
+from mapreduce.engine.shuffle.pieces import Group
+from mapreduce.engine.shuffle.progress import ReduceProgress
+from mapreduce.engine.tasks.attempt_output import AttemptOutput
+from mapreduce.engine.usercode.shipping.loading import Program
+from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
+
+
+class AttemptEnvironment(NamedTuple):
+    """The stores and local files of a task.
+
+    `store` has the inputs and outputs, if these are in a store. `pieces` has pieces and split
+    points. `files` says whether plain paths are local or in the store. `scratch` is a folder for
+    temporary files.
+    """
+
+    store: Store
+    pieces: Store
+    files: Files
+    scratch: Path
+    side_files: SideFiles
+    next_update: Callable[[], MapOutputUpdate] | None = None
+    """Blocks until the next map output update for an early reduce arrives, and returns it."""
+    folder: str = ""
+    """Local inputs and outputs are relative to this folder, as user code may call `chdir`."""
+    keeps_pieces: bool = False
+    """True if the pieces outlive the run. They then expire later, and are always compressed."""
+
+
+class Selection:
+    """The records that an attempt processes: all of them. `mapreduce.features.skipping` selects
+    fewer."""
+
+    is_whole = True
+    keeps_output = True
+    may_leave_out = False
+    """True if any attempt of the task may get fewer records. Then all read the same whole records,
+    so that an index means the same record in each."""
+
+    @property
+    def is_done(self) -> bool:
+        """True if no further record will be selected."""
+        return False
+
+    def select_records(self, batch: Batch, input: str) -> Iterator[Batch]:
+        """Yield the selected records of a batch from the file `input`."""
+        yield batch
+
+    def select_groups(self, groups: Iterator[Group]) -> Iterator[Group]:
+        """Return the selected groups of a partition."""
+        return groups
+
+    def restart(self) -> "Selection":
+        """Return the same selection for a second pass over the records."""
+        return self
+
+
+ALL_RECORDS = Selection()
+
+
+@dataclass(slots=True)
+class AttemptContext:
+    """Everything that the functions of one attempt share."""
+
+    subjob: SubjobSpec
+    task_spec: TaskSpec
+    program: Program
+    environment: AttemptEnvironment
+    context: Context
+    output: AttemptOutput
+    selection: Selection
+    counters: Counter[str] = field(default_factory=Counter)
+    waited_s: float = 0.0
+    """How long an early reduce has waited for maps."""
+    progress: ReduceProgress = field(default_factory=ReduceProgress)
+    heavy_keys: Iterable[tuple[Any, float]] = ()
+    """Keys of a total order that are too large for one partition, with their share of all pairs."""
+
+    @property
+    def map_task(self) -> MapTask:
+        assert isinstance(self.task_spec, MapTask)
+        return self.task_spec
+
+    def wait_for_update(self) -> MapOutputUpdate:
+        """Wait for further pieces of an early reduce."""
+        assert self.environment.next_update is not None
+        began = time.perf_counter()
+        update = self.environment.next_update()
+        self.waited_s += time.perf_counter() - began
+        return update
+
+    @property
+    def step(self) -> Step:
+        return self.program.steps[self.subjob.step]
+
+    @property
+    def input(self) -> InputSpec:
+        """The input that a map task reads a split of."""
+        return self.subjob.inputs[self._input_index]
+
+    @property
+    def input_step(self) -> int | None:
+        """The step that has written `input`; None for the user's files."""
+        return self.subjob.input_steps[self._input_index]
+
+    @property
+    def _input_index(self) -> int:
+        """An empty split counts as one of the first input."""
+        slices = slices_of(self.task_spec)
+        return slices[0].input if slices else 0
+
+    def input_records(self) -> int:
+        """The records that a map task has read so far, or the pairs that a reduce task has got."""
+        return self.counters["map_input_records"] + self.counters["reduce_input_records"]
+
+    @property
+    def ordering(self) -> Ordering:
+        step = self.step
+        sort_values = False if self.subjob.sampling else step.sort_values  # samples have only keys
+        return Ordering(step.sort_key, step.descending, step.group_key, sort_values)

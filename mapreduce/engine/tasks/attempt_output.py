@@ -1,0 +1,358 @@
+"""The output of one attempt: its part of the main output, and parts of the job's named outputs."""
+
+import contextlib
+import functools
+import itertools
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from dynamo.errors import DynamoError
+from mapreduce.api import Pair
+from mapreduce.data import formats, outputs
+from mapreduce.data.batching import Batcher
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows
+from mapreduce.data.digests import Hasher
+from mapreduce.data.formats.pickled import StepEncoder, TypedEncoder, WritePickle
+from mapreduce.data.locations import KEYS
+from mapreduce.data.outputs import Output, Part, PartWriter, listed, partitions
+from mapreduce.data.outputs.parts import USER_NAMED
+from mapreduce.engine.plan.specs import SubjobSpec
+from mapreduce.engine.scheduling.events import AttemptId
+from mapreduce.engine.shuffle.columns import Copies, Files, Results, TextLines
+from mapreduce.engine.shuffle.lines.text import LinePairs, Lines
+from mapreduce.engine.usercode import calling, returned_files
+from mapreduce.errors import BadPair, BadRecord, JobError
+from mapreduce.values.snapshots import snapshot, taken
+
+TABLE_SHARE = 64
+"""Small tables are gathered to 1/64 of the task's memory before they are encoded."""
+
+_MakeEncoder = Callable[[], formats.Encoder]
+
+
+class AttemptOutput:
+    """The parts of one attempt. As a context manager it deletes them after an error.
+
+    `folder` is the output of the attempt's step, `named` that of the job, which takes the named
+    outputs. In the last step they are the same.
+    """
+
+    def __init__(
+        self,
+        subjob: SubjobSpec,
+        attempt: AttemptId,
+        folder: Output,
+        named: Output,
+        scratch: Path | None = None,
+    ) -> None:
+        self._subjob = subjob
+        self._attempt = attempt
+        self._folder = folder
+        self._named = named
+        self._streams: dict[str, _PartStream] = {}
+        self._scratch = scratch
+        self._closed: list[Part] = []
+        """The finished parts of the main output, if the attempt writes several."""
+
+    def write(self, pairs: Iterable[Pair], make_encoder: _MakeEncoder | None = None) -> None:
+        """Store all of `pairs` as this task's part of the main output. `make_encoder` replaces the
+        format's own."""
+        written = formats.writing(self._subjob.output_format)
+        name = outputs.part_name(self._attempt.task.index, written.extension)
+        if not self._subjob.is_last_step:
+            make_encoder = make_encoder or StepEncoder
+        elif self._subjob.output.startswith(KEYS):
+            from mapreduce.data.outputs import keys
+
+            # As plain pairs, because lines would bypass the encoder.
+            pairs = itertools.chain(pairs)
+            make_encoder = functools.partial(keys.encoder, self._subjob.output)
+        elif self._subjob.output_format == formats.FILES:
+            self._write_each(pairs)
+            return
+        elif columns := self._subjob.spec.partition_by:
+            for folder, rows in partitions.divided(pairs, columns, written, self._scratch):
+                self._write_part(f"{folder}/{name}", rows, make_encoder)
+                self._close_part()
+            return
+        elif isinstance(pairs, Files):
+            self._write_files(pairs, make_encoder)
+            return
+        self._write_part(name, pairs, make_encoder)
+
+    def _write_each(self, pairs: Iterable[Pair]) -> None:
+        """Write a file for each pair. It is read at once, as user code may go on to delete it."""
+        for key, content in map(calling.check_pair, pairs):
+            blocks = returned_files.blocks_of(name := listed.checked(key), content)
+            self._closed.append(self._folder.write(USER_NAMED + name, str(self._attempt), blocks))
+
+    def _write_files(self, files: Files, make_encoder: _MakeEncoder | None) -> None:
+        index = self._attempt.task.index
+        extension = formats.writing(self._subjob.output_format).extension
+        for number, pairs in enumerate(files.results):
+            name = outputs.part_name(index, f".{number:04d}{extension}")
+            self._write_part(name, pairs, make_encoder)
+            self._close_part()
+        if index == 0 and not self._closed:  # an empty output has one file too
+            self._write_part(outputs.part_name(index, extension), (), make_encoder)
+
+    def _close_part(self) -> None:
+        self._closed.append(self._streams[""].close())
+        del self._streams[""]
+
+    def _write_part(
+        self, name: str, pairs: Iterable[Pair], make_encoder: _MakeEncoder | None
+    ) -> None:
+        written = formats.writing(self._subjob.output_format)
+        stream = self._open(self._folder, "", name, written, make_encoder)
+        if isinstance(pairs, LinePairs) and pairs.form.separator == written.line_separator:
+            for lines in pairs.lines():
+                stream.add_lines(lines)
+        elif isinstance(pairs, TextLines):
+            for block in pairs.blocks:
+                stream.add_texts(block)
+        elif isinstance(pairs, TableStream):
+            stream.add_tables(pairs)
+        elif isinstance(pairs, Copies):
+            stream.add_copies(iter(pairs))
+        elif isinstance(pairs, Results):
+            stream.add_results(pairs)
+        else:
+            stream.add_all(pairs)
+
+    def emit(self, name: str, key: Any, value: Any) -> None:
+        """Add a pair to the named output `name`. Raises `JobError` if the job does not have it."""
+        stream = self._streams.get(name) or self._open_named(name)
+        if stream is not None:
+            stream.emit((key, value))
+
+    def close(self) -> tuple[Part, ...]:
+        """Finish all parts."""
+        return (*self._closed, *(stream.close() for stream in self._streams.values()))
+
+    def __enter__(self) -> "AttemptOutput":
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if error is not None:
+            for stream in self._streams.values():
+                stream.abort()
+            with contextlib.suppress(DynamoError, OSError):  # the run's cleanup finds the rest
+                for part in self._closed:
+                    self._folder.discard(part)
+
+    def _open_named(self, name: str) -> "_PartStream | None":
+        """Open a part of a named output. Returns None while sampling, which writes no output."""
+        format_names = self._subjob.spec.outputs
+        if name not in format_names:
+            known = ", ".join(format_names) or "none"
+            raise JobError(
+                f"the job has no named output {name!r}, only {known}: add it to outputs={{...}} "
+                "with its format"
+            )
+        if self._subjob.sampling:
+            return None
+        written, task = formats.writing(format_names[name]), self._attempt.task
+        part = outputs.named_part_name(
+            name, task.kind, task.index, written.extension, self._subjob.step
+        )
+        return self._open(self._named, name, part, written)
+
+    def _open(
+        self,
+        folder: Output,
+        key: str,
+        name: str,
+        written: formats.WriteFormat,
+        make_encoder: _MakeEncoder | None = None,
+    ) -> "_PartStream":
+        is_first = self._attempt.task.index == 0 or not self._subjob.spec.merged
+        writer = folder.open(name, str(self._attempt))
+        if isinstance(written, WritePickle):
+            writer = _HashingWriter(writer)
+        make_encoder = make_encoder or functools.partial(written.encoder, is_first)
+        stream = _PartStream(key, folder, str(self._attempt), writer, make_encoder)
+        self._streams[key] = stream
+        return stream
+
+
+def _check_first(pairs: Iterator[Pair]) -> Iterator[Pair]:
+    """Check the first pair alone. Most errors affect all pairs, and for the first one the record
+    that it came from is still known."""
+    for pair in pairs:
+        return itertools.chain((calling.check_pair(pair),), pairs)
+    return pairs
+
+
+class _HashingWriter:
+    """A `PartWriter` whose part has digests."""
+
+    def __init__(self, writer: PartWriter) -> None:
+        self._writer = writer
+        self._hasher = Hasher()
+
+    def write(self, data: bytes, records: int) -> None:
+        self._hasher.add(data)
+        self._writer.write(data, records)
+
+    def close(self) -> Part:
+        return msgspec.structs.replace(self._writer.close(), digests=self._hasher.finish())
+
+    def abort(self) -> None:
+        self._writer.abort()
+
+
+class _PartStream:
+    """Encodes pairs and writes them to one part. `output` is its named output, or ""."""
+
+    def __init__(
+        self,
+        output: str,
+        folder: Output,
+        attempt: str,
+        writer: PartWriter,
+        make_encoder: _MakeEncoder,
+    ) -> None:
+        self._output = output
+        self._folder = folder
+        self._attempt = attempt
+        self._writer = writer
+        self._make_encoder = make_encoder
+        self._encoder = make_encoder()
+        self._added = 0
+        self._batcher = Batcher()
+        self._waiting: list[Pair] = []
+
+    @property
+    def next_pairs(self) -> int:
+        """How many pairs to encode at a time."""
+        return self._encoder.next_pairs
+
+    def add(self, batch: list[Pair]) -> None:
+        try:
+            data = self._encoder.add(batch)
+        except BadPair as error:
+            error.output = self._output
+            raise
+        except BadRecord as error:  # what the format can't write
+            bad_pair = BadPair(str(error)).late(self._make_refusal_test())
+            bad_pair.output = self._output
+            raise bad_pair from error
+        self._write(data, len(batch))
+
+    def add_all(self, pairs: Iterable[Pair]) -> None:
+        pairs = _check_first(iter(pairs))
+        while batch := self._batcher.take(pairs, self.next_pairs, taken):
+            self.add(batch)
+
+    def add_copies(self, pairs: Iterator[Pair]) -> None:
+        while batch := self._batcher.take(pairs, self.next_pairs):
+            self.add(batch)
+
+    def add_tables(self, pairs: TableStream) -> None:
+        """Add the records of a `Dataset`. Pickled files and Parquet take its tables as they are."""
+        for rows in pairs.gather(TABLE_SHARE).flat_map(self._add_table, lambda rest: rest).parts:
+            if isinstance(rows, Copies):
+                self.add_copies(iter(rows))
+            else:
+                self.add_all(rows)
+
+    def _add_table(self, pairs: ItemTable) -> tuple[()]:
+        add_rows = getattr(self._encoder, "add_rows", None)
+        if isinstance(self._encoder, TypedEncoder):
+            for frame, records in self._encoder.add_items(pairs):
+                self._write(frame, records)
+        elif add_rows and (data := add_rows(pairs.values.row(), pairs.size)) is not None:
+            self._write(data, pairs.size)
+        else:
+            raise NeedsRows
+        return ()
+
+    def add_results(self, results: Results) -> None:
+        """Add what `map_table` returns. A later step, and a format with columns, get tables with
+        their types."""
+        from mapreduce.data.formats.arrow.tables import TablePairs  # it needs pyarrow
+
+        add_batch = getattr(self._encoder, "add_batch", None)
+        if add_batch is None and not isinstance(self._encoder, StepEncoder):
+            self.add_all(results)
+            return
+        for result in results.results:
+            if not isinstance(result, TablePairs):
+                self.add_all(result)
+            elif isinstance(self._encoder, StepEncoder):
+                for data, rows in self._encoder.add_table(result.rows):
+                    self._write(data, rows)
+            elif add_batch is not None:
+                for batch in filter(len, result.table.to_batches()):
+                    if (data := add_batch(batch)) is None:
+                        self.add_all(TablePairs(batch))
+                    else:
+                        self._write(data, len(batch))
+
+    def _write(self, data: bytes, records: int) -> None:
+        self._added += records
+        self._writer.write(data, records)
+
+    def add_lines(self, lines: Lines) -> None:
+        assert isinstance(self._encoder, formats.BlockEncoder)
+        self._writer.write(self._encoder.add_lines(lines.text), lines.records)
+
+    def add_texts(self, lines: list[str]) -> None:
+        assert isinstance(self._encoder, formats.BlockEncoder)
+        try:
+            text = "\n".join([*lines, ""]).encode()
+        except UnicodeEncodeError:  # the format knows its option `errors`, and names the line
+            self.add([(None, line) for line in lines])
+        else:
+            self._write(self._encoder.add_lines(text), len(lines))
+
+    def _make_refusal_test(self) -> Callable[[Any], bool]:
+        """Make a function that is True for a pair that the format refuses. It uses the current
+        encoder if that has encoded pairs: some formats take column types from the first pairs."""
+        encoder = self._encoder if self._added else None
+
+        def refuses(pair: Any) -> bool:
+            try:
+                (encoder or self._make_encoder()).add([pair])
+            except BadRecord:
+                return True
+            return False
+
+        return refuses
+
+    def emit(self, pair: Pair) -> None:
+        self._waiting.append(pair := snapshot(pair))
+        if self._batcher.is_filled_by(pair) or len(self._waiting) >= self.next_pairs:
+            self._flush()
+
+    def _flush(self) -> None:
+        if self._waiting:
+            waiting, self._waiting = self._waiting, []
+            self._batcher.clear()
+            self.add(waiting)
+
+    def close(self) -> Part:
+        self._flush()
+        if rest := self._encoder.finish():
+            self._writer.write(rest, 0)
+        part = self._writer.close()
+        if getattr(self._encoder, "restarts", ()):
+            part = self._rewrite_part(self._encoder, part)
+        return msgspec.structs.replace(part, schema=self._encoder.schema)
+
+    def _rewrite_part(self, encoder: Any, part: Part) -> Part:
+        """Write a part again whose schema has widened after its first rows were stored."""
+        try:
+            content = encoder.rewritten(self._folder.read_part(part))
+            return self._folder.write(part.name, self._attempt, content)
+        finally:
+            with contextlib.suppress(DynamoError, OSError):  # the run's cleanup finds it
+                self._folder.discard(part)
+
+    def abort(self) -> None:
+        self._writer.abort()

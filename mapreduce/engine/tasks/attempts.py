@@ -1,0 +1,256 @@
+"""One attempt at a map or reduce task, from input to stored output.
+
+A map task reads a split, maps it, and stores pieces for the reducers, or output if its step has no
+reducer. A reduce task reads the pieces of its partition, reduces them, and stores output. Sampling
+for a total order is in `totalorder`.
+"""
+
+import contextlib
+import functools
+import tempfile
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any
+
+from mapreduce.api import Pair, Reducer, check_partition_reducer, is_partition_reducer
+from mapreduce.data import outputs
+from mapreduce.data.locations import anchored
+from mapreduce.data.once import counting_second_passes
+from mapreduce.engine.plan import notes
+from mapreduce.engine.plan.specs import OUR_FILES, MapTask, SubjobSpec, TaskResult, TaskSpec
+from mapreduce.engine.shuffle.columns import ReducedGroups, Results
+from mapreduce.engine.shuffle.gathering import (
+    group_by_key,
+    group_by_map,
+    group_in_ranges,
+    reduce_or_group,
+)
+from mapreduce.engine.shuffle.partitioning import Partitioning
+from mapreduce.engine.shuffle.pieces import Piece
+from mapreduce.engine.tasks import (
+    broadcast,
+    mapping,
+    other_programs,
+    output_types,
+    shuffle_io,
+    totalorder,
+)
+from mapreduce.engine.tasks.attempt_context import (
+    ALL_RECORDS,
+    AttemptContext,
+    AttemptEnvironment,
+    Selection,
+)
+from mapreduce.engine.tasks.attempt_output import AttemptOutput
+from mapreduce.engine.usercode import calling, current, error_context, functions
+from mapreduce.engine.usercode.executables.running import ExecutableTask
+from mapreduce.engine.usercode.shipping.loading import Program
+from mapreduce.engine.usercode.task_context import RunningContext
+from mapreduce.errors import BadPair
+
+
+@contextlib.contextmanager
+def open_attempt(
+    subjob: SubjobSpec,
+    task_spec: TaskSpec,
+    program: Program,
+    environment: AttemptEnvironment,
+    selection: Selection = ALL_RECORDS,
+) -> Iterator[AttemptContext]:
+    """Open the output of an attempt, and yield its context. An error discards the output."""
+    files, paths = environment.files, (subjob.output, subjob.spec.output)
+    if files == "local":
+        paths = anchored(paths[0], environment.folder), anchored(paths[1], environment.folder)
+    with contextlib.ExitStack() as stack:
+        if not selection.keeps_output:  # it goes to a temporary folder
+            unused = tempfile.TemporaryDirectory(prefix="probe-", dir=environment.scratch)
+            files, paths = "local", (stack.enter_context(unused),) * 2
+        store, run, update = environment.store, subjob.run, subjob.update
+        folder = named = outputs.open_output(files, paths[0], store, run, update=update)
+        if subjob.spec.outputs and paths[1] != paths[0]:
+            named = outputs.open_output(files, paths[1], store, run, update=update)
+        with AttemptOutput(subjob, task_spec.attempt, folder, named, environment.scratch) as output:
+            yield make_context(subjob, task_spec, program, environment, output, selection)
+
+
+def run_attempt(
+    task: AttemptContext, rename: Callable[[str], str] = lambda name: name
+) -> TaskResult:
+    """Run an attempt at a map or reduce task. `rename` changes the names of the user's counters.
+
+    Errors of user code are raised unchanged. Raises `PieceLost` for pieces that can't be read, and
+    `BadRecord` for input in a wrong format.
+    """
+    started = time.perf_counter()
+    with (
+        output_types.with_hints(task),
+        enter_user_code(task),
+        counting_second_passes(task.counters),
+    ):
+        if task.subjob.sampling:
+            pieces = _sample(task)
+        elif isinstance(task.task_spec, MapTask):
+            pieces = store_pairs(task, mapping.map_split(task))
+        else:
+            task.output.write(reduce_partition(task), output_types.encoder_factory(task))
+            pieces = ()
+        parts = task.output.close()
+    counters = +task.counters
+    for name, count in task.context.counters.items():  # they are kept even if 0 or negative
+        counters[rename(name)] += count
+    _count_output(task.task_spec, counters, parts)
+    task.context.warnings += other_programs.warnings(task.task_spec, parts)
+    return TaskResult(
+        pieces=pieces,
+        parts=parts,
+        counters=dict(counters),
+        seconds=time.perf_counter() - started,
+        waited_seconds=task.waited_s,
+        notes=output_types.warnings(task)
+        + notes.of_rows(task.context.reasons_for_rows)
+        + notes.of_context(task.context.warnings, task.context.shared_warnings),
+        is_async=task.context.is_async,
+    )
+
+
+def make_context(
+    subjob: SubjobSpec,
+    task_spec: TaskSpec,
+    program: Program,
+    environment: AttemptEnvironment,
+    output: AttemptOutput,
+    selection: Selection = ALL_RECORDS,
+) -> AttemptContext:
+    """Make the context of an attempt that writes to `output`."""
+    context = RunningContext(
+        subjob.spec.name,
+        str(task_spec.attempt),
+        run=subjob.run,
+        step=subjob.step + 1,
+        reducers=subjob.reducers,
+        params=subjob.spec.params,
+        split=task_spec.share_name,
+        file_names=[file.name for file in subjob.spec.files if not file.name.startswith(OUR_FILES)],
+        scratch=environment.scratch,
+        find_file=environment.side_files.find,
+        find_broadcast=functools.partial(broadcast.table, subjob, environment),
+        write_named=output.emit,
+        memory_bytes=subjob.spec.memory_bytes,
+    )
+    return AttemptContext(subjob, task_spec, program, environment, context, output, selection)
+
+
+@contextlib.contextmanager
+def enter_user_code(task: AttemptContext) -> Iterator[None]:
+    """Let user code run in the block. Adds the user's method and record to errors, and closes
+    the task's resources at the end."""
+    with (
+        current.running(task.context, task.subjob.spec.outputs),
+        task.context.ending,
+        error_context.with_error_context(task.context, functools.partial(_locate_record, task)),
+    ):
+        yield
+
+
+def _locate_record(task: AttemptContext, error: BadPair) -> str:
+    """Describe the method, input and record behind an error that was detected late: when a sorted
+    run or a block was written. The split is mapped again, up to the first pair that the error is
+    about, so error-free tasks have no extra cost. Returns "" for reduce tasks, and if the pair does
+    not occur again or can't be recognised."""
+    is_about, found = error.is_about, list[str]()
+    if is_about is None or task.task_spec.attempt.task.kind != "map":
+        return ""
+    again = make_context(
+        task.subjob,
+        task.task_spec,
+        task.program,
+        task.environment,
+        task.output,
+        task.selection.restart(),
+    )
+
+    def check(pair: Any, output: str = "") -> None:
+        if output == error.output and not found and is_about(pair) and again.context.where:
+            found.append(again.context.where(True))
+
+    again.context.write_named = lambda name, key, value: check((key, value), name)
+    # User code may behave differently the second time.
+    with again.context.ending, contextlib.suppress(Exception):
+        for pair in mapping.map_split(again):
+            check(pair)
+            if found:
+                break
+    return found[0] if found else ""
+
+
+def _sample(task: AttemptContext) -> tuple[Piece, ...]:
+    """Run a task of the sampling before a total order."""
+    if isinstance(task.task_spec, MapTask):
+        return totalorder.sample_keys(task)
+    totalorder.store_split_points(task)
+    return ()
+
+
+def _count_output(
+    task_spec: TaskSpec, counters: Counter[str], parts: Sequence[outputs.Part]
+) -> None:
+    for part in parts:
+        if outputs.is_main(part.name):
+            counters[f"{task_spec.attempt.task.kind}_output_records"] += part.records
+        else:
+            counters["named_output_records"] += part.records
+        counters["output_bytes"] += part.size_bytes
+
+
+# Map and reduce ----------------------------------------------------------------------------------
+
+
+def store_pairs(task: AttemptContext, pairs: Iterable[Pair]) -> tuple[Piece, ...]:
+    """Store the pairs of a map task, as pieces or as output."""
+    step, reducers = task.step, task.subjob.reducers
+    if step.reducer is None:
+        task.output.write(pairs, output_types.encoder_factory(task))
+        return ()
+    partitioner = shuffle_io.make_partitioner(step, reducers)
+    if step.total_order and reducers > 1:
+        partitioner = totalorder.range_partitioner(task)
+    combiner = step.combiner
+    assert not isinstance(combiner, str)  # a `Step` replaces names by classes
+    partitioning = Partitioning(reducers, partitioner, step.group_key)
+    pairs = output_types.noted(task, pairs)
+    return shuffle_io.store_map_output(task, pairs, partitioning, combiner)
+
+
+def reduce_partition(task: AttemptContext) -> Iterator[Pair]:
+    """Fetch the partition and call the reducer. It runs while the returned pairs are read."""
+    assert task.step.reducer is not None and not isinstance(task.step.reducer, str)
+    reducer = calling.instantiate(functions.factory(task.step.reducer, Reducer), task.context)
+    gather: shuffle_io.Gather = group_by_key
+    if is_partition_reducer(reducer):
+        check_partition_reducer(task.step, task.selection.may_leave_out)
+        gather = group_by_map
+    if isinstance(reducer, ExecutableTask):
+        return reducer.run_reducer(shuffle_io.fetch_groups(task, gather), task.counters)
+    if aggregate := shuffle_io.named_reducer(task):
+        gather = functools.partial(reduce_or_group, aggregate)
+        groups = shuffle_io.fetch_groups(task, gather)
+        if isinstance(groups, ReducedGroups):
+            return _keep_table(groups.pairs, task.subjob)
+        return calling.reduce_pairs(reducer, groups, task.counters)
+    if calling.reduces_tables(reducer) and not task.selection.may_leave_out:
+        gather = functools.partial(group_in_ranges, task.context)
+        return calling.reduce_pairs(reducer, shuffle_io.fetch_groups(task, gather), task.counters)
+    # While pieces are on their way, `setup` can run, unless the reducer does nothing.
+    waits_now = calling.takes_pairs(reducer)
+    fetch = shuffle_io.fetch_groups if waits_now else shuffle_io.fetch_groups_lazily
+    return calling.reduce_pairs(reducer, fetch(task, gather), task.counters)
+
+
+def _keep_table(pairs: Iterable[Pair], subjob: SubjobSpec) -> Iterator[Pair]:
+    """Pass pairs that are a table on to later steps as a table."""
+    if subjob.is_last_step or not hasattr(pairs, "table"):
+        return iter(pairs)
+    from mapreduce.data.formats.arrow import table_frames  # it needs pyarrow
+
+    return Results(iter([table_frames.with_plain_types(pairs.table)]))

@@ -1,0 +1,197 @@
+"""Gives a task the whole output of the earlier steps that its step names in `broadcast`."""
+
+import contextlib
+import functools
+import itertools
+import math
+import os
+import pickle
+import tempfile
+import weakref
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+from typing import IO, Any, NamedTuple
+
+from dynamo.errors import FileMissing
+from mapreduce.api import Pair
+from mapreduce.api.known_types import KnownTypes
+from mapreduce.data import columnar, outputs
+from mapreduce.data.batching import size_of
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows
+from mapreduce.data.digests import Verifier
+from mapreduce.data.formats import Batch
+from mapreduce.data.formats.pickled import WritePickle
+from mapreduce.data.locations import anchored
+from mapreduce.engine.plan import provenance, store_keys
+from mapreduce.engine.plan.specs import SubjobSpec
+from mapreduce.engine.tasks.attempt_context import AttemptEnvironment
+from mapreduce.errors import JobError, OutputChanged
+from mapreduce.values.canonical import CANONICAL, canonical
+
+SPILLED_VALUE_BYTES = 256
+"""A smaller value takes hardly more memory than its place in a file."""
+
+
+class Table(dict[Any, tuple[Any, ...]]):
+    """Key -> its values."""
+
+    def __init__(self) -> None:
+        self.column_types = KnownTypes()
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Copies and pickles are plain dicts, so that reading a job's output needs no class."""
+        return dict, (dict(self),)
+
+
+class _OnDisk(NamedTuple):
+    """Stands for a value in the file of a `SpilledTable`."""
+
+    position: int
+    size_bytes: int
+
+
+class SpilledTable:
+    """A table that has some of its values in a temporary file."""
+
+    def __init__(self, table: Table, file: IO[bytes]) -> None:
+        self.column_types = table.column_types
+        self._table = table
+        self._descriptor = file.fileno()
+        file.flush()
+        weakref.finalize(self, file.close)
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter(self._table)
+
+    def get(self, key: Any, default: tuple[Any, ...]) -> Iterator[Any]:
+        """The values of a key, one at a time."""
+        for value in self._table.get(key, default):
+            if type(value) is _OnDisk:
+                yield pickle.loads(os.pread(self._descriptor, value.size_bytes, value.position))
+            else:
+                yield value
+
+
+class ColumnTable:
+    """A table whose `pairs` are in columns. They become objects only if a key is looked up."""
+
+    def __init__(self, pairs: ItemTable, column_types: Iterable[str]) -> None:
+        self.pairs = pairs
+        self.column_types = KnownTypes()
+        self.column_types.add("\n".join(column_types))
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter(self.pairs.keys)
+
+    @functools.cached_property
+    def get(self) -> Callable[..., Any]:
+        return _by_key([(self.pairs, "")]).get
+
+
+class _Spill:
+    """Moves large values to a file, once more than `budget_bytes` of a step's output are read."""
+
+    def __init__(self, budget_bytes: float, folder: Path) -> None:
+        self.file: IO[bytes] | None = None
+        self._left_bytes = budget_bytes
+        self._folder = folder
+
+    def counted(self, blocks: Iterable[bytes]) -> Iterator[bytes]:
+        for block in blocks:
+            self._left_bytes -= len(block)
+            yield block
+
+    def pairs(self, batch: Batch) -> Iterable[Pair]:
+        if not batch.size:
+            return ()
+        if self._left_bytes >= 0:
+            return batch.pairs
+        return ((key, self._moved(value)) for key, value in batch.pairs)
+
+    def _moved(self, value: Any) -> Any:
+        if size_of(value) < SPILLED_VALUE_BYTES:
+            return value
+        self.file = self.file or tempfile.TemporaryFile(dir=self._folder)  # noqa: SIM115
+        return _OnDisk(self.file.tell(), self.file.write(pickle.dumps(value, protocol=5)))
+
+
+def table(
+    subjob: SubjobSpec, environment: AttemptEnvironment, index: int, budget_bytes: float = math.inf
+) -> Any:
+    """See `Context.broadcast`. The process keeps the tables of the step that has asked last. One
+    that exceeds `budget_bytes` is a `SpilledTable`, and the tables of a `Dataset` are a
+    `ColumnTable`."""
+    steps = subjob.step_spec.broadcast
+    if not 0 <= index < len(steps):
+        raise JobError(
+            f"the step has {len(steps)} steps in `broadcast`, so none has the index {index}: write "
+            "Step(broadcast=[earlier_step])"
+        )
+    kept = environment.side_files.tables
+    if steps[index] not in kept:
+        for other in kept.keys() - set(steps):
+            del kept[other]
+        spill = _Spill(budget_bytes, environment.scratch)
+        kept[steps[index]] = _load(_batches(subjob, environment, index, spill), spill)
+    return kept[steps[index]]
+
+
+def _load(batches: Iterator[Batch], spill: _Spill) -> Table | SpilledTable | ColumnTable:
+    frames = ((spill.pairs(batch), batch.column_types) for batch in batches)
+    held: list[tuple[Iterable[Pair], str]] = []
+    for pairs, column_types in frames:
+        held.append((pairs, column_types))
+        if isinstance(pairs, Iterator):
+            break
+    else:
+        with contextlib.suppress(NeedsRows):
+            if tables := [pairs for pairs, _ in held if isinstance(pairs, ItemTable)]:
+                return ColumnTable(columnar.arrays.concatenate(tables), (text for _, text in held))
+    loaded = _by_key(itertools.chain(held, frames))
+    return SpilledTable(loaded, spill.file) if spill.file else loaded
+
+
+def _by_key(frames: Iterable[tuple[Iterable[Pair], str]]) -> Table:
+    """`frames` have pairs and their column types. Most keys have one value, so only the others get
+    a list meanwhile."""
+    values = Table()
+    further = defaultdict(list)
+    for pairs, column_types in frames:
+        values.column_types.add(column_types)
+        for given, value in pairs:
+            key = given if type(given) in CANONICAL else canonical(given)
+            if key in values:
+                further[key].append(value)
+            else:
+                values[key] = (value,)
+    for key, others in further.items():
+        values[key] += tuple(others)
+    return values
+
+
+def _batches(
+    subjob: SubjobSpec, environment: AttemptEnvironment, index: int, spill: _Spill
+) -> Iterator[Batch]:
+    """Files that other people can reach are verified, as a pickle can run any code."""
+    folder, digests = subjob.broadcast[index]
+    if environment.files == "store":
+        prefix = store_keys.step_digests(subjob.run, subjob.step_spec.broadcast[index])
+        digests = provenance.read_digests(environment.store, prefix)
+        if not digests:
+            raise JobError(f"{folder} is gone: only a run that has failed keeps its steps' data")
+    else:
+        folder = anchored(folder, environment.folder)
+    output = outputs.open_output(environment.files, folder, environment.store)
+    for name in sorted(digests or filter(outputs.is_main, output.names())):
+        blocks = _read(output, name)
+        if digests:
+            blocks = Verifier(f"{folder}/{name}", digests[name]).whole(blocks)
+        yield from WritePickle().batches(spill.counted(blocks), f"{folder}/{name}")
+
+
+def _read(output: outputs.Output, name: str) -> Iterator[bytes]:
+    try:
+        yield from output.read(name)
+    except FileMissing as error:
+        raise OutputChanged(error.path) from error

@@ -1,0 +1,149 @@
+"""The first half of a map task: it reads the split and calls the mapper."""
+
+import functools
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from msgspec.structs import replace
+
+from mapreduce.api import Mapper, Pair
+from mapreduce.data import formats, inputs
+from mapreduce.data.formats import Batch, ReadFormat, table_reader
+from mapreduce.data.formats.wanted import Wanted
+from mapreduce.data.inputs import Reader, Slice, Split
+from mapreduce.data.inputs.reader import AnyReader, Fetched, Sources
+from mapreduce.data.locations import ITEMS
+from mapreduce.engine.plan.specs import INTERMEDIATE_FORMAT
+from mapreduce.engine.shuffle import sampling
+from mapreduce.engine.tasks import partition_values, pickled_input
+from mapreduce.engine.tasks.attempt_context import AttemptContext
+from mapreduce.engine.tasks.progress import ProgressReader
+from mapreduce.engine.usercode import async_mappers, calling, functions
+from mapreduce.engine.usercode.executables.running import ExecutableTask
+
+
+def map_split(task: AttemptContext) -> Iterator[Pair]:
+    """Read the split and call the mapper. Both happen while the returned pairs are read."""
+    mapper = make_mapper(task)
+    own = calling.own_method(mapper)
+    if own is not None:
+        task.context.warnings += partition_values.warnings(task.map_task.split.slices, own)
+    # These two count single records, and show them.
+    needs_rows = task.selection.may_leave_out or task.map_task.limit is not None
+    wanted = None if own is None or needs_rows else own.wanted
+    records = _read_selected(task, wanted, as_tables=calling.maps_tables(mapper))
+    return call_mapper(task, mapper, records, task.map_task.split)
+
+
+def make_mapper(task: AttemptContext) -> Any:
+    """Make the mapper for the split's input. The default returns the records unchanged."""
+    own = task.input.mapper
+    make = task.program.mappers[own] if own else task.step.mapper
+    return calling.instantiate(functions.factory(make or Mapper, Mapper), task.context)
+
+
+def call_mapper(
+    task: AttemptContext, mapper: Any, records: Iterator[Batch], split: Split
+) -> Iterator[Pair]:
+    """Call an executable, async or plain mapper with records of a split. Returns its pairs."""
+    if split.slices:
+        task.context.input = split.slices[0].path  # `setup` may use it before anything is read
+    if isinstance(mapper, ExecutableTask):
+        return mapper.run_mapper(records, split.slices, of_step=task.input_step is not None)
+    if async_mappers.is_async(mapper):
+        return async_mappers.map_pairs(mapper, records, task.subjob.step_spec.concurrency)
+    return calling.map_pairs(mapper, records)
+
+
+def read_batches(
+    task: AttemptContext, split: Split, wanted: Wanted | None = None, *, as_tables: bool
+) -> Iterator[Batch]:
+    """Read `split`, which is the task's split or a sample of it. Sets `context.input` to
+    the file of the current records. With `as_tables` each batch is a `TableBatch`."""
+    input_format = task.input.format
+    wanted = wanted and wanted._replace(note=task.context.reasons_for_rows.update)
+    whole = task.map_task.split
+    fetched = [] if split is whole else sampling.to_fetch(whole, split)
+    read_split = Split(tuple(fetched)) if fetched else split
+    sources = Sources(task.environment.store, task.environment.folder)
+    # With the option `trust` the format has another name, and the user has decided.
+    is_pickle = input_format == INTERMEDIATE_FORMAT
+    untrusted = pickled_input.protect(task, split.slices, sources) if is_pickle else ()
+    progress = ProgressReader(AnyReader(sources), read_split.size_bytes)
+    task.context.measured = progress.progress
+    progress.prepare(split.slices)
+    reader: Reader = Fetched(progress, fetched) if fetched else progress
+    last_name = ""
+    for part in split.slices:
+        name = pickled_input.UNTRUSTED_FORMAT if part.path in untrusted else input_format
+        if name != last_name:  # a split may have thousands of small files
+            read_format, last_name = _choose_format(task, part, name), name
+            read_file = (
+                table_reader(read_format) if as_tables else _choose_reader(read_format, wanted)
+            )
+        for file, its_reader in inputs.files_of(part, reader, read_format, task.environment.folder):
+            task.context.input = file.path
+            for batch in read_file(file, its_reader):
+                if batch.column_types:
+                    task.context.input_types.add(batch.column_types)
+                    if not batch.size:
+                        continue
+                progress.begin(batch)
+                yield batch
+
+
+def find_sections(task: AttemptContext) -> list[Slice]:
+    """Cut the task's split into slices that can be read alone: see `ReadFormat.sections`."""
+    reader = AnyReader(Sources(task.environment.store, task.environment.folder))
+    reader.prepare(task.map_task.split.slices)
+    input_format = formats.reading(task.input.format)
+    found: list[Slice] = []
+    for part in task.map_task.split.slices:
+        if not part.file_bytes:
+            found.append(part)
+            continue
+        ranges = input_format.of_file(part.path).sections(part, reader)
+        found += (
+            replace(part, start=start, stop=stop, starts_record=not start) for start, stop in ranges
+        )
+    return found
+
+
+def _choose_reader(
+    read_format: ReadFormat, wanted: Wanted | None
+) -> Callable[[Slice, Reader], Iterator[Batch]]:
+    read_wanted = getattr(read_format, "read_wanted", None)
+    if wanted is None or read_wanted is None:
+        return read_format.read
+    return functools.partial(read_wanted, wanted=wanted)
+
+
+def _choose_format(task: AttemptContext, part: Slice, name: str) -> ReadFormat:
+    if part.source == "range" and part.path.startswith(ITEMS):
+        from mapreduce.engine.usercode.shipping.items import ReadItems
+
+        return ReadItems(task.environment.side_files.find)
+    if name == formats.FILES and part.source != "range":
+        from mapreduce.data.formats.files import ReadCopies
+
+        return ReadCopies(task.environment.scratch, task.context.ending)
+    return inputs.reading(part, name)
+
+
+def _read_selected(
+    task: AttemptContext, wanted: Wanted | None, *, as_tables: bool
+) -> Iterator[Batch]:
+    """Read the task's split, and yield and count the selected records."""
+    split, left = task.map_task.split, task.map_task.limit
+    task.counters["map_input_bytes"] += split.size_bytes
+    if left == 0:
+        return
+    for batch in read_batches(task, split, wanted, as_tables=as_tables):
+        if left is not None:
+            batch = batch.part(0, left)
+            left -= batch.size
+        for selected in task.selection.select_records(batch, task.context.input):
+            task.counters["map_input_records"] += selected.size
+            yield selected
+        if left == 0 or task.selection.is_done:
+            return

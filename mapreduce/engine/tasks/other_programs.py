@@ -1,0 +1,22 @@
+"""Warnings of a task about the tables that it shares with other programs."""
+
+from collections.abc import Iterable, Iterator
+
+from mapreduce.data.formats import hive
+from mapreduce.data.inputs import lake_tables
+from mapreduce.data.outputs import Part
+from mapreduce.data.slices import Slice
+from mapreduce.engine.plan.specs import MapTask, TaskSpec
+
+
+def warnings(task_spec: TaskSpec, parts: Iterable[Part]) -> Iterator[str]:
+    """For a task that has written `parts`."""
+    slices = task_spec.split.slices if isinstance(task_spec, MapTask) else ()
+    yield from map(lake_tables.warning, sorted({one.table_format for one in slices} - {""}))
+    columns = (hive.values(Slice(part.name, 0, 0)) for part in parts)
+    empty = {name for own in columns for name, (value, _) in own.items() if value == ""}
+    for name in sorted(empty):
+        yield (
+            f"the partition column {name!r} has an empty string, and Spark will refuse a table "
+            f"with the folder {name}=: if Spark is to read it, write None or another value instead"
+        )

@@ -1,0 +1,196 @@
+"""The column types of a task's results (`mapreduce.api.known_types`).
+
+The operations of a dataset keep track of them. Other code does not, so for a Parquet output they
+follow from the tables that `map_table` has returned, or else from the job's first input file.
+docs/reference/formats.md has these rules.
+"""
+
+import contextlib
+import functools
+import re
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
+
+import msgspec
+
+from mapreduce.api import REDUCERS, Listed, Mapper, Max, Min, Pair, Reducer
+from mapreduce.api.known_types import KnownTypes
+from mapreduce.data import formats, inputs
+from mapreduce.data.codecs import archive_of, codec_of
+from mapreduce.data.formats import typed_output
+from mapreduce.data.locations import file_name
+from mapreduce.data.slices import Slice
+from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.specs import MapTask
+from mapreduce.engine.shuffle.columns import Results
+from mapreduce.engine.tasks.attempt_context import AttemptContext
+
+_NARROW_FLOAT = re.compile(r"\b(half)?float\b(?!:)")
+"""In the text of a type. pyarrow calls float32 "float"."""
+_AS_STRINGS = (
+    "has times that Python can't represent, so in such files and batches they are strings, which "
+    'don\'t compare as times: to group or sort by it, give the action times="pandas"'
+)
+
+
+def encoder_factory(task: AttemptContext) -> Callable[[], formats.Encoder] | None:
+    """Creates encoders for the main output that keep the known types; None if it keeps none."""
+    known = task.context.output_types
+    if known is None and (form := _open_parquet(task)):
+        is_map = isinstance(task.task_spec, MapTask)
+        reducer = None if is_map or form.types else task.step.reducer
+        of_file = _first_file(task, form)
+        change = functools.cache(functools.partial(_of_job, form, reducer, of_file))
+        known = KnownTypes(task.context.input_types, change=change)
+    return None if known is None else typed_output.encoder_factory(task.subjob.output_format, known)
+
+
+def for_reducers(task: AttemptContext) -> KnownTypes | None:
+    """What a map task sends with its pairs."""
+    context = task.context
+    if context.output_types is not None or not _open_parquet(task):
+        return context.output_types
+    return KnownTypes(context.returned_types, KnownTypes(context.input_types, change=_only_times))
+
+
+def noted(task: AttemptContext, pairs: Iterable[Pair]) -> Iterable[Pair]:
+    """The same pairs of a map task. The types of its tables become known while they are read."""
+    is_job = task.context.output_types is None
+    if not (is_job and isinstance(pairs, Results) and _open_parquet(task)):
+        return pairs
+    from mapreduce.data.formats.arrow.tables import TablePairs  # it needs pyarrow
+
+    def note(result: Iterable[Pair]) -> Iterable[Pair]:
+        if isinstance(result, TablePairs) and result.table:
+            schema = result.table.rename_columns(["key", "value"]).schema
+            task.context.returned_types.add(str(_types().line_for(schema)))
+        return result
+
+    return Results(map(note, pairs.results))
+
+
+def warnings(task: AttemptContext) -> tuple[Note, ...]:
+    """Of the columns of a dataset whose rows have lost some of their meaning."""
+    context = task.context
+    if context.output_types is None:
+        return ()
+    if not (seen := KnownTypes(context.input_types, context.returned_types).text):
+        return ()
+    losses = dict(_types().merged(seen).losses)
+    if isinstance(task.task_spec, MapTask) and task.step.reducer is not None:
+        losses |= dict.fromkeys(_strings_in(context.output_types), _AS_STRINGS)
+    texts = (f"the column {name!r} {losses[name]}" for name in sorted(losses))
+    return tuple(Note(topic="warning", text=text) for text in texts)
+
+
+@contextlib.contextmanager
+def with_hints(task: AttemptContext) -> Iterator[None]:
+    """A failed task has no warnings. So a TypeError, as from the comparison of a time with a
+    string, gets the one of such strings as a note."""
+    try:
+        yield
+    except TypeError as error:
+        context = task.context
+        if context.output_types is not None:
+            for name in _strings_in(KnownTypes(context.input_types, context.returned_types)):
+                error.add_note(f"the column {name!r} {_AS_STRINGS}")
+        raise
+
+
+def _strings_in(known: KnownTypes) -> list[str]:
+    """The columns whose times have become strings, unless the user has chosen times=text."""
+    texts = _types().merged(known.text).texts if known.text else {}
+    return [name for name, kind in texts.items() if str(kind) != "null"]
+
+
+def _types() -> Any:
+    from mapreduce.data.formats.arrow import travelling_types  # it needs pyarrow
+
+    return travelling_types
+
+
+# Jobs whose code keeps no track ------------------------------------------------------------------
+
+
+def _open_parquet(task: AttemptContext) -> Any:
+    """The step's output format, if that is Parquet and does not declare its types; else None."""
+    name = task.subjob.output_format
+    form: Any = formats.writing(name) if name.startswith("parquet") else None
+    return None if form is None or form.declares_types else form
+
+
+def _only_times(text: str) -> str:
+    read = _types().merged(text)
+    return str(_types().Line(texts=read.texts, in_utc=read.in_utc))
+
+
+def _of_job(form: Any, reducer: Any, of_file: Any, text: str) -> str:
+    """The line for the columns of the output, from the one `of_file` and the task's input."""
+    read = _types().merged(text)
+    tables = read.schema if reducer is not None and read.schema.keys() == {"key", "value"} else {}
+    if tables and (schema := _after(reducer, form, tables["key"], tables["value"])):
+        return str(_types().Line(schema, in_utc=read.in_utc))
+    texts, in_utc = {**of_file.texts, **read.texts}, {**of_file.in_utc, **read.in_utc}
+    return str(of_file._replace(texts=texts, in_utc=in_utc))
+
+
+def _after(reducer: Any, form: Any, key: Any, value: Any) -> dict[str, Any]:
+    """Column -> its type, if a reducer gets the rows of tables with the types `key` and `value`."""
+    from mapreduce.data.formats.arrow.column_types import parse_types, type_name
+
+    if reducer is Listed:
+        return _by_column(form, key, *parse_types(f"list<{type_name(value)}>"))
+    if reducer in (Reducer, Min, Max):
+        return _by_column(form, key, value)
+    if reducer in REDUCERS.values():  # sums, counts and means inherit no type
+        return _by_column(form, key, None)
+    # The user's reducer may compute. New integers often fit by chance, new floats rarely do.
+    columns = _by_column(form, key, value)
+    return {name: kind for name, kind in columns.items() if _NARROW_FLOAT.search(str(kind))}
+
+
+def _by_column(form: Any, key: Any, value: Any) -> dict[str, Any]:
+    from mapreduce.data.formats.arrow.column_types import family, schema_of
+
+    columns = {form.names[0]: key} if form.keys and form.key_fields == 1 else {}
+    if value is None:
+        return columns
+    if family(value) == "struct" and form.spreads_dicts:
+        return {**schema_of(value), **columns}
+    return columns | {form.value_names[0]: value} if len(form.value_names) == 1 else columns
+
+
+def _first_file(task: AttemptContext, form: Any) -> Any:
+    """The line for the columns of the output that have the types of the job's first input file."""
+    from mapreduce.data.formats.parquet.reading import ReadParquet
+
+    subjob, first, nothing = task.subjob, task.subjob.first_slice, _types().Line()
+    if first is None or subjob.step:
+        return nothing
+    read = inputs.reading(first, subjob.inputs[first.input].format).of_file(first.path)
+    if not isinstance(read, ReadParquet):
+        return nothing
+    has_rows_by_name = not read.pairs and not form.keys
+    if not (form.takes_input_types or has_rows_by_name or _only_copies(task)):
+        return nothing
+    folder = task.environment.folder
+    reader = inputs.open_reader(task.environment.store, folder)
+    reader.prepare([first])
+    for file, its_reader in inputs.files_of(_in_ranges(first), reader, read, folder):
+        return form.line_like(read.row_type(file, its_reader), by_position=read.pairs)
+    return nothing
+
+
+def _only_copies(task: AttemptContext) -> bool:
+    """True if no user code can change a pair."""
+    classes = (*task.program.mappers, task.step.combiner, task.step.reducer)
+    return all(one in (None, Mapper, Reducer) for one in classes)
+
+
+def _in_ranges(part: Slice) -> Slice:
+    """The slice with the size of its file, if the footer can certainly be read alone."""
+    name = file_name(part.path)
+    is_stream = codec_of(name) or archive_of(name) or name.startswith("http") or name != part.path
+    if part.file_bytes or is_stream:
+        return part
+    return msgspec.structs.replace(part, file_bytes=part.stop)

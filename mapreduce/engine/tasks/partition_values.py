@@ -1,0 +1,33 @@
+"""Warns of partition columns that look like booleans or integers, and are strings."""
+
+from collections.abc import Iterator, Sequence
+
+from mapreduce.data.formats import hive
+from mapreduce.data.slices import Slice
+from mapreduce.engine.usercode.calling import OwnMethod
+
+
+def warnings(slices: Sequence[Slice], mapper: OwnMethod) -> Iterator[str]:
+    """One for each such column that reaches a dataset's functions unconverted."""
+
+    def is_seen(name: str) -> bool:
+        is_read = mapper.wanted.includes(name)
+        return is_read and name not in mapper.converted
+
+    found = {
+        name: value
+        for part in slices
+        if part.hive_columns
+        for name, (value, _) in hive.values(part).items()
+        if value in ("false", "False") and is_seen(name)
+    }
+    for name, value in found.items():
+        yield (
+            f"the partition column {name!r} is read as strings, and the string {value!r} is true "
+            f"in a condition: give read types={{{name!r}: bool}}, or str to keep the strings"
+        )
+    for name in filter(is_seen, sorted({one for part in slices for one in part.widened_columns})):
+        yield (
+            f"the partition column {name!r} has integers in one input and strings in another, so "
+            f"all are read as strings here: give each read types={{{name!r}: str}}, or int"
+        )

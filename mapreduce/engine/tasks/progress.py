@@ -1,0 +1,106 @@
+"""The progress of a running attempt: its position in the input, and the status set by user code.
+
+A thread in the task's process checks both twice a second and reports changes. The task itself does
+nothing for it, so a report arrives even while user code is busy.
+"""
+
+import contextlib
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from typing import Annotated
+
+import msgspec
+
+from mapreduce.api import Context
+from mapreduce.data.formats import Batch
+from mapreduce.data.inputs import Slice
+from mapreduce.data.inputs.reader import AnyReader
+from mapreduce.engine.scheduling.events import AttemptId
+from mapreduce.engine.scheduling.usage import Usage
+
+POLL_S = 0.5
+STATUS_CHARACTERS = 200
+"""Longer statuses are cut."""
+
+
+class AttemptProgress(msgspec.Struct, frozen=True, kw_only=True, tag=True):
+    """Status and progress of a running attempt. `progress` is from 0 to 1, or None if unknown."""
+
+    attempt: AttemptId
+    status: Annotated[str, msgspec.Meta(max_length=STATUS_CHARACTERS)] = ""
+    progress: float | None = None
+    is_installing: bool = False
+    """True while it waits for the job's requirements, which its time limit does not cover."""
+    usage: Usage | None = None
+    """So far. The task's process reports the records, and its parent adds the rest."""
+
+
+class ProgressReporter:
+    """Passes changes in the progress of the current attempt to `report`."""
+
+    def __init__(self, report: Callable[[AttemptProgress], None]) -> None:
+        self._report = report
+        self._lock = threading.Lock()
+        self._current: tuple[AttemptId, Context, Callable[[], int]] | None = None
+        self._last_report: AttemptProgress | None = None
+        threading.Thread(target=self._poll, daemon=True).start()
+
+    @contextlib.contextmanager
+    def over(
+        self, attempt: AttemptId, context: Context, records: Callable[[], int]
+    ) -> Iterator[None]:
+        """Report the progress of one attempt inside the `with` block, and never after it."""
+        self._current = attempt, context, records
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._current = None
+
+    def _poll(self) -> None:
+        pause = threading.Event()
+        while not pause.wait(POLL_S):
+            with self._lock:
+                if self._current is not None:
+                    self._report_changes(*self._current)
+
+    def _report_changes(
+        self, attempt: AttemptId, context: Context, records: Callable[[], int]
+    ) -> None:
+        status = str(context.status)[:STATUS_CHARACTERS]
+        progress = context.progress
+        if progress is None and context.measured:
+            progress = context.measured()
+        usage = Usage(records=records())
+        report = AttemptProgress(attempt=attempt, status=status, progress=progress, usage=usage)
+        if report != self._last_report:
+            self._last_report = report
+            self._report(report)
+
+
+class ProgressReader:
+    """A reader that measures how much of its data has been processed."""
+
+    def __init__(self, reader: AnyReader, total_bytes: int) -> None:
+        self._reader = reader
+        self._total_bytes = max(total_bytes, 1)
+        self._at: tuple[int, int, Batch | None] = 0, 0, None
+        """Bytes read before the current batch, bytes read including it, and the batch. It is one
+        tuple, so that another thread reads a consistent state."""
+
+    def progress(self) -> float:
+        """The fraction of the input before the current record, by bytes."""
+        before, up_to, batch = self._at
+        part = batch.done / max(1, batch.size) if batch else 0.0
+        return min(1.0, (before + part * (up_to - before)) / self._total_bytes)
+
+    def begin(self, batch: Batch) -> None:
+        """Processing of `batch` begins; all earlier batches are done."""
+        self._at = self._at[1], self._reader.read_bytes, batch
+
+    def prepare(self, slices: Sequence[Slice]) -> None:
+        self._reader.prepare(slices)
+
+    def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
+        self._at = self._reader.read_bytes, self._reader.read_bytes, None
+        return self._reader.read(part, start, stop)

@@ -1,0 +1,193 @@
+"""The shuffle in a task: a map task writes pairs as pieces, a reduce task reads them as groups."""
+
+import contextlib
+import dataclasses
+import functools
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
+
+import msgspec
+
+from mapreduce.api import Context, Pair, Step
+from mapreduce.api.known_types import KnownTypes
+from mapreduce.data.columnar.stream import TableStream, has_kernels
+from mapreduce.engine.plan.specs import ReduceTask
+from mapreduce.engine.shuffle import blocks, contract
+from mapreduce.engine.shuffle.columns import Results
+from mapreduce.engine.shuffle.combining import CombineAll, Combiner, Fold
+from mapreduce.engine.shuffle.contract import Gather as Gather
+from mapreduce.engine.shuffle.gathering import group_by_key
+from mapreduce.engine.shuffle.lines.collector import LineCollector, can_be_sorted
+from mapreduce.engine.shuffle.ordering import PLAIN
+from mapreduce.engine.shuffle.pairs.collector import Collector
+from mapreduce.engine.shuffle.partial_aggregation import aggregate_of, partial_aggregation
+from mapreduce.engine.shuffle.partitioning import HashPartitioner, Partitioning
+from mapreduce.engine.shuffle.piece_writer import PieceWriter
+from mapreduce.engine.shuffle.pieces import KEPT_PIECE_TTL_S, PIECE_TTL_S, Group, LineForm, Piece
+from mapreduce.engine.shuffle.tables.item_collector import ItemCollector
+from mapreduce.engine.tasks import output_types, piece_fetcher
+from mapreduce.engine.tasks.attempt_context import AttemptContext
+from mapreduce.engine.tasks.piece_store import PieceSink, make_fetch
+from mapreduce.engine.usercode import calling, error_context
+from mapreduce.engine.usercode.executables.running import ExecutableTask
+from mapreduce.engine.usercode.executables.streaming import Executable
+
+
+def store_map_output(
+    task: AttemptContext,
+    pairs: Iterable[Pair],
+    partitioning: Partitioning,
+    combiner: Callable[..., Any] | None = None,
+) -> tuple[Piece, ...]:
+    """Store a map task's pairs as pieces."""
+    attempt = task.task_spec.attempt
+    store = task.environment.pieces if task.selection.keeps_output else None
+    are_kept = task.environment.keeps_pieces
+    sink = PieceSink(store, attempt, KEPT_PIECE_TTL_S if are_kept else PIECE_TTL_S)
+    writer = PieceWriter(attempt.task.index, attempt.number, sink.put)
+    collector = _make_collector(task, pairs, writer, partitioning, combiner)
+    stays_here = task.environment.files == "local" and not are_kept
+    in_a_hurry = blocks.for_one_machine(task.subjob.uncompressed_bytes)
+    with in_a_hurry if stays_here else contextlib.nullcontext():
+        collector.collect(pairs)
+        pieces = _add_types(collector.finish(), output_types.for_reducers(task), writer)
+    pieces = sink.finish(pieces, task.subjob.attached_bytes)
+    task.counters["map_output_bytes"] += sum(piece.size_bytes for piece in pieces)
+    task.counters["shuffle_bytes"] += sink.stored_bytes
+    task.counters.update(collector.counters)
+    return pieces
+
+
+def _add_types(
+    pieces: tuple[Piece, ...], known: KnownTypes | None, writer: PieceWriter
+) -> tuple[Piece, ...]:
+    """Add the known column types to the pieces. If there is none, write one without pairs."""
+    if known is None or not (text := known.text):
+        return pieces
+    if not pieces:
+        writer.runs = 1
+        writer.write(0, [blocks.without_pairs()])
+    return tuple(
+        msgspec.structs.replace(piece, column_types=text) for piece in pieces or writer.pieces
+    )
+
+
+def _make_collector(
+    task: AttemptContext,
+    pairs: Iterable[Pair],
+    writer: PieceWriter,
+    partitioning: Partitioning,
+    combiner: Callable[..., Any] | None,
+) -> contract.Collector:
+    """Make the collector for lines, tables or pairs."""
+    bound, ordering = task.subjob.spec.memory_bytes, task.ordering
+    combine: Any = _make_combiner(combiner, task.context)
+    if can_be_sorted(pairs) and ordering == PLAIN and _preserves_form(combiner, pairs.form):
+        assert combine is None or isinstance(combine, CombineAll)
+        sorting = LineCollector(
+            writer,
+            partitioning,
+            form=pairs.form,
+            scratch=task.environment.scratch,
+            combine=combine,
+            memory_bytes=bound,
+        )
+        task.context.ending.callback(sorting.close)
+        return sorting
+    # The values of a sample are weights, which the step's reducer never gets.
+    if combiner is None and not ordering.sort_values and not task.subjob.sampling:
+        combine = partial_aggregation(task.step.reducer)
+    collector = Collector(writer, partitioning, combine, ordering, bound)
+    if isinstance(pairs, TableStream):
+        return ItemCollector(writer, partitioning, ordering, collector)
+    if not (isinstance(pairs, Results) and ordering == PLAIN and has_kernels()):
+        return collector
+    aggregate = aggregate_of(task.step.reducer, combiner)
+    has_combiner = combiner is not None
+    if has_combiner and aggregate is None:
+        return collector
+    from mapreduce.engine.shuffle.tables.collector import TableCollector  # it needs pyarrow
+
+    return TableCollector(writer, partitioning, collector, aggregate, has_combiner, bound)
+
+
+def _preserves_form(combiner: Any, form: LineForm) -> bool:
+    """True if the combiner writes lines of the same form as it reads."""
+    return combiner is None or (isinstance(combiner, Executable) and combiner.form == form)
+
+
+def named_reducer(task: AttemptContext) -> str | None:
+    """The name of Arrow's function that reduces the task's groups, or None. It gets all groups, in
+    the plain order."""
+    is_plain = task.selection.is_whole and task.ordering == PLAIN
+    return aggregate_of(task.step.reducer) if is_plain else None
+
+
+def fetch_groups_lazily(task: AttemptContext, gather: Gather = group_by_key) -> Iterator[Group]:
+    """Call `fetch_groups` only when the first group is read."""
+    yield from fetch_groups(task, gather)
+
+
+def fetch_groups(task: AttemptContext, gather: Gather) -> Iterator[Group]:
+    """Wait for the partition's pieces, and let `gather` fetch them and merge them into groups."""
+    assert isinstance(task.task_spec, ReduceTask)
+    fetch = make_fetch(task.environment.pieces, task.task_spec.attempt.task.job)
+    pieces = piece_fetcher.fetched_pieces(
+        task.task_spec, task.wait_for_update, fetch, task.environment.scratch
+    )
+    fetched = task.context.ending.enter_context(pieces)
+    for column_types in {piece.column_types for piece in fetched.pieces}:
+        task.context.input_types.add(column_types)
+    with_pairs = (piece for piece in fetched.pieces if piece.records or not piece.column_types)
+    fetched = fetched._replace(pieces=tuple(with_pairs))
+    task.counters.update(
+        reduce_input_records=sum(piece.records for piece in fetched.pieces),
+        reduce_input_bytes=sum(piece.size_bytes for piece in fetched.pieces),
+    )
+    task.progress.records = task.counters["reduce_input_records"]
+    task.context.measured = task.progress.fraction
+    groups = gather(
+        fetched.pieces,
+        fetched.fetch,
+        ordering=task.ordering,
+        memory_bytes=task.subjob.spec.memory_bytes,
+        scratch=task.environment.scratch,
+        counters=task.counters,
+        progress=task.progress,
+    )
+    return task.selection.select_groups(groups)
+
+
+def make_partitioner(step: Step, reducers: int) -> Callable[[Any, int], int] | None:
+    """Make a function of the user's partitioner, which may be a class or a `do_hash`."""
+    if step.do_hash is not None:
+        return HashPartitioner(step.do_hash, reducers)
+    partitioner: Any = step.partitioner
+    partition: Callable[[Any, int], int] | None = partitioner
+    if isinstance(partitioner, type) or hasattr(partitioner, "partition"):
+        instance = partitioner() if isinstance(partitioner, type) else partitioner
+        partition = instance.partition
+    return partition
+
+
+def _make_combiner(combiner: Any, context: Context) -> Combiner | None:
+    """Make the user's combiner from a class, an executable, or a function of two values."""
+    if combiner is None:
+        return None
+    kind = getattr(combiner, "func", combiner)  # of a partial
+    if not isinstance(kind, type | Executable):
+        return Fold(combiner)
+    instance = calling.instantiate(combiner, context)
+    if isinstance(instance, ExecutableTask):
+        instance.context = dataclasses.replace(context, where=None)  # the mapper has its own
+        return CombineAll(instance.run_combiner)
+    if not hasattr(instance, "reduce_all"):
+        return calling.set_up_combiner(instance)
+    instance.context = dataclasses.replace(context, emitted=[], where=None)
+    return CombineAll(functools.partial(_combine_all, instance))
+
+
+def _combine_all(combiner: Any, groups: Iterable[Group]) -> Iterator[Pair]:
+    with error_context.with_error_context(combiner.context):
+        yield from calling.reduce_pairs(combiner, groups, Counter())

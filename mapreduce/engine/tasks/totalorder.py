@@ -1,0 +1,155 @@
+"""Total order: sampling before a step computes the split points between its partitions.
+
+A map task of this subjob maps a sample of its split and stores the resulting keys for the one
+reduce task. Each key has a weight: the estimated number of pairs in the whole job that it stands
+for. The reduce task stores the split points.
+"""
+
+import math
+import pickle
+from collections.abc import Iterable, Iterator
+from itertools import groupby
+from operator import itemgetter
+from typing import Any
+
+from mapreduce.api import Pair
+from mapreduce.data.columnar.stream import has_kernels
+from mapreduce.data.formats import Batch
+from mapreduce.data.inputs import Split
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.shuffle import borders, sampling
+from mapreduce.engine.shuffle.partitioning import Partitioning
+from mapreduce.engine.shuffle.pieces import Piece
+from mapreduce.engine.shuffle.reservoir import Record, Reservoir
+from mapreduce.engine.tasks import mapping, shuffle_io
+from mapreduce.engine.tasks.attempt_context import AttemptContext
+from mapreduce.engine.usercode import calling
+from mapreduce.engine.usercode.executables.running import ExecutableTask
+from mapreduce.errors import JobError
+
+FILTERED = 16
+"""So many records are sampled for each wanted key, as a mapper may drop most of them."""
+LARGER_PLACES = (1, 8)
+"""Factors for the size of the sampled places. The next one is tried if too few keys result."""
+FEWER = 5
+"""A sample with 1/5 of the wanted keys is enough; with fewer, more is read."""
+LARGEST = 4
+"""One place may have at most 1/4 as many records as a partition."""
+
+
+def sample_keys(task: AttemptContext) -> tuple[Piece, ...]:
+    """Map a sample of the split, and store the resulting keys with their weights."""
+    split = task.map_task.split
+    sample = None
+    for places in _places_to_try(task):
+        if places is split:
+            break
+        sample = _Sample(task, split.share, places)
+        if sample.is_even(len(places.slices)) and sample.map():
+            break
+        sample = None
+    if sample is None:
+        sample = _Sample(task, split.share, split)
+        sample.map()
+    weight = sample.weight
+    keys = ((key, weight) for key in sample.keys)
+    return shuffle_io.store_map_output(task, keys, Partitioning(1))
+
+
+def _places_to_try(task: AttemptContext) -> Iterator[Split]:
+    """Ever larger parts of the task's split."""
+    split, partitions = task.map_task.split, task.subjob.reducers
+    number = task.task_spec.attempt.task.index
+    if sampling.needs_sections(split):
+        yield sampling.some_sections(split, mapping.find_sections(task), partitions, number)
+    else:
+        yield from (sampling.places(split, partitions, number, times) for times in LARGER_PLACES)
+
+
+class _Sample:
+    """Sampled records of `part`, and their keys. `share` is the split's fraction of the input."""
+
+    def __init__(self, task: AttemptContext, share: float, part: Split) -> None:
+        self.keys: list[Any] = []
+        self._mapped = 0
+        self._task = task
+        self._part = part
+        self._share = share
+        self._wanted = math.ceil(sampling.KEYS * task.subjob.reducers * share)
+        self._records = Reservoir(FILTERED * self._wanted, task.subjob.spec.memory_bytes // 4)
+        self._mapper = mapping.make_mapper(task)
+        self._maps_tables = calling.maps_tables(self._mapper)
+        own = calling.own_method(self._mapper)
+        needs_rows = task.selection.may_leave_out or not has_kernels()
+        wanted = None if own is None or needs_rows else own.wanted_for_keys
+        for batch in mapping.read_batches(task, part, wanted, as_tables=self._maps_tables):
+            self._records.add(task.context.input, batch)
+
+    def is_even(self, places: int) -> bool:
+        """False if the sample has too few records, because they are long or compressed in frames,
+        or if some places have far more records than others."""
+        most = self._records.seen / (LARGEST * self._task.subjob.reducers * self._share)
+        is_everywhere = self._records.batches >= places and self._records.largest <= most
+        return is_everywhere and self._records.seen >= self._wanted
+
+    def map(self) -> bool:
+        """Map the sample. Returns False if it has too few keys, and a larger one may have more."""
+        # A program may buffer its output, so its keys can't be counted meanwhile: it gets all.
+        is_program = isinstance(self._mapper, ExecutableTask)
+        least = FILTERED * self._wanted if is_program else max(1, self._wanted // FILTERED)
+        batches = self._batches(self._records.rounds(least))
+        for pair in mapping.call_mapper(self._task, self._mapper, batches, self._part):
+            self.keys.append(calling.check_pair(pair)[0])
+        is_full = self._records.seen >= FILTERED * self._wanted // 2
+        return is_full or len(self.keys) >= self._wanted // FEWER
+
+    def _batches(self, rounds: Iterator[list[Record]]) -> Iterator[Batch]:
+        """Batches of sampled records, each from one file, until there are enough keys."""
+        for sampled in rounds:
+            if self._is_enough:
+                return
+            for path, records in groupby(sampled, itemgetter(1)):
+                self._task.context.input = path
+                for batch in self._joined([record for _, _, record in records]):
+                    self._mapped += batch.size
+                    yield from self._task.selection.select_records(batch, path)
+
+    def _joined(self, records: list[Pair]) -> Iterable[Batch]:
+        if not self._maps_tables:
+            return [Batch(records)]
+        from mapreduce.data.formats.arrow.tables import joined
+
+        return joined(records)
+
+    @property
+    def _is_enough(self) -> bool:
+        count = len(self.keys)
+        return count >= self._wanted and max(self._mapped, count // FILTERED) >= self._wanted
+
+    @property
+    def weight(self) -> float:
+        """How many pairs of the whole job a key stands for, relative to keys of other samples."""
+        records_per_mapped = self._records.seen / self._mapped if self._mapped else 1
+        return self._share * records_per_mapped / sampling.size_of(self._part)
+
+
+def store_split_points(task: AttemptContext) -> None:
+    """Compute and store the split points from the sampled keys."""
+    keys, weights = [], []
+    for key, values in shuffle_io.fetch_groups_lazily(task):
+        keys.append(key)
+        weights.append(sum(values))
+    partitions = task.subjob.reducers
+    split_points = borders.borders(keys, weights, partitions)
+    at = store_keys.split_points(task.subjob.run, task.subjob.step)
+    task.environment.pieces.put(at, pickle.dumps(split_points, protocol=5))
+    task.heavy_keys = borders.heavy(keys, weights, partitions)
+
+
+def range_partitioner(task: AttemptContext) -> borders.RangePartitioner:
+    """A partitioner that uses the stored split points."""
+    key = store_keys.split_points(task.subjob.run, task.subjob.step)
+    stored = task.environment.pieces.get(key).value
+    if stored is None:
+        raise JobError(f"the split points of the total order are not in the store (key {key!r})")
+    return borders.RangePartitioner(pickle.loads(stored), task.ordering)

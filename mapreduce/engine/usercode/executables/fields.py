@@ -1,0 +1,142 @@
+"""Converts records to the lines that executables read, many at a time.
+
+    line  = key [SEP value] LF
+
+Everything is bytes. If the value is None, the line is the key alone.
+`mapreduce.engine.shuffle.lines` splits lines into keys and values again. (The format is that of
+Hadoop Streaming, except that a line without a separator has an empty value there.)
+"""
+
+import itertools
+import operator
+import zlib
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
+
+import msgspec
+
+from mapreduce.api import Pair
+from mapreduce.data.batching import batches
+from mapreduce.data.formats import Batch
+from mapreduce.data.formats.json.json_encoder import ENCODER
+from mapreduce.data.formats.text.lines import LineBatch
+
+FEED_BYTES = 256 << 10
+"""The approximate size of a block of lines."""
+_BATCH_BYTES = 4 * FEED_BYTES
+"""The same for its records, which are larger as objects."""
+_MOST_RECORDS = 8192
+_FEW_VALUES = 16
+"""Most keys have fewer, and are not measured."""
+_VALUE = operator.itemgetter(1)
+
+
+def lines_of_batches(batches: Iterable[Batch]) -> Iterator[bytes]:
+    """The values of all records, one in a line. Batches of lines are passed on unchanged."""
+    for batch in batches:
+        if isinstance(batch, LineBatch):
+            yield batch.take_text()
+        else:
+            yield from lines_of_values(batch.pairs)
+
+
+def lines_of_values(records: Iterator[Pair]) -> Iterator[bytes]:
+    """The values of records, one in a line, in large blocks.
+
+    >>> list(lines_of_values(iter([(0, b"to be"), (6, "or"), (9, {"not": 2})])))
+    [b'to be\\nor\\n{"not":2}\\n']
+    """
+    return _encoded(map(_VALUE, records), _joined)
+
+
+def lines_of_pairs(records: Iterator[Pair], separator: bytes) -> Iterator[bytes]:
+    """Pairs as lines, in large blocks.
+
+    >>> list(lines_of_pairs(iter([("to", 1), (b"be", None)]), b"\\t"))
+    [b'to\\t1\\nbe\\n']
+    """
+    return _encoded(
+        records, lambda pairs: b"".join(_line(key, value, separator) for key, value in pairs)
+    )
+
+
+def _encoded(items: Iterator[Any], encode: Callable[[list[Any]], bytes]) -> Iterator[bytes]:
+    return map(encode, batches(items, _MOST_RECORDS, _BATCH_BYTES))
+
+
+def lines_of_groups(
+    groups: Iterable[tuple[Any, Iterator[Any]]], separator: bytes
+) -> Iterator[bytes]:
+    """Keys with their values, one line for each value.
+
+    >>> list(lines_of_groups([(b"a", iter([b"1", b"2"])), (b"b", iter([None]))], b"\\t"))
+    [b'a\\t1\\na\\t2\\nb\\n']
+    """
+    ready: list[bytes] = []
+    size = 0
+    for key, values in groups:
+        few = list(itertools.islice(values, _FEW_VALUES))
+        more = batches(values, _MOST_RECORDS, _BATCH_BYTES) if len(few) == _FEW_VALUES else ()
+        for part in itertools.chain([few] if few else (), more):
+            block = _lines_of_key(as_bytes(key), part, separator)
+            ready.append(block)
+            size += len(block)
+            if size >= FEED_BYTES:
+                yield b"".join(ready)
+                ready, size = [], 0
+    if ready:
+        yield b"".join(ready)
+
+
+def _lines_of_key(key: bytes, values: list[Any], separator: bytes) -> bytes:
+    head = key + separator
+    try:
+        return head + (b"\n" + head).join(values) + b"\n"
+    except TypeError:  # some values are not bytes
+        return b"".join(_line(key, value, separator) for value in values)
+
+
+def _line(key: Any, value: Any, separator: bytes) -> bytes:
+    if value is None:
+        return as_bytes(key) + b"\n"
+    return as_bytes(key) + separator + as_bytes(value) + b"\n"
+
+
+def _joined(values: list[Any]) -> bytes:
+    values.append(b"")
+    try:
+        return b"\n".join(values)
+    except TypeError:
+        return b"\n".join(map(as_bytes, values))
+
+
+def as_bytes(value: Any) -> bytes:
+    """A key or a value as a program reads it: text as UTF-8, other objects as JSON.
+
+    >>> as_bytes("wāl"), as_bytes(7), as_bytes(["a", 1.5]), as_bytes(b"any")
+    (b'w\\xc4\\x81l', b'7', b'["a",1.5]', b'any')
+    """
+    if isinstance(value, bytes):
+        return value
+    if isinstance(value, str):
+        return value.encode("utf-8", "surrogateescape")
+    return ENCODER.encode(value)
+
+
+# Partitions --------------------------------------------------------------------------------------
+
+
+class FirstFields(msgspec.Struct, frozen=True):
+    """A `do_hash` of the first fields of a key: keys that share them go to the same partition.
+
+    >>> first = FirstFields(1, separator=".")
+    >>> first(b"11.12.1") == first(b"11.14.2") != first(b"12.12.1")
+    True
+    """
+
+    count: int
+    separator: str = "\t"
+
+    def __call__(self, key: Any) -> int:
+        separator = self.separator.encode()
+        return zlib.crc32(separator.join(as_bytes(key).split(separator)[: self.count]))

@@ -1,0 +1,197 @@
+"""Runs an executable in a task: feeds it lines, takes its output, and judges how it has ended."""
+
+import functools
+import itertools
+import os
+import tempfile
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+from mapreduce.api import Context, Pair
+from mapreduce.data.formats import Batch
+from mapreduce.data.slices import Slice
+from mapreduce.engine.shuffle.lines.text import LineGroups, LinePairs, whole_lines
+from mapreduce.engine.shuffle.pieces import Group, LineForm
+from mapreduce.engine.usercode.executables import fields, grep
+from mapreduce.engine.usercode.executables.environment import (
+    NO_FILE,
+    FilePart,
+    environment,
+    file_parts,
+)
+from mapreduce.engine.usercode.executables.piping import Ended, piped, started
+from mapreduce.engine.usercode.executables.stderr import StderrParser
+from mapreduce.errors import ProgramFailed
+
+Role = Literal["mapper", "reducer", "combiner"]
+
+
+class Command(NamedTuple):
+    """What a task needs of an `Executable`, which describes these."""
+
+    name: str
+    words: Sequence[str]
+    input_separator: bytes
+    form: LineForm
+    reads_keys: bool
+    whole_files: bool
+
+
+class ExecutableTask:
+    """The mapper, reducer or combiner of one task that runs an executable."""
+
+    def __init__(self, command: Command) -> None:
+        self.context = Context()
+        self._command = command
+        self._role: Role = "mapper"
+
+    def run_mapper(
+        self, batches: Iterator[Batch], slices: Sequence[Slice], *, of_step: bool = False
+    ) -> LinePairs:
+        """The output for the records of `slices`. The program runs once for each file. `of_step`
+        is True if the records are the pairs of another step."""
+        with_keys = of_step or self._command.reads_keys
+        return self._pairs("mapper", self._mapped(batches, slices, with_keys))
+
+    def run_reducer(self, groups: Iterable[Group], counters: Counter[str]) -> LinePairs:
+        """The output for the groups of a partition. Counts the groups."""
+        return self._pairs("reducer", self._reduced(self._input(groups, counters)))
+
+    def run_combiner(self, groups: Iterable[Group]) -> LinePairs:
+        """The output for the buffered pairs of a map task."""
+        return self._pairs("combiner", self._run(self._input(groups, Counter())))
+
+    def _input(self, groups: Iterable[Group], counters: Counter[str]) -> Iterator[bytes]:
+        separator = self._command.input_separator
+        if isinstance(groups, LineGroups) and groups.form.separator == separator:
+            return groups.texts(counters)  # they have the right form already
+        return fields.lines_of_groups(_counted(groups, counters), separator)
+
+    def _pairs(self, role: Role, texts: Iterator[bytes]) -> LinePairs:
+        self._role = role
+        self.context.where = lambda _: f"in the output of {self._description}"
+        return LinePairs(texts, self._command.form)
+
+    def _reduced(self, feed: Iterator[bytes]) -> Iterator[bytes]:
+        """The output for a partition. For one without records it is dropped, as in Hadoop: at the
+        end of their input many programs write a result for the last key, even if there was none."""
+        first = next(feed, None)
+        if first is None:
+            for _ in self._run(iter(())):
+                pass
+        else:
+            yield from self._run(itertools.chain([first], feed))
+
+    def _mapped(
+        self, batches: Iterator[Batch], slices: Sequence[Slice], with_keys: bool
+    ) -> Iterator[bytes]:
+        context, parts = self.context, file_parts(slices)
+        was_run = False
+        for path, of_file in itertools.groupby(batches, lambda _: context.input):
+            was_run = True
+            part = parts.get(path) or FilePart(path, 0, 0)  # in an archive, of unknown length
+            if self._command.whole_files:
+                for _, content in _records(of_file):
+                    yield from self._run(iter([fields.as_bytes(content)]), part)
+            else:
+                yield from self._run(self._lines(of_file, with_keys), part)
+        if not was_run:
+            yield from self._run(iter(()), next(iter(parts.values()), NO_FILE))
+
+    def _lines(self, batches: Iterator[Batch], with_keys: bool) -> Iterator[bytes]:
+        if with_keys:
+            return fields.lines_of_pairs(_records(batches), self._command.input_separator)
+        return fields.lines_of_batches(batches)
+
+    def _run(self, feed: Iterator[bytes], part: FilePart = NO_FILE) -> Iterator[bytes]:
+        """The program's output, in blocks of whole lines."""
+        return whole_lines(self._blocks(feed, part))
+
+    def _blocks(self, feed: Iterator[bytes], part: FilePart) -> Iterator[bytes]:
+        """The program's output. Raises `ProgramFailed` if it fails or leaves input unread."""
+        context, stderr = self.context, StderrParser(self.context)
+        first = next(feed, b"")  # an early reduce waits here, before the program starts
+        variables = environment(context, part, os.environ)
+        try:
+            process = started(self._words, self._folder, variables)
+        except ProgramFailed as error:
+            raise ProgramFailed(f"{self._description} {error}") from None
+        pipes = piped(process, itertools.chain([first], feed), stderr.parse)
+        context.ending.callback(pipes.close)
+        ended = yield from pipes
+        stderr.finish()
+        self._check(ended, stderr.tail)
+
+    def _check(self, ended: Ended, tail: str) -> None:
+        errors = f"its stderr ends with\n{tail}" if tail else "it wrote nothing to stderr"
+        if ended.status and not grep.found_nothing(self._command.words, ended.status, tail):
+            if ended.status == 1 and not tail:
+                errors += " (if a grep in it has found nothing, write `grep ... || [ $? = 1 ]`)"
+            raise ProgramFailed(f"{self._description} {ended}; {errors}", ended.status)
+        if grep.dropped_matches(tail):
+            raise ProgramFailed(
+                f"{self._description} has dropped matches, because grep takes input with a NUL or "
+                f"invalid bytes for binary: write `grep -a`; {errors}",
+                ended.status,
+            )
+        if ended.unread:
+            raise ProgramFailed(
+                f"{self._description} {ended} without reading all of its input: let it read to "
+                f"the end, as in `head -3; cat > /dev/null`; {errors}",
+                ended.status,
+            )
+
+    @property
+    def _words(self) -> Sequence[str]:
+        """The command. As in Hadoop, a program among the job's files precedes one of the same name
+        in the PATH. But a file that is not executable and named by an argument is taken for
+        data."""
+        program, *arguments = self._command.words
+        sent = self._folder / program
+        is_argument = any(Path(word).name == program for word in arguments)
+        if "/" not in program and sent.is_file() and (os.access(sent, os.X_OK) or not is_argument):
+            program = f"./{program}"
+        return [program, *arguments]
+
+    @functools.cached_property
+    def _folder(self) -> Path:
+        """The folder of this task in which the program runs. It has the job's side files."""
+        context = self.context
+        folder = Path(
+            context.ending.enter_context(
+                tempfile.TemporaryDirectory(
+                    prefix="program-", dir=context.scratch, ignore_cleanup_errors=True
+                )
+            )
+        )
+        for name in context.file_names:
+            assert context.find_file is not None
+            _link_side_file(folder, name, context.find_file(name), self._command.words)
+        return folder
+
+    @property
+    def _description(self) -> str:
+        return f"the {self._role} {self._command.name!r}"
+
+
+def _records(batches: Iterator[Batch]) -> Iterator[Pair]:
+    return itertools.chain.from_iterable(batch.pairs for batch in batches)
+
+
+def _counted(groups: Iterable[Group], counters: Counter[str]) -> Iterator[Group]:
+    for group in groups:
+        counters["reduce_input_groups"] += 1
+        yield group
+
+
+def _link_side_file(folder: Path, name: str, file: Path, words: Sequence[str]) -> None:
+    """Link a side file into a program's folder, by its name and each relative path in `words`."""
+    places = [Path(word) for word in words if "/" in word and word.rpartition("/")[2] == name]
+    for place in {Path(name), *places}:
+        if not place.is_absolute() and ".." not in place.parts:
+            link = folder / place
+            link.parent.mkdir(parents=True, exist_ok=True)
+            if not link.exists():
+                link.symlink_to(file)

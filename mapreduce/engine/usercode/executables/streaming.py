@@ -1,0 +1,247 @@
+"""Executables as mappers, reducers and combiners: programs in any language that read stdin.
+
+A mapper reads the values of its records, one in a line, and writes lines `key TAB value`. A reducer
+reads such lines, sorted by the bytes of their keys. It has to detect itself where a new key begins.
+It writes the lines of the output. A combiner does the same with the buffered pairs of a map task.
+
+docs/reference/streaming-protocol.md has the details. The protocol is that of Hadoop Streaming, from
+its manual and the source of PipeMapRed.
+"""
+
+import contextlib
+import os
+import shlex
+import shutil
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from mapreduce.api import Step
+from mapreduce.engine.plan.options import LineOptions, StepOptions, names
+from mapreduce.engine.plan.specs import SideFile, StepSpec
+from mapreduce.engine.shuffle.pieces import LineForm
+from mapreduce.engine.usercode.executables.fields import FirstFields
+from mapreduce.errors import JobError
+
+if TYPE_CHECKING:
+    from mapreduce.engine.usercode.executables.running import ExecutableTask
+
+
+@dataclass(frozen=True)
+class Executable:
+    """A program as a mapper, reducer or combiner, instead of a class.
+
+    `command` is a program with its arguments, quoted as for a shell. It is run without a shell: for
+    pipes write `bash -c '...'`. Files that it names by a relative path are sent with the job.
+
+    `input_separator`   separates key and value in the lines that it reads
+    `output_separator`  separates the fields of the lines that it writes
+    `key_fields`        the number of fields that form the key; the rest of the line is the value
+    `reads_keys`        for a mapper: it reads lines of key and value, as it does from another step
+    `whole_files`       for a mapper: it runs once for each file, and reads the unchanged file; the
+                        input format must be whole
+
+    Python code of the job gets its keys and values as bytes.
+
+    >>> import pathlib, tempfile
+    >>> from mapreduce import Executable, Job
+    >>> with tempfile.TemporaryDirectory() as folder:
+    ...     book = pathlib.Path(folder, "book.txt")
+    ...     _ = book.write_text("to be or\\nnot to be\\n")
+    ...     job = Job("wc", mapper=Executable("tr ' ' '\\\\n'"), reducer=Executable("uniq -c"))
+    ...     [line.split() for line, _ in job.run(book, runner="inline")]
+    [[b'2', b'be'], [b'1', b'not'], [b'1', b'or'], [b'2', b'to']]
+    """
+
+    command: str | Sequence[str]
+    input_separator: str = "\t"
+    output_separator: str = "\t"
+    key_fields: int = 1
+    reads_keys: bool = False
+    whole_files: bool = False
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.command, str):
+            object.__setattr__(self, "command", tuple(self.command))  # so that it is hashable
+        if not self.words:
+            raise JobError("the command of an executable is empty")
+        if isinstance(self.command, str) and (sign := _for_a_shell(self.command)):
+            raise JobError(
+                f"there is no shell for {sign!r} in the command {self.__name__!r}: write "
+                "bash -c '...' around it"
+            )
+        for separator in (self.input_separator, self.output_separator):
+            if not separator or "\n" in separator:
+                raise JobError(
+                    f"{separator!r} can't separate fields: use one or more characters, but no "
+                    "newline"
+                )
+        if self.key_fields < 1:
+            raise JobError(f"key_fields must be at least 1, not {self.key_fields}")
+
+    @property
+    def words(self) -> Sequence[str]:
+        """The program and its arguments. Raises `JobError` for an unclosed quote."""
+        if not isinstance(self.command, str):
+            return self.command
+        try:
+            return shlex.split(self.command)
+        except ValueError as error:
+            raise JobError(f"the command {self.command!r} can't be parsed: {error}") from None
+
+    @property
+    def __name__(self) -> str:
+        return self.command if isinstance(self.command, str) else shlex.join(self.command)
+
+    @property
+    def form(self) -> LineForm:
+        """Internal: the form of the lines that it writes."""
+        return LineForm(self.output_separator.encode(), self.key_fields)
+
+    def __call__(self) -> "ExecutableTask":
+        from mapreduce.engine.usercode.executables import (
+            running,  # with the shuffle; only tasks need it
+        )
+
+        separator = self.input_separator.encode()
+        return running.ExecutableTask(
+            running.Command(
+                self.__name__, self.words, separator, self.form, self.reads_keys, self.whole_files
+            )
+        )
+
+    def files(self) -> list[str]:
+        """The local files that the command names. They are sent with the job.
+
+        Raises `JobError` for a program that does not exist or is not executable.
+        """
+        program, *arguments = self.words
+        local = [word for word in arguments if _is_local_file(word)]
+        if "/" in program or not shutil.which(program):
+            local[:0] = _local_program(program)
+        for word in local:
+            if ".." in Path(word).parts:
+                raise JobError(
+                    f"{word!r} in the command {self.__name__!r} is outside of the current folder, "
+                    "but tasks run in other folders: send it as a side file (--file, files=[...]) "
+                    f"and write {Path(word).name!r} in the command"
+                )
+        return local
+
+
+def _for_a_shell(command: str) -> str:
+    """The first operator outside of quotes that needs a shell, or "".
+
+    >>> _for_a_shell("sort | uniq -c"), _for_a_shell("cut -d '|' -f 1")
+    ('|', '')
+    """
+    signs = shlex.shlex(
+        command, posix=False, punctuation_chars="|&;<>"
+    )  # leaves quotes as they are
+    signs.whitespace_split, signs.commenters = True, ""
+    with contextlib.suppress(ValueError):
+        return next((sign for sign in signs if not sign.strip("|&;<>")), "")
+    return ""
+
+
+def _is_local_file(word: str) -> bool:
+    try:
+        return not Path(word).is_absolute() and Path(word).is_file()
+    except (OSError, ValueError):  # it is too long for a path, or has a zero byte
+        return False
+
+
+def _local_program(program: str) -> list[str]:
+    """The program if it has to be sent with the job, else nothing. One without a slash that is not
+    in the current folder may be installed where the job runs."""
+    if not Path(program).is_file():
+        if "/" not in program:
+            return []
+        raise JobError(f"there is no program {program!r}")
+    if not os.access(program, os.X_OK):
+        raise JobError(f"{program!r} is not executable: run `chmod +x {program}`")
+    return [] if Path(program).is_absolute() else [program]
+
+
+def step(lines: LineOptions, step_spec: StepSpec) -> Step:
+    """Create a step from a specification that contains its commands.
+
+    >>> comma = step(LineOptions(field_separator=","), StepSpec(mapper="./map", reducer="wc -l"))
+    >>> comma.mapper.output_separator, comma.reducer.input_separator, comma.reducer.output_separator
+    (',', ',', '\\t')
+    """
+    inner, outer = lines.field_separator, lines.output_separator
+    of_mapper = (inner, lines.key_fields) if step_spec.reducers else (outer, 1)
+    return Step(
+        mapper=Executable(step_spec.mapper, inner, *of_mapper, lines.reads_keys, lines.whole_files),
+        combiner=_executable(step_spec.combiner, inner, inner, lines.key_fields),
+        reducer=_executable(step_spec.reducer, inner, outer),
+        do_hash=FirstFields(lines.partition_fields, inner) if lines.partition_fields else None,
+        **{name: getattr(step_spec, name) for name in names(StepOptions, is_code=False)},
+    )
+
+
+def _executable(command: str | None, *lines: Any) -> Executable | None:
+    return Executable(command, *lines) if command else None
+
+
+# Requirements of a job's executables -------------------------------------------------------------
+
+
+def files_of(steps: Iterable[Step], mappers: Iterable[Any] = ()) -> list[str]:
+    """The local files that the commands of a job name: see `Executable.files`."""
+    codes = [code for step in steps for code in (step.mapper, step.combiner, step.reducer)]
+    executables = (code for code in [*codes, *mappers] if isinstance(code, Executable))
+    return [file for executable in executables for file in executable.files()]
+
+
+def check_installed(steps: Iterable[Step], files: Iterable[SideFile]) -> None:
+    """Raise `JobError` for a program that is neither among the job's `files` nor installed here."""
+    sent = {file.name for file in files}
+    for step in steps:
+        for code in (step.mapper, step.combiner, step.reducer):
+            program = code.words[0] if isinstance(code, Executable) else None
+            if program and program not in sent and not _is_installed(program):
+                raise JobError(f"there is no program {program!r} on this machine")
+
+
+def _is_installed(program: str) -> bool:
+    return bool(shutil.which(program)) or _is_local_file(program)
+
+
+def input_format(mapper: Any, name: str) -> str:
+    """The format in which an input is read for a mapper. An executable gets the bytes unchanged.
+
+    >>> input_format(Executable("cat"), "text"), input_format(Executable("cat"), "csv")
+    ('text:bytes=yes', 'csv')
+    """
+    if not isinstance(mapper, Executable):
+        return name
+    if name == "files":
+        raise JobError(
+            f"{mapper.__name__!r} reads its standard input, and the format files gives paths: use "
+            "the format whole, or start the program in a Python function (docs/guides/files.md)"
+        )
+    if mapper.whole_files and name == "text":
+        name = "whole"
+    if mapper.whole_files and name.partition(":")[0] != "whole":
+        raise JobError(
+            f"{mapper.__name__!r} reads whole files, so the input format must be whole, not "
+            f"{name!r}"
+        )
+    options = {"text": ":bytes=yes", "whole": ":bytes=yes", "pairs": ":errors=surrogateescape"}
+    return name + options.get(name, "")
+
+
+def check_output(step: Step, output_format: str) -> None:
+    """Raise `JobError` for an output format that can't write the lines of an executable."""
+    last = step.reducer if step.reducers else step.mapper
+    if isinstance(last, Executable) and output_format.partition(":")[0] in _OF_VALUES:
+        raise JobError(
+            f"{last.__name__!r} writes lines, which the format {output_format!r} can't convert: "
+            "use the format text, and let the program write the lines of the output file"
+        )
+
+
+_OF_VALUES = ("csv", "tsv", "jsonlines")

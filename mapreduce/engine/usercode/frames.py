@@ -1,0 +1,73 @@
+"""Tells whose work a stack frame does: the user's or the engine's.
+
+Features that observe a task, such as the profiler, see only frames. They ask this module, so that
+none of them depends on how the engine's files are laid out.
+"""
+
+import functools
+from collections.abc import Iterator
+from pathlib import Path
+from types import FrameType
+from typing import Literal
+
+from mapreduce.engine.usercode.shipping.ownership import is_own_file
+
+_ROOT = Path(__file__).parents[3]
+
+
+def _paths(*names: str) -> tuple[str, ...]:
+    return tuple(f"{_ROOT}/{name}" for name in names)
+
+
+PACKAGES = _paths("mapreduce/", "dynamo/")
+CALLERS = _paths(
+    "mapreduce/api/", "mapreduce/dataset/", "mapreduce/hadoop/", "mapreduce/engine/usercode/"
+)
+"""These call the user's functions, which may be those of a library, such as `numpy.load`."""
+PLUMBING = _paths("mapreduce/engine/usercode/shipping/", "mapreduce/engine/usercode/executables/")
+"""The parts of `CALLERS` that open files of their own."""
+DATA_PATH = _paths("mapreduce/data/", "mapreduce/engine/tasks/", "mapreduce/executor/")
+"""These read, shuffle and write records."""
+PER_PROCESS, AWAITING = _paths(
+    "mapreduce/engine/usercode/isolation/per_process.py", "mapreduce/engine/usercode/awaiting.py"
+)
+_NOT_FOR_DATA = ("importlib", "zipimport", "/linecache.py", "/pkgutil.py", "/fsspec/asyn.py")
+"""Libraries that read code, or the settings for a server."""
+
+
+def is_for_user(frame: FrameType) -> bool:
+    """True if a file that this frame opens is the user's data. A library works for the code that
+    has called it; in a thread of its own, for the user."""
+    return next(filter(None, map(_owner, _files_of(frame))), "user") == "user"
+
+
+def is_in_per_process(frame: FrameType) -> bool:
+    """True if the frame runs inside a function with `per_process`."""
+    return PER_PROCESS in _files_of(frame)
+
+
+def moves_records(file: str) -> bool:
+    """True if time in this file is the engine's, even if a loop of the user has called it."""
+    return file.startswith(DATA_PATH)
+
+
+def awaits_user(file: str, function: str) -> bool:
+    """True if a task waits in this function for the user's async functions."""
+    return file == AWAITING and function in ("start", "take")
+
+
+def _files_of(frame: FrameType | None) -> Iterator[str]:
+    """The files of a frame and of its callers."""
+    while frame is not None:
+        yield frame.f_code.co_filename
+        frame = frame.f_back
+
+
+@functools.cache
+def _owner(file: str) -> Literal["user", "engine", ""]:
+    """Whom the code in a file works for; "" for a library, which works for its caller."""
+    if file.startswith(PACKAGES):
+        return "user" if file.startswith(CALLERS) and not file.startswith(PLUMBING) else "engine"
+    if not file.startswith("<frozen ") and is_own_file(file):
+        return "user"
+    return "engine" if any(one in file for one in _NOT_FOR_DATA) else ""

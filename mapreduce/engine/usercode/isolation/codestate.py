@@ -1,0 +1,301 @@
+"""Undoes what tasks change in the job's code, so that each task starts with the code as loaded.
+
+A task can bind names (of modules, classes, functions and closures) to other objects, and it can
+change the objects. `CodeState` finds all names that the job's code can reach through code of the
+user. It saves their objects, and a pickle of those that can change. Classes and functions are not
+copied, so objects of the job's classes stay valid in the next task. The state of installed packages
+is neither saved nor restored.
+"""
+
+import contextlib
+import functools
+import io
+import sys
+import threading
+import weakref
+from collections import Counter, deque
+from collections.abc import Callable, Iterator, Mapping, Set
+from types import FunctionType, ModuleType
+from typing import Any, BinaryIO, cast
+
+from mapreduce.api import Step
+from mapreduce.engine.usercode.isolation import per_process
+from mapreduce.engine.usercode.isolation.installed import Installed
+from mapreduce.engine.usercode.isolation.namespaces import Names, Parts, names_in
+from mapreduce.engine.usercode.isolation.randomness import generators_in, is_generator
+from mapreduce.engine.usercode.isolation.sharing import (
+    CODE,
+    PLAIN,
+    Pickler,
+    SavedPickle,
+    Unpickler,
+    is_mock,
+    is_shared,
+)
+from mapreduce.engine.usercode.shipping.loading import Program
+from mapreduce.engine.usercode.shipping.ownership import forget_modules, is_own
+
+KEPT_BYTES = 64 << 20
+"""Of a larger pickle only a digest is kept. If a task changes it, the code is loaded again."""
+LARGE_BYTES = 64 << 10
+"""A pickle of this size takes about a millisecond to compare."""
+
+_SHARED_IF_NAMED = (
+    *(type(threading.Lock()), type(threading.RLock()), threading.local),
+    *(weakref.ref, weakref.WeakKeyDictionary, weakref.WeakValueDictionary, weakref.WeakSet),
+)
+"""Types whose objects all tasks share if a name refers to them directly. An object that contains
+one, such as a queue, can't be copied: a thread may wait for it."""
+_OF_PROGRAM = (Program.__module__, Step.__module__, "mapreduce.dataset.")
+"""The modules of the objects that a program is built of. Most jobs have no others, and are spared
+the slow look at all installed modules."""
+_PYTHON_NAMES = {
+    *("__annotations__", "__builtins__", "__dataclass_fields__", "__dataclass_params__"),
+    *("__loader__", "__orig_bases__", "__parameters__", "__path__", "__spec__"),
+    *("_member_names_", "_member_map_", "_value2member_map_", "_unhashable_values_"),
+    *("_hashable_values_", "_unhashable_values_map_"),
+}
+"""Names that Python itself sets in modules and classes."""
+
+
+class CodeState:
+    """All that tasks can change in a program's code, as it was when this object was created."""
+
+    def __init__(
+        self, program: Program, kept_bytes: float = KEPT_BYTES, whole: "CodeState | None" = None
+    ) -> None:
+        """`whole` is the state of a program of which this one is a part."""
+        self._whole = whole
+        self._program = {"program": program}
+        self._kept_bytes = kept_bytes
+        self._modules = set() if whole else set(sys.modules)
+        self._names: dict[int, Names] = {}
+        """The names of each module, class or function, by the id of its namespace."""
+        self._empty_attributes: list[dict[str, Any]] = []
+        """The attribute dicts of functions without attributes."""
+        self._caches: list[Any] = []
+        self._shared: dict[int, Any] = {}
+        """Objects that are never copied, by id."""
+        self._made = per_process.result_ids()
+        self._is_complete = False
+        self._todo: deque[Any] = deque()
+        self._changeable: list[tuple[Names, int]] = []
+        """The places of objects that can change."""
+        self._sizes: Counter[str] = Counter()
+        """The bytes of their pickles, by name."""
+        self.uncopied: list[str] = []
+        """The names of objects that can't be copied, and may have been changed."""
+        self._generators: list[Any] = []
+        self._uncopied_generators: list[Any] = []
+        self._save(self._program, {"program"})
+        while self._todo:
+            self._follow(self._todo.popleft())
+        self._saved = self._unchanged = self._pickled()
+        self._is_complete = True
+
+    @property
+    def program(self) -> Program:
+        """The program, whose steps may contain restored objects."""
+        return self._program["program"]
+
+    @property
+    def generators(self) -> list[Any]:
+        """The random generators among the objects."""
+        return self._generators + self._uncopied_generators
+
+    @property
+    def size_bytes(self) -> int:
+        """The size of the pickle that `restore` compares."""
+        return self._saved.size_bytes
+
+    def restore(self) -> bool:
+        """Undo the changes of tasks. Returns False if changes can't be undone or detected: then the
+        code has to be loaded again."""
+        for names in self._names.values():
+            names.restore()
+        if any(self._empty_attributes):
+            for attributes in self._empty_attributes:
+                attributes.clear()
+        for cached in self._caches:
+            cached.cache_clear()
+        if self._changeable and self._pickled() != self._unchanged:
+            if self._saved.data is None:
+                self.uncopied = list(self.largest or self._sizes)
+            else:
+                self._put_copies()
+        return not self.uncopied
+
+    def forget_modules(self, kept: Callable[[], Set[str]] = set) -> None:
+        """Forget the user's modules that a task was the first to import: the next imports them.
+        `kept` returns those that have to stay."""
+        if len(sys.modules) != len(self._modules):
+            if any(map(is_own, sys.modules.keys() - self._modules)):
+                forget_modules(self._modules | kept())
+            self._modules.update(sys.modules)
+
+    @functools.cached_property
+    def largest(self) -> tuple[str, ...]:
+        """The names of the objects that take noticeably long to check: at most three."""
+        sizes = self._sizes.most_common(3)
+        return tuple(name for name, size in sizes if size >= max(LARGE_BYTES, sizes[0][1] / 10))
+
+    @contextlib.contextmanager
+    def on_copies(self) -> Iterator[None]:
+        """Let tasks work on copies of all objects, and put the originals back at the end."""
+        originals = [(names, place, names.objects[place]) for names, place in self._changeable]
+        self._put_copies()
+        try:
+            yield
+        finally:
+            self.restore()
+            self.forget_modules()
+            for names, place, value in originals:
+                names.put(place, value)
+
+    def _put_copies(self) -> None:
+        *copies, self._generators = Unpickler(
+            io.BytesIO(self._saved.data or b""), self._shared
+        ).load()
+        for (names, place), value in zip(self._changeable, copies, strict=True):
+            names.put(place, value)
+        if self._unchanged is self._saved:
+            self._unchanged = self._pickled()  # a copied set may have another order
+
+    def _pickled(self) -> SavedPickle:
+        """A pickle of the current state of all objects that can change."""
+        pickled = SavedPickle(self._kept_bytes)
+        objects = [names.objects[place] for names, place in self._changeable]
+        with contextlib.suppress(Exception):  # a task may have stored an object without a pickle
+            Pickler(cast(BinaryIO, pickled), self._is_shared).dump([*objects, self._generators])
+        return pickled
+
+    # Finding all names ---------------------------------------------------------------------------
+
+    def _save(self, space: dict[str, Any], wanted: Set[str] | None) -> None:
+        """Save the `wanted` names of a namespace; None: all, also those that tasks add."""
+        names = self._names.get(id(space))
+        if names is None:
+            names = self._names[id(space)] = Names(space, space.__setitem__, space.__delitem__)
+        self._add(names, wanted)
+
+    def _add(self, names: Names, wanted: Set[str] | None) -> None:
+        for place in names.add(wanted):
+            self._add_object(names, place)
+
+    def _add_object(self, names: Names, place: int) -> None:
+        name, value = names.names[place], names.objects[place]
+        try:
+            if name in _PYTHON_NAMES or self._is_constant(value):
+                return
+            self._sizes[name] += self._explore(value)
+        except Exception:  # an object's own methods may raise any error when it is pickled
+            self.uncopied.append(name)
+            self._uncopied_generators += generators_in(value, self._is_foreign)
+        else:
+            self._changeable.append((names, place))
+
+    def _explore(self, value: Any) -> int:
+        """Pickle an object, to find the code and the random generators in it. Returns its size."""
+        generators = []
+
+        def is_shared_part(part: Any) -> bool:
+            if not (shared := self._is_shared(part)) and is_generator(part):
+                generators.append(part)
+            return shared
+
+        pickled = SavedPickle(self._kept_bytes)
+        Pickler(cast(BinaryIO, pickled), is_shared_part).dump(value)
+        self._generators += generators
+        return pickled.size_bytes
+
+    def _is_constant(self, value: Any) -> bool:
+        """True if the object itself can't change. Code that it refers to is followed."""
+        kind = type(value)  # not `__class__`: a proxy returns the class of another object there
+        if kind in PLAIN:
+            return True
+        if kind is Step:
+            return self._is_constant(tuple(vars(value).values()))
+        if issubclass(kind, tuple | frozenset) and not kind.__dictoffset__:
+            return all([*map(self._is_constant, value)])
+        if issubclass(kind, threading.local):
+            self._save(vars(value), None)
+        return issubclass(kind, _SHARED_IF_NAMED) or self._is_shared(value)
+
+    @functools.cached_property
+    def _installed(self) -> Installed:
+        return self._whole._installed if self._whole else Installed()
+
+    def _is_foreign(self, value: Any) -> bool:
+        """True if the object is no part of the job's data, whoever refers to it."""
+        if is_shared(value) or id(value) in self._made:
+            return True
+        return not str(type(value).__module__).startswith(_OF_PROGRAM) and value in self._installed
+
+    def _is_shared(self, value: Any) -> bool:
+        """True if all tasks share the object. Code among them is followed."""
+        if id(value) in self._shared:
+            return True
+        if not self._is_foreign(value):
+            return False
+        if not self._is_complete:
+            self._shared[id(value)] = value
+            if issubclass(type(value), CODE):
+                self._todo.append(value)
+        return True
+
+    def _follow(self, value: Any) -> None:
+        """Save the names of a class or function, and of the code that it refers to."""
+        match value:
+            case FunctionType() if not is_mock(value):
+                self._follow_function(value)
+            case type() if is_own(value.__module__):
+                write = functools.partial(type.__setattr__, value)
+                remove = functools.partial(type.__delattr__, value)
+                names = self._names[id(value)] = Names(vars(value), write, remove)
+                self._add(names, None)
+                self._is_constant((*value.__bases__, type(value)))
+            case functools._lru_cache_wrapper() if is_own(value.__module__):
+                self._caches.append(value)
+                self._is_shared(value.__wrapped__)
+            case classmethod() | staticmethod():
+                self._is_constant(value.__func__)
+            case property():
+                self._is_constant((value.fget, value.fset, value.fdel))
+            case functools.cached_property():
+                self._is_constant(value.func)
+
+    def _follow_function(self, function: FunctionType) -> None:
+        module_names = function.__globals__
+        is_users = is_own(module_names.get("__name__", ""))
+        if not is_users and module_names.get(function.__name__) is function:
+            return
+        if function.__closure__ or function.__defaults__:
+            parts = Parts(function)
+            names = self._names[id(parts)] = Names(parts, parts.write, parts.remove)
+            self._add(names, None)
+        if function.__kwdefaults__:
+            self._save(function.__kwdefaults__, None)
+        if function.__dict__:
+            self._save(function.__dict__, None)
+        else:
+            self._empty_attributes.append(function.__dict__)
+        if is_users:
+            self._follow_names(module_names, names_in(function.__code__))
+
+    def _follow_names(self, module_names: dict[str, Any], names: frozenset[str]) -> None:
+        """Save the `names` that a function uses: globals, modules, and names in these modules."""
+        spaces, done = deque([module_names, *_modules(sys.modules, names)]), set[int]()
+        while spaces:
+            space = spaces.popleft()
+            if id(space) not in done:
+                done.add(id(space))
+                self._save(space, None if "globals" in names else names)
+                spaces += _modules(space, names)
+
+
+def _modules(space: Mapping[str, Any], names: Set[str]) -> Iterator[dict[str, Any]]:
+    """The namespaces of the user's modules that have one of these names in `space`."""
+    for name in names & space.keys():
+        module = space[name]
+        if issubclass(type(module), ModuleType) and is_own(module.__name__):
+            yield vars(module)

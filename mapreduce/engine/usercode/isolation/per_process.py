@@ -1,0 +1,321 @@
+"""`per_process`: objects that all tasks of a run in one process share, such as models.
+
+The results are kept here, in the `Scope` of the run, and not in the decorated function. So
+isolation does not see them, and they are in no pickle of the job's code.
+"""
+
+import contextlib
+import functools
+import gc
+import inspect
+import os
+import sys
+import threading
+import weakref
+from collections.abc import Awaitable, Callable, Hashable, Iterator, Set
+from types import FunctionType, ModuleType
+from typing import Any, ParamSpec, TypeVar, overload
+
+from mapreduce.engine.usercode.isolation.referents import levels_below
+from mapreduce.errors import JobError, place_of
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+_MISSING: Any = object()
+_DEFINITIONS = (type, FunctionType)
+
+
+@overload
+def per_process(function: Callable[P, T], *, keep: bool | None = None) -> Callable[P, T]: ...
+@overload
+def per_process(*, keep: bool | None = None) -> Callable[[Callable[P, T]], Callable[P, T]]: ...
+def per_process(function: Any = _MISSING, *, keep: bool | None = None) -> Any:
+    """Decorate a function that loads a model, builds a table or opens a connection.
+
+    Its result is made at the first call in each process of a run, once for equal arguments, which
+    must be hashable. Later calls return the same object, also in other tasks and threads, until the
+    run ends. What tasks change in it is not undone. An error is not kept: the next call tries
+    again. The function may be `async`. Outside of a run, a result lives as long as the function.
+
+    With `keep=True` and the runner "local", the program's next runs get the result too, while the
+    function, its values and its files are the same. Without `keep`, a note says so when a slow
+    function is called again; `keep=False` turns that note off.
+
+    >>> @per_process
+    ... def squares(count):
+    ...     print("computing")
+    ...     return {number: number * number for number in range(count)}
+    >>> squares(10)[3], squares(count=10)[4]
+    computing
+    (9, 16)
+    """
+    if not isinstance(keep, bool | None):
+        raise JobError(f"keep of per_process must be True, False or None, not {keep!r}")
+    if function is _MISSING:
+        return functools.partial(per_process, keep=keep)
+    _check(function)
+
+    # These two are pickled by value with the user's code, so they use only functions from here.
+    def call(*args: Any, **kwargs: Any) -> Any:
+        return _result(function, args, kwargs, keep).value
+
+    async def awaited(*args: Any, **kwargs: Any) -> Any:
+        return await _awaited(function, args, kwargs)
+
+    wrapper = awaited if inspect.iscoroutinefunction(function) else call
+    return functools.update_wrapper(wrapper, function, updated=())
+
+
+def kept_function_in(wrapper: FunctionType) -> Callable[..., Any] | None:
+    """The function that `per_process(keep=True)` has wrapped, if it has returned `wrapper`."""
+    code = wrapper.__code__
+    if code.co_qualname != "per_process.<locals>.call":
+        return None
+    cells = dict(zip(code.co_freevars, wrapper.__closure__ or ()))
+    function: Callable[..., Any] = cells["function"].cell_contents
+    return function if cells["keep"].cell_contents else None
+
+
+def _check(function: Callable[..., Any]) -> None:
+    if not callable(function):
+        raise JobError(
+            f"per_process takes a function that makes the object, not a {type(function).__name__}: "
+            "write @per_process above its def"
+        )
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise JobError(
+            f"{place_of(function)} has a yield, so only the first task could read its result: a "
+            "per_process function returns its object"
+        )
+    if isinstance(function, FunctionType) and function.__code__.co_varnames[:1] == ("self",):
+        raise JobError(
+            f"{place_of(function)} is a method, and each task has another self: make it a function "
+            "outside the class, and pass what it needs as arguments"
+        )
+
+
+class _Result:
+    """What one function returns for one set of arguments."""
+
+    def __init__(self, arguments: Hashable) -> None:
+        self.arguments = arguments
+        self.value = _MISSING
+        self.making = threading.RLock()
+
+    @functools.cached_property
+    def modules(self) -> Set[str]:
+        """The modules that define the classes and functions in the value and the arguments."""
+        found: set[str] = set()
+        for level in levels_below([self.value, self.arguments], _without_code):
+            found.update(kind.__module__ for kind in set(map(type, level)))
+            found.update(part.__module__ for part in level if issubclass(type(part), _DEFINITIONS))
+        return found
+
+
+def _without_code(parts: list[Any]) -> list[Any]:
+    code = (*_DEFINITIONS, ModuleType)
+    return [part for part in parts if not issubclass(type(part), code)]
+
+
+_Results = dict[Hashable, _Result]
+"""The results of one function, by their arguments."""
+Seeded = Callable[[str], contextlib.AbstractContextManager[object]]
+"""Gives a block its own random numbers, which follow from a name."""
+Keep = Callable[..., Any]
+"""Gets a job's specification, a function, its arguments, a call that makes the result, and the
+user's `keep`. Returns that result, or the one of an earlier run."""
+
+
+class Scope:
+    """The results of one run in this process."""
+
+    def __init__(
+        self,
+        seeded: Seeded = contextlib.nullcontext,
+        keep: Keep | None = None,
+        *,
+        is_run: bool = True,
+    ) -> None:
+        self._keep = keep
+        self.ending = contextlib.ExitStack()
+        """What to close before the results are dropped."""
+        self.listeners: list[Callable[[Any], object]] = []
+        """These are called with each result that code asks for."""
+        self._seeded = seeded
+        self._imported: set[str] = set()
+        """The modules that were first imported while a result was made."""
+        self._is_run = is_run
+        self._of_function: weakref.WeakKeyDictionary[Any, _Results] = weakref.WeakKeyDictionary()
+        self._of_definition: dict[Hashable, _Results] = {}
+        """The same for functions that can be recognised after their module was loaded again."""
+
+    def results(self, function: Callable[..., Any]) -> _Results:
+        """The results of a function. Threads race only through `setdefault`, which is atomic."""
+        if (results := self._of_function.get(function)) is None:
+            results = {}
+            if self._is_run and (definition := _definition(function)):
+                results = self._of_definition.setdefault(definition, results)
+            results = self._of_function.setdefault(function, results)
+        return results
+
+    def made(
+        self,
+        function: Callable[..., Any],
+        call: Callable[[], Any],
+        arguments: object,
+        keep: bool | None,
+    ) -> Any:
+        """A new result. It is the same in every process, and leaves the random numbers of the task
+        that happens to make it as they are."""
+        name = f"{getattr(function, '__qualname__', '')} {arguments!r}"
+        with self._seeded(name), self._noting_imports():
+            value = self._keep(function, arguments, call, keep) if self._keep else call()
+        if not inspect.iscoroutinefunction(function):
+            return value
+        import asyncio  # most jobs never need it
+
+        return asyncio.ensure_future(self._finished(value))  # a coroutine can be awaited only once
+
+    async def _finished(self, coroutine: Awaitable[Any]) -> Any:
+        with self._noting_imports():
+            return await coroutine
+
+    @contextlib.contextmanager
+    def _noting_imports(self) -> Iterator[None]:
+        before = set(sys.modules)
+        yield
+        self._imported |= sys.modules.keys() - before
+
+    def modules(self) -> set[str]:
+        """The modules that belong to the results."""
+        return self._imported.union(*(one.modules for one in self if one.value is not _MISSING))
+
+    @property
+    def has_results(self) -> bool:
+        return any(self._tables())
+
+    def forget(self, modules: Set[str]) -> None:
+        """Drop the results with objects of `modules`, which will be loaded again: they would not be
+        instances of the new classes."""
+        for results in self._tables() if modules else ():
+            for key, result in list(results.items()):
+                if result.value is _MISSING or not modules.isdisjoint(result.modules):
+                    del results[key]
+
+    def close(self) -> None:
+        self.ending.close()
+        had_results = self.has_results
+        self._of_function.clear()
+        self._of_definition.clear()
+        if had_results and not self._keep:
+            gc.collect()  # models have reference cycles
+
+    def unlock(self) -> None:
+        """After a fork, the threads that were making results don't exist."""
+        for result in self:
+            result.making = threading.RLock()
+
+    def __iter__(self) -> Iterator[_Result]:
+        return (result for results in self._tables() for result in list(results.values()))
+
+    def _tables(self) -> list[_Results]:
+        return [*self._of_function.values(), *self._of_definition.values()]
+
+
+def _definition(function: Callable[..., Any]) -> Hashable | None:
+    """A value that is equal for a function and its twin in a reloaded module. None for closures and
+    other callables, which may differ although their code is equal."""
+    if not isinstance(function, FunctionType) or function.__closure__:
+        return None
+    named_defaults = tuple((function.__kwdefaults__ or {}).items())
+    definition = function.__module__, function.__code__, function.__defaults__, named_defaults
+    try:
+        hash(definition)
+    except TypeError:
+        return None
+    return definition
+
+
+_scopes = [Scope(is_run=False)]
+"""The last is the current one. The runner `inline` adds its run's to that of the program."""
+os.register_at_fork(after_in_child=lambda: current_scope().unlock())
+
+
+def current_scope() -> Scope:
+    return _scopes[-1]
+
+
+def result_ids() -> set[int]:
+    """The ids of all results, for those that code has put into globals while it was loaded."""
+    return {id(result.value) for scope in _scopes for result in scope}
+
+
+@contextlib.contextmanager
+def new_scope(seeded: Seeded = contextlib.nullcontext, keep: Keep | None = None) -> Iterator[Scope]:
+    """Make all results anew inside the `with` block, and drop them at its end."""
+    scope = Scope(seeded, keep)
+    _scopes.append(scope)
+    try:
+        yield scope
+    finally:
+        _scopes.remove(scope)
+        scope.close()
+
+
+def _result(
+    function: Callable[..., Any],
+    args: tuple[Any, ...],
+    kwargs: dict[str, Any],
+    keep: bool | None = None,
+) -> _Result:
+    """The result of a call, made now if there is none. Other threads wait for it."""
+    scope = _scopes[-1]
+    results = scope.results(function)
+    spelling = args, tuple(kwargs.items())
+    try:
+        result = results.get(spelling)
+    except TypeError as error:
+        raise JobError(
+            f"the arguments of the per_process function {place_of(function)} must be hashable "
+            f"({error}): pass texts, numbers, paths or tuples"
+        ) from None
+    if result is None:
+        arguments = _bound(function, args, kwargs)
+        result = results[spelling] = results.setdefault(arguments, _Result(arguments))
+    if result.value is _MISSING:
+        with result.making:
+            if result.value is _MISSING:
+                # By this frame, `frames` sees that the function works for the user.
+                call = lambda: function(*args, **kwargs)  # noqa: E731
+                result.value = scope.made(function, call, result.arguments, keep)
+    for listener in scope.listeners.copy():
+        listener(result.value)
+    return result
+
+
+def _bound(function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Hashable:
+    """The arguments of a call, the same however they were written: by position, by name or not at
+    all."""
+    try:
+        bound = inspect.signature(function).bind(*args, **kwargs)
+        bound.apply_defaults()
+        arguments = bound.args, tuple(sorted(bound.kwargs.items()))
+        hash(arguments)
+    except (TypeError, ValueError):  # no signature, a wrong call, or a list as a default
+        return args, tuple(kwargs.items())
+    return arguments
+
+
+async def _awaited(
+    function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]
+) -> Any:
+    import asyncio
+
+    result = _result(function, args, kwargs)
+    task = result.value
+    try:
+        return await asyncio.shield(task)  # other callers still need it if this one is cancelled
+    finally:
+        if task is result.value and task.done() and (task.cancelled() or task.exception()):
+            result.value = _MISSING

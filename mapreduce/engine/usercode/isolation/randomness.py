@@ -1,0 +1,259 @@
+"""Makes `random` and `numpy.random` deterministic: all attempts at a task get the same numbers, in
+every runner, and each task gets others.
+
+A map may run again after some reducers have read its first output. The new output must match that.
+"""
+
+import contextlib
+import itertools
+import pickle
+import random
+import re
+import sys
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+from typing import Any
+
+from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, Task
+from mapreduce.engine.usercode.isolation.referents import levels_below
+
+_NUMPY = "numpy.random"
+
+
+class Randomness:
+    """Seeds the global generators of this process, first for the job's code and then for each task.
+
+    Numbers that the code draws while it is loaded are the same in every process. If the code sets a
+    seed itself, that affects all its tasks. numpy may be imported at any time: this object is an
+    import hook, which seeds it then.
+    """
+
+    def __init__(self, spec: JobSpec) -> None:
+        self._job = _described(spec)
+
+    def __enter__(self) -> "Randomness":
+        sys.meta_path.insert(0, self)
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        sys.meta_path.remove(self)
+
+    def loading(self) -> None:
+        """Seed the generators before the job's code is loaded."""
+        self._task = ""
+        self._drawn: dict[str, int] = {}
+        """Module -> a number drawn after loading. It depends on seeds that the code has set."""
+        for module in _imported():
+            _seed(module, self._job)
+
+    def begin(self, subjob: SubjobSpec, task_spec: Task) -> None:
+        """Seed the generators for a task."""
+        self._task = f"{_described_step(subjob.spec, subjob.step)} {task_spec.share_name}"
+        for module in _imported():
+            self._seed_for_task(module)
+
+    @contextlib.contextmanager
+    def reseeded(self, generators: Iterable[Any]) -> Iterator[None]:
+        """Give the code's own generators new numbers for the task that has begun. These follow from
+        the task, and from the state that the code has given to each generator.
+
+        The states are put back afterwards. Otherwise every object with a generator would count as
+        changed, and be copied for each task.
+        """
+        saved = [(generator, _own_state(generator)) for generator in generators]
+        seeds = [f"{self._job} {_peek(generator)} {self._task}" for generator, _ in saved]
+        for (generator, _), seed in zip(saved, seeds, strict=True):
+            _set_own_state(generator, _own_state(_seeded_like(generator, seed)))
+        try:
+            yield
+        finally:
+            for generator, state in saved:
+                _set_own_state(generator, state)
+
+    def common_seeds(self) -> str:
+        """The generators that the job's code has seeded or drawn from while it was loaded."""
+        used = {}
+        with kept():
+            for module in _imported():
+                drawn = self._drawn.get(module.__name__) or _draw(module)
+                _seed(module, self._job)
+                if drawn != _draw(module):
+                    used[module.__name__] = drawn
+        return str(used)
+
+    def _seed_for_task(self, module: ModuleType) -> None:
+        name = module.__name__
+        if name not in self._drawn:
+            self._drawn[name] = _draw(module)
+        _seed(module, f"{self._job} {self._drawn[name]} {self._task}")
+
+    @contextlib.contextmanager
+    def apart(self, name: str) -> Iterator[None]:
+        """Give a block its own numbers, whichever task runs it. They follow from `name`."""
+        task, drawn = self._task, self._drawn.copy()
+        states = {module: _state(module) for module in _imported()}
+        self._task = re.sub(r" at 0x[0-9a-f]+", "", name)
+        for module in states:
+            self._seed_for_task(module)
+        try:
+            yield
+        finally:
+            self._task = task
+            if not task:  # the code is being loaded, and may still set its seeds
+                self._drawn = drawn
+            for module in _imported():
+                if module in states:
+                    _set_state(module, states[module])
+                elif task:
+                    self._seed_for_task(module)
+                else:
+                    _seed(module, self._job)
+
+    def find_spec(
+        self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        """Called by Python for each imported module (`importlib.abc.MetaPathFinder`)."""
+        if name != _NUMPY:
+            return None
+        others = (finder for finder in sys.meta_path if finder is not self)
+        specs = (finder.find_spec(name, path, target) for finder in others)
+        spec = next(filter(None, specs), None)
+        if spec is not None and spec.loader is not None:
+            vars(spec.loader)["exec_module"] = self._seeding(spec.loader.exec_module)
+        return spec
+
+    def _seeding(self, run: Callable[[ModuleType], None]) -> Callable[[ModuleType], None]:
+        """Extend a loader's `exec_module`, so that it seeds the new module."""
+
+        def run_and_seed(module: ModuleType) -> None:
+            run(module)
+            _seed(module, self._job)
+            if self._task:
+                self._seed_for_task(module)
+
+        return run_and_seed
+
+
+def common_seeds(spec: JobSpec) -> list[str]:
+    """For each step of the job that is loaded now, what the numbers of all its tasks depend on
+    besides the job's parameters."""
+    used = next((one.common_seeds() for one in sys.meta_path if isinstance(one, Randomness)), "")
+    return [
+        f"{_file(spec)} {used} {_described_step(spec, step)}" for step in range(len(spec.steps))
+    ]
+
+
+@contextlib.contextmanager
+def kept() -> Iterator[None]:
+    """Restore the state of the generators at the end of the `with` block."""
+    states = {module: _state(module) for module in _imported()}
+    try:
+        yield
+    finally:
+        for module in _imported():
+            if module in states:
+                _set_state(module, states[module])
+            else:
+                module.seed()
+
+
+def states() -> dict[str, bytes]:
+    """The states of the global generators, to be compared."""
+    return {module.__name__: pickle.dumps(_state(module)) for module in _imported()}
+
+
+def is_generator(value: Any) -> bool:
+    """True for a generator of `random` or numpy whose numbers follow from its state."""
+    numpy = sys.modules.get(_NUMPY)
+    kinds = (random.Random, numpy.Generator, numpy.RandomState) if numpy else random.Random
+    return issubclass(type(value), kinds) and not isinstance(value, random.SystemRandom)
+
+
+def generators_in(value: Any, is_left_out: Callable[[Any], bool]) -> list[Any]:
+    """The generators that `value` refers to, directly or through objects that are not left out.
+
+    >>> import threading
+    >>> dice = random.Random(1)
+    >>> generators_in({"lock": threading.Lock(), "tools": [dice]}, callable) == [dice]
+    True
+    """
+    found = [value] if is_generator(value) else []
+    for level in levels_below(value, lambda parts: itertools.filterfalse(is_left_out, parts)):
+        found += (part for part in filter(is_generator, level) if not is_left_out(part))
+    return found
+
+
+def _own_state(generator: Any) -> Any:
+    if isinstance(generator, random.Random):
+        return random.Random.getstate(generator)
+    return getattr(generator, "bit_generator", generator).__getstate__()
+
+
+def _set_own_state(generator: Any, state: Any) -> None:
+    if isinstance(generator, random.Random):
+        random.Random.setstate(generator, state)
+    else:
+        getattr(generator, "bit_generator", generator).__setstate__(state)
+
+
+def _peek(generator: Any) -> int:
+    """The next number of a generator, whose state stays as it is."""
+    twin = _seeded_like(generator, "")
+    _set_own_state(twin, _own_state(generator))
+    return twin.getrandbits(64) if isinstance(twin, random.Random) else _draw(twin)
+
+
+def _seeded_like(generator: Any, seed: str) -> Any:
+    """A new generator with the same algorithm."""
+    numbers = random.Random(seed)
+    if isinstance(generator, random.Random):
+        return numbers
+    numpy = sys.modules[_NUMPY]
+    if isinstance(generator, numpy.Generator):
+        return numpy.Generator(type(generator.bit_generator)(numbers.getrandbits(128)))
+    algorithm = getattr(numpy, generator.get_state(legacy=False)["bit_generator"])
+    return numpy.RandomState(algorithm(numbers.getrandbits(128)))
+
+
+def _imported() -> list[ModuleType]:
+    return [random, sys.modules[_NUMPY]] if _NUMPY in sys.modules else [random]
+
+
+def _described(spec: JobSpec) -> str:
+    """What is the same in every runner: the job's file name and parameters."""
+    return f"{_file(spec)} {sorted(spec.params.items())}"
+
+
+def _file(spec: JobSpec) -> str:
+    return spec.code.filename.rpartition("/")[2]
+
+
+def _described_step(spec: JobSpec, step: int) -> str:
+    """Its reducer and other steps don't count, so that its maps can be reused when these change."""
+    return re.sub(" at 0x[0-9a-f]+", "", f"{step} {spec.steps[step].mapper}")
+
+
+def _seed(module: Any, text: str) -> None:
+    if module is random:
+        random.seed(text)
+    else:
+        numbers = random.Random(text)
+        module.seed([numbers.getrandbits(32) for _ in range(4)])
+
+
+def _draw(module: Any) -> int:
+    if module is random:
+        return random.getrandbits(64)
+    return int.from_bytes(module.bytes(8), "little")
+
+
+def _state(module: Any) -> Any:
+    return module.getstate() if module is random else module.get_state()
+
+
+def _set_state(module: Any, state: Any) -> None:
+    if module is random:
+        random.setstate(state)
+    else:
+        module.set_state(state)

@@ -1,0 +1,175 @@
+"""Keeps a job's code loaded for many tasks, and gives each task the same initial state."""
+
+import contextlib
+import functools
+import gc
+import math
+import sys
+import time
+from collections.abc import Callable, Iterator
+
+from mapreduce.engine.plan.specs import (
+    IsolationCost,
+    JobSpec,
+    SubjobSpec,
+    Task,
+    TaskSpec,
+    slices_of,
+)
+from mapreduce.engine.usercode.isolation import per_process
+from mapreduce.engine.usercode.isolation.codestate import KEPT_BYTES, CodeState
+from mapreduce.engine.usercode.isolation.processstate import ProcessState
+from mapreduce.engine.usercode.isolation.randomness import Randomness
+from mapreduce.engine.usercode.isolation.working_folder import current_folder, working_in
+from mapreduce.engine.usercode.shipping.loading import Program
+from mapreduce.engine.usercode.shipping.ownership import forget_modules
+from mapreduce.errors import JobError
+
+FEW_PARTS = 16
+"""A program with so many steps and mappers is compared as a whole after each task."""
+
+
+class LoadedOnce(JobError):
+    """The job's code needs a new process, because of what this one has loaded before."""
+
+
+class TaskCode:
+    """The program that `load` returns, used by one task after the other.
+
+    Changes of a task are undone before the next one. If they can't be undone or detected, the code
+    is loaded again. Results of `per_process` stay until `close`. Between tasks, the current folder
+    is that of the caller.
+    """
+
+    def __init__(
+        self,
+        spec: JobSpec,
+        load: Callable[[], Program],
+        *,
+        is_running: bool = False,
+        keep: per_process.Keep | None = None,
+    ) -> None:
+        """Load the code. Its errors are raised unchanged.
+
+        `is_running` is True if the code belongs to the program of this process. Then tasks get
+        copies of its objects, and it is never loaded again. `keep` has the results of `per_process`
+        that outlast a run.
+        """
+        self._load = load
+        self._is_running = is_running
+        self._is_used = False
+        self.cost: IsolationCost | None = None
+        """What the isolation of the latest task has taken, if some objects are to blame."""
+        self._saving_s = 0.0
+        """The time to save the code's first state, until a task has reported it."""
+        self._has_parts = False
+        self._part: CodeState | None = None
+        """What the latest task could reach; None if all code has to be compared."""
+        self._part_key = 0, 0
+        self._resources = contextlib.ExitStack()
+        self._modules = set(sys.modules)
+        self._before = ProcessState()
+        self._resources.callback(self._before.restore)
+        self._randomness = self._resources.enter_context(Randomness(spec))
+        scope = per_process.new_scope(
+            self._randomness.apart, keep and functools.partial(keep, spec)
+        )
+        self._scope = self._resources.enter_context(scope)
+        with self._resources:
+            self._load_code()
+            if is_running:
+                self._resources.enter_context(self._code.on_copies())
+            self._resources = self._resources.pop_all()
+
+    @property
+    def program(self) -> Program:
+        """The program outside of a task, to be inspected only."""
+        return self._code.program
+
+    @contextlib.contextmanager
+    def task(self, subjob: SubjobSpec, task_spec: Task) -> Iterator[Program]:
+        """The program for one task. Raises `LoadedOnce` if the task needs a new process."""
+        began = time.perf_counter() - self._saving_s
+        uncopied = self._isolate() if self._is_used else ()
+        seconds = time.perf_counter() - began
+        self.cost = None
+        if names := uncopied or self._code.largest:
+            self.cost = IsolationCost(seconds, names, was_reloaded=bool(uncopied))
+        self._is_used, self._saving_s = True, 0.0
+        self._watch_part(subjob, task_spec)
+        self._randomness.begin(subjob, task_spec)
+        try:
+            with self._randomness.reseeded(self._code.generators), working_in(self._folder):
+                yield self._code.program
+        finally:
+            self._process.restore()
+
+    @property
+    def has_results(self) -> bool:
+        """True if the process holds results of `per_process`."""
+        return self._scope.has_results
+
+    def close(self) -> None:
+        """Restore the state of the process from before the code was loaded."""
+        self._resources.close()
+
+    def _isolate(self) -> tuple[str, ...]:
+        """Undo what the last task has changed. Returns the names of the objects because of which
+        the code was loaded again."""
+        self._code.forget_modules(kept=self._scope.modules)
+        if self._part and self._part.restore():
+            return ()
+        self._part = None
+        if self._code.restore() or self._is_running:
+            return ()
+        uncopied = tuple(self._code.uncopied)
+        self._reload()
+        return uncopied
+
+    def _watch_part(self, subjob: SubjobSpec, task_spec: Task) -> None:
+        """A union of N datasets has N mappers and N tasks. To compare all code after each task
+        would take quadratic time. So only the task's own step and mapper are compared, with all
+        that they reach. The whole is restored only if they have changed."""
+        program = self._code.program
+        if not (self._has_parts and isinstance(task_spec, TaskSpec)):
+            self._part = None
+            return
+        slices = slices_of(task_spec)
+        key = subjob.step, subjob.inputs[slices[0].input if slices else 0].mapper
+        if self._part is None or key != self._part_key:
+            own = Program((program.mappers[key[1]],), (program.steps[subjob.step],))
+            self._part, self._part_key = CodeState(own, kept_bytes=0, whole=self._code), key
+            # A large object that all parts share would be pickled more often than before.
+            self._has_parts = 2 * self._part.size_bytes < self._code.size_bytes
+
+    def _load_code(self) -> None:
+        self._randomness.loading()
+        before = sys.modules.copy()
+        with working_in(current_folder()):
+            program = self._load()
+            self._folder = current_folder()  # the code may have changed it for its tasks
+        # An earlier run in this process may have had a source file of the same name.
+        self._replaced = {name for name in before if sys.modules.get(name) is not before[name]}
+        began = time.perf_counter()
+        self._code = CodeState(program, math.inf if self._is_running else KEPT_BYTES)
+        self._saving_s = time.perf_counter() - began
+        self._has_parts = len(program.mappers) + len(program.steps) > FEW_PARTS
+        self._process = ProcessState()
+        self._is_used = False
+
+    def _reload(self) -> None:
+        reason = (
+            f"because {', '.join(self._code.uncopied)} may have changed and can't be copied: "
+            "create it in a function with @mapreduce.per_process, or in setup()"
+        )
+        del self._code  # its objects may be too large to have them twice in memory
+        self._scope.forget(forget_modules(self._modules) | self._replaced)
+        gc.collect()
+        self._before.restore()
+        try:
+            self._load_code()
+        except Exception as error:
+            raise LoadedOnce(
+                f"the job's code has to be loaded again for each task {reason}; or use the runner "
+                f"local. But loading it a second time failed: {error!r}"
+            ) from error

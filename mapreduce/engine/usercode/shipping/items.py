@@ -1,0 +1,55 @@
+"""Sends the `Items` among a job's inputs as side files, and reads them in map tasks.
+
+So they are uploaded, verified and deleted like other side files. Their paths are those of
+`mapreduce.data.inputs.numbers`: a task gets a range of indexes.
+"""
+
+import functools
+import pickle
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from pathlib import Path
+
+from mapreduce.api import Input, Items, Step, inputs_in
+from mapreduce.api.items import seek_block
+from mapreduce.data.formats import Batch, ReadFormat, TableBatch
+from mapreduce.data.inputs import numbers
+from mapreduce.data.slices import Reader, Slice
+from mapreduce.engine.plan.specs import ITEMS_FILE, SideFile
+
+
+def paths_of(steps: Sequence[Step], job_inputs: Sequence[Input]) -> dict[Items, str]:
+    """All `Items` that a job reads, with their paths. Equal ones are numbered, because a step reads
+    each path once."""
+    inputs = [*(given for step in steps for given in inputs_in(step.inputs)), *job_inputs]
+    equals: Counter[str] = Counter()
+    paths = {}
+    for items in dict.fromkeys(one.path for one in inputs if isinstance(one.path, Items)):
+        equals[items.digest] += 1
+        paths[items] = numbers.path_of(items, equals[items.digest])
+    return paths
+
+
+def side_files(all_items: Iterable[Items]) -> Iterator[SideFile]:
+    for items in all_items:
+        yield SideFile(name=ITEMS_FILE + items.digest, path="", content=items.content)
+
+
+class ReadItems(ReadFormat):
+    """Returns the items of a slice as records. `find_file` finds side files by name."""
+
+    def __init__(self, find_file: Callable[[str], Path]) -> None:
+        self._find_file = find_file
+
+    def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
+        with self._find_file(ITEMS_FILE + part.version).open("rb") as file:
+            seek_block(file, part.start // numbers.parsed(part.path).each)
+            items = pickle.load(file)
+        yield Batch(items, functools.partial(range, part.start, part.stop))
+
+    def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
+        """The records as the columns `key` and `value`."""
+        from mapreduce.data.formats.arrow import table_frames  # it needs pyarrow
+
+        for batch in self.read(part, reader):
+            yield table_frames.as_table(list(batch.pairs), f"item {part.start}")

@@ -1,0 +1,89 @@
+"""Prepares the Python modules that are sent with a job: files such as `helper.py`, folders of
+packages, zips and wheels. Each is sent as a zip."""
+
+import contextlib
+import itertools
+import tempfile
+import zipfile
+from collections.abc import Iterable, Iterator
+from importlib.machinery import EXTENSION_SUFFIXES, SOURCE_SUFFIXES
+from pathlib import Path
+
+import msgspec
+
+from mapreduce.engine.plan.specs import JobSpec, SideFile
+from mapreduce.engine.usercode.shipping.imports import modules_beside
+from mapreduce.engine.usercode.shipping.sidefiles import importable, unpacked
+from mapreduce.errors import JobError
+
+DATA_BYTES = 16 << 20
+"""A package beside the source file is sent with its data files unless it is larger than this."""
+_ARCHIVES = (".zip", ".whl", ".egg")
+_CODE = (*SOURCE_SUFFIXES, *EXTENSION_SUFFIXES)
+
+
+def with_beside(given: Iterable[SideFile], source: bytes, path: Path) -> tuple[SideFile, ...]:
+    """The `given` modules of a job, and those in the folder of its source file that it imports."""
+    given = tuple(given)
+    names = {_import_name(module.name) for module in given}
+    others = (one for one in modules_beside(source, path) if _import_name(one.name) not in names)
+    beside = (SideFile(name=p.name, path=str(p), code_only=_is_large(p)) for p in others)
+    return (*given, *beside)
+
+
+def _import_name(file: str) -> str:
+    return file.partition(".")[0]
+
+
+def _is_large(package: Path) -> bool:
+    sizes = (file.stat().st_size for file in package.rglob("*") if file.is_file())
+    return any(total > DATA_BYTES for total in itertools.accumulate(sizes))
+
+
+def zipped(spec: JobSpec, folder: Path) -> JobSpec:
+    """Zip the modules of a job into `folder`, and write its side files from memory there."""
+    modules = tuple(_zipped(module, folder) for module in spec.modules)
+    files = tuple(_written(side, folder) for side in spec.files)
+    return msgspec.structs.replace(spec, modules=modules, files=files)
+
+
+def _written(side: SideFile, folder: Path) -> SideFile:
+    if side.content is None:
+        return side
+    (folder / side.name).write_bytes(side.content)
+    return SideFile(name=side.name, path=str(folder / side.name))
+
+
+@contextlib.contextmanager
+def importable_here(modules: Iterable[SideFile]) -> Iterator[None]:
+    """Make modules importable in this process, as they will be where the job runs."""
+    with tempfile.TemporaryDirectory(prefix="mapreduce-modules-") as name:
+        folder = Path(name)
+        zips = [Path(_zipped(module, folder).path) for module in modules]
+        with importable([unpacked(archive, folder / "unpacked") for archive in zips]):
+            yield
+
+
+def _zipped(module: SideFile, folder: Path) -> SideFile:
+    path = Path(module.path)
+    if path.suffix in _ARCHIVES and zipfile.is_zipfile(path):
+        return module
+    if path.is_file() and not path.name.endswith(_CODE):
+        raise JobError(
+            f"{module.path!r} is not a module: give a .py file, the folder of a package, or a zip"
+        )
+    archive = folder / f"{path.name}.zip"
+    # In container images and reproducible builds, files may have dates that a zip can't store.
+    with zipfile.ZipFile(archive, "w", zipfile.ZIP_DEFLATED, strict_timestamps=False) as written:
+        for file in [path] if path.is_file() else sorted(path.rglob("*")):
+            inner = file.relative_to(path.parent)
+            if file.is_file() and _belongs(inner, module.code_only):
+                written.write(file, inner)
+    return SideFile(name=archive.name, path=str(archive))
+
+
+def _belongs(file: Path, code_only: bool) -> bool:
+    if "__pycache__" in file.parts:
+        return False
+    is_hidden = any(part.startswith(".") for part in file.parts)  # such as the folder .venv
+    return not code_only or (file.name.endswith(_CODE) and not is_hidden)

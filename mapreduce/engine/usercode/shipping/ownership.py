@@ -1,0 +1,105 @@
+"""Tells the user's modules from those of installed packages."""
+
+import contextlib
+import functools
+import os
+import site
+import sys
+import sysconfig
+import threading
+import traceback
+from collections.abc import Iterable, Set
+from pathlib import Path
+from types import ModuleType
+
+from mapreduce.engine.usercode.shipping import loading
+
+_PACKAGES = ("mapreduce", "dynamo")
+_INSTALLERS = ("site-packages", "dist-packages")
+"""The names of folders into which pip, conda and apt install packages, in any environment."""
+
+
+def is_own(name: str) -> bool:
+    """True for a module of the user: one that is not installed, or of which only the name is known,
+    like those of a program that runs on another machine."""
+    module = sys.modules.get(name)
+    if module is None or name == "__main__" or type(module).__module__ == loading.__name__:
+        return True
+    spec = getattr(module, "__spec__", None)
+    is_source = spec is not None and spec.loader is None  # the job's source file
+    return is_source or is_own_file(location_of(module))
+
+
+def location_of(module: ModuleType) -> str | None:
+    """The file of a module, or the folder of a package without `__init__.py`."""
+    if file := getattr(module, "__file__", None):
+        return str(file)
+    with contextlib.suppress(KeyError):  # its parent package may have been removed
+        return next(iter(getattr(module, "__path__", ())), None)
+    return None
+
+
+def forget_modules(known: Set[str]) -> set[str]:
+    """Remove the user's modules from `sys.modules`, so that they are imported again. `known`
+    modules stay. Returns the names of the removed ones."""
+    return unload(name for name in sys.modules.keys() - known if is_own(name))
+
+
+def unload(names: Iterable[str]) -> set[str]:
+    """Remove modules from `sys.modules`, and return their names. Packages with machine code stay,
+    as some of these can be loaded only once."""
+    new = {name: sys.modules[name] for name in names}
+    files = {name: getattr(module, "__file__", None) or "" for name, module in new.items()}
+    compiled = {_package(name) for name, file in files.items() if file.endswith((".so", ".pyd"))}
+    forgotten = {name for name in new if _package(name) not in compiled}
+    for name in forgotten:
+        del sys.modules[name]
+    return forgotten
+
+
+def _package(name: str) -> str:
+    return name.partition(".")[0]
+
+
+@functools.cache
+def is_own_file(file: str | None, installed: frozenset[Path] | None = None) -> bool:
+    """False for a file of an installed package, which can be imported where the job runs, and for
+    None. `installed` is the result of `installed_folders`, if that may have changed."""
+    if file is None or (installed is None and file.startswith(_known_prefixes())):
+        return False
+    folders = _known_folders() if installed is None else installed
+    paths = (Path(file), Path(file).resolve())
+    return all(folders.isdisjoint(path.parents) for path in paths) and not any(
+        folder in path.parts for path in paths for folder in _INSTALLERS
+    )
+
+
+def installed_folders() -> frozenset[Path]:
+    """The folders of Python's library, of installed packages, and of this project."""
+    return _resolved((*site.getsitepackages(), site.getusersitepackages()))
+
+
+@functools.cache
+def _resolved(site_folders: tuple[str, ...]) -> frozenset[Path]:
+    names = [sysconfig.get_path(name) for name in ("stdlib", "platstdlib", "purelib", "platlib")]
+    project = Path(__file__).parents[4]
+    folders = [*map(Path, (*names, *site_folders)), *(project / name for name in _PACKAGES)]
+    return frozenset(path for folder in folders for path in (folder, folder.resolve()))
+
+
+_known_folders = functools.cache(installed_folders)
+
+
+@functools.cache
+def _known_prefixes() -> tuple[str, ...]:
+    """The known folders as prefixes of paths, for a quick check: resolving a path is slow."""
+    return tuple(f"{folder}{os.sep}" for folder in _known_folders())
+
+
+def has_own_thread() -> bool:
+    """True if another thread runs code of the user. Idle threads of a pool don't: they wait in
+    Python's library."""
+    current = threading.get_ident()
+    stacks = [frame for ident, frame in sys._current_frames().items() if ident != current]
+    files = (frame.f_code.co_filename for top in stacks for frame, _ in traceback.walk_stack(top))
+    return any(not file.startswith("<frozen ") and is_own_file(file) for file in files)

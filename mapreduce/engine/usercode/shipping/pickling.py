@@ -1,0 +1,379 @@
+"""Pickles the code of a running program, for the processes that run its job.
+
+This is the only module that imports cloudpickle. `mapreduce.engine.usercode.shipping.loading` loads
+the pickles.
+"""
+
+import contextlib
+import functools
+import importlib
+import io
+import linecache
+import os
+import sys
+import threading
+from collections.abc import Callable, Collection, Iterable, Iterator, Set
+from types import CodeType, FunctionType, ModuleType
+from typing import Any, BinaryIO
+
+import cloudpickle
+import msgspec
+
+from mapreduce.api import Step
+from mapreduce.engine.plan import options
+from mapreduce.engine.plan.specs import Code, Compared, StepSpec
+from mapreduce.engine.usercode.shipping import loading, log_levels, structs
+from mapreduce.engine.usercode.shipping.imports import codes_in, imported_by, location_of_name
+from mapreduce.engine.usercode.shipping.loading import Program
+from mapreduce.engine.usercode.shipping.ownership import installed_folders, is_own_file, location_of
+from mapreduce.engine.usercode.shipping.source_check import NAMED
+from mapreduce.errors import JobError
+
+CLASS_BYTES = 64 << 10
+"""Larger classes of the user's program are sent only if the job's code refers to them."""
+
+_CODE = (FunctionType, type, ModuleType, functools._lru_cache_wrapper)
+_Names = set[tuple[str, str]]
+"""Pairs of a module's name and a name in it."""
+
+_registering = threading.RLock()
+"""cloudpickle has one list of the modules that it pickles by value, for all threads."""
+os.register_at_fork(
+    before=_registering.acquire,
+    after_in_parent=_registering.release,
+    after_in_child=_registering.release,
+)
+
+
+def pickle_program(
+    program: Program,
+    *,
+    same_machine: bool = False,
+    sent_as_files: Collection[str] = (),
+    needed: Collection[tuple[str, str]] = (),
+    is_strict: bool = False,
+    compare: Callable[[list[Any], Set[str]], Compared] = lambda code, by_value: Compared(),
+) -> tuple[Code, bytes]:
+    """Pickle the code of a running program. Returns its description and the pickle.
+
+    Classes of installed packages are pickled by name. Those of the program's own modules
+    (`__main__`, notebooks, files in its folder) are pickled by value, as other machines don't have
+    these files. Exceptions are modules in `sent_as_files`, and on the `same_machine` all except
+    `__main__`.
+
+    The pickle contains everything that the job's code uses from these modules. It also contains
+    their other classes, so that objects of these can be keys and values. `needed` are further names
+    that tasks use, each with its module.
+
+    Modules that functions import when they are called are imported now. Such an import may never
+    run, so what it would need is left out if that can't be pickled, unless `is_strict`.
+
+    If tasks may import modules of the program, `compare` gets all functions, classes and modules
+    in the pickle, and the names of the modules that tasks don't import.
+    """
+    module = next(filter(None, map(_module_of, _code_in(program))), None)
+    filename = getattr(module, "__file__", None) or "<interactive>"
+    late: _Names = set()
+    left_out: Set[str] = set()
+    while True:
+        own = own_modules(same_machine, sent_as_files)
+        own_needed = {name for name in needed if sys.modules.get(name[0]) in own}
+        try:
+            with _registering, _by_value(own):
+                data, pickler = _pickled(program, own, late | own_needed)
+        except JobError:
+            if is_strict or not late:
+                raise
+            left_out = {name for name, _ in late} - pickler.modules.keys()
+            break
+        imported = set() if same_machine else _imported_late(pickler, sent_as_files)
+        if imported <= late:
+            break
+        late |= imported
+    compared = Compared()
+    if same_machine or sent_as_files or left_out:
+        compared = compare(pickler.code, {one.__name__ for one in own} - left_out | {"__main__"})
+    levels = log_levels.of_program()
+    return Code(kind="pickle", filename=filename, compared=compared, log_levels=levels), data
+
+
+@contextlib.contextmanager
+def _by_value(modules: Iterable[ModuleType]) -> Iterator[None]:
+    registered = [module for module in modules if module.__name__ != "__main__"]
+    for module in registered:
+        cloudpickle.register_pickle_by_value(module)
+    try:
+        yield
+    finally:
+        for module in registered:
+            cloudpickle.unregister_pickle_by_value(module)
+
+
+def _pickled(program: Program, own: Iterable[ModuleType], late: _Names) -> tuple[bytes, "_Pickler"]:
+    """The program, names that it needs in its modules, and sources, pickled for `loading.load`.
+    Also returns the pickler of the job's own code."""
+    modules = set(map(_module_of, _code_in(program)))
+    needed = {(module, name): vars(sys.modules[module])[name] for module, name in late}
+    file = io.BytesIO()
+    code_pickler = _Pickler(file)
+    try:
+        code_pickler.dump((tuple(program), needed))
+    except Exception as error:  # an object's own methods may raise any error
+        raise _refusal(error, program, late) from error
+    code = file.getvalue()
+    others = _classes_in(one for one in own if one in modules or one.__name__.encode() in code)
+    file = io.BytesIO()
+    pickler = _Pickler(file)
+    names = others | _by_name(code_pickler.functions) | needed
+    for module, _ in names:
+        pickler.copy_of(vars(sys.modules[module]))
+    # The sources and modules come last, as they are collected while the rest is pickled.
+    pickler.dump((tuple(program), names, pickler.sources, pickler.modules))
+    return file.getvalue(), code_pickler
+
+
+def _refusal(error: Exception, program: Program, late: _Names) -> JobError:
+    from mapreduce.engine.usercode.shipping.unpicklable import culprit, decorated
+
+    tracer = _Tracer(io.BytesIO())
+    with contextlib.suppress(Exception):
+        tracer.dump(tuple(program))
+        for module, name in sorted(late):
+            value = vars(sys.modules[module])[name]
+            tracer.sent.append(loading.make_module({"__name__": module, name: value}))
+            tracer.dump(value)
+    found = culprit(tracer.sent, functools.partial(_can_pickle, _DataPickler))
+    found = found or decorated(tracer.sent, functools.partial(_can_pickle, _Pickler))
+    return JobError(
+        f"the job's code can't be pickled{found and f' because of {found}'}: {error}. Make the "
+        "object in a function with @mapreduce.per_process; or, if it belongs to a module of yours, "
+        "send that file with the job: modules=[...]"
+    )
+
+
+class _Call:
+    """Is loaded as the result of a call, which is made once for all references to it."""
+
+    def __init__(self, function: Callable[..., Any], *arguments: Any) -> None:
+        self._call = function, arguments
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return self._call
+
+
+class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+    """Keeps the file names of code, which cloudpickle replaces since 3.1.3, and collects the source
+    files. So tracebacks show the user's lines on machines without these files. Also collects the
+    imports inside functions."""
+
+    def __init__(self, file: BinaryIO) -> None:
+        super().__init__(file, protocol=5)
+        self._by_value = cloudpickle.list_registry_pickle_by_value()
+        self.sources: dict[str, str] = {}
+        self.functions: list[FunctionType] = []
+        """The functions that are pickled by value."""
+        self.code: list[Any] = []
+        """All functions, classes and modules, also those that are pickled by name."""
+        self.modules: dict[str, _Call] = {}
+        """The modules that are pickled by value, wholly or in part, with their packages."""
+        self.imports: set[str] = set()
+        self.names = {"__doc__"}
+        """The names that functions with imports may use from the imported modules. `__doc__` makes
+        sure that at least one name of each module is sent."""
+
+    def reducer_override(self, value: Any) -> Any:
+        """Called by Python for each object that is not of a simple built-in type."""
+        if isinstance(value, CodeType):
+            name = value.co_filename
+            if name not in self.sources:
+                self.sources[name] = "".join(linecache.getlines(name))
+            make, parts = self.dispatch_table[CodeType](value)
+            return loading.make_code, (name, make, parts)
+        if value is os.environ or value is os.environb:  # a copy would have all its secrets
+            return getattr, (os, "environ" if value is os.environ else "environb")
+        if isinstance(value, _CODE):
+            self.code.append(value)
+        if isinstance(value, functools._lru_cache_wrapper) and not _goes_by_name(value):
+            return _reduced_cache(value)
+        if type(value) is functools.cached_property:  # it has a lock in Python 3.11
+            return functools.cached_property, (value.func,), {"attrname": value.attrname}
+        if isinstance(value, msgspec.Meta):
+            return structs.reduced_constraints(value)
+        reduced = super().reducer_override(value)
+        if isinstance(value, type(msgspec.Struct)) and reduced is not NotImplemented:
+            return structs.with_fields(value, reduced)
+        if type(value) is ModuleType and (copy := self.copy_of(vars(value))):
+            names = {name: one for name, one in vars(value).items() if name != "__builtins__"}
+            return loading.whole_module, (copy,), names, None, None, loading.fill_module
+        if isinstance(value, FunctionType) and reduced is not NotImplemented:
+            return self._sent_function(value, reduced)
+        return reduced
+
+    def _sent_function(self, function: FunctionType, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
+        self.functions.append(function)
+        if imported := set(imported_by(function)):
+            self.imports |= imported
+            self.names.update(*(code.co_names for code in codes_in(function.__code__)))
+        if (copy := self.copy_of(function.__globals__)) is None:
+            return reduced
+        make, (code, _, *others), *state = reduced
+        return make, (code, _Call(vars, copy), *others), *state
+
+    def copy_of(self, space: dict[str, Any]) -> _Call | None:
+        """The module with these globals, if it travels by value. cloudpickle would make one copy
+        for its functions, and another for the variables that refer to it."""
+        name = str(space.get("__name__"))
+        if name not in self._by_value or getattr(sys.modules.get(name), "__dict__", 0) is not space:
+            return None
+        if name not in self.modules:
+            if package := sys.modules.get(name.rpartition(".")[0]):
+                self.copy_of(vars(package))
+            place = ("__name__", "__package__", "__file__", "__path__")
+            names = {key: space[key] for key in place if key in space}
+            if "__path__" in names:  # that of a folder without __init__.py looks for its package
+                names["__path__"] = list(names["__path__"])
+            self.modules[name] = _Call(loading.make_module, names)
+        return self.modules[name]
+
+
+class _Tracer(_Pickler):
+    """Notes the objects that it enters."""
+
+    def __init__(self, file: BinaryIO) -> None:
+        super().__init__(file)
+        self.sent: list[Any] = []
+
+    def reducer_override(self, value: Any) -> Any:
+        reduced = super().reducer_override(value)
+        if isinstance(value, ModuleType):
+            is_by_value = value.__name__ in self.modules
+        else:
+            is_by_value = reduced is not NotImplemented or not isinstance(value, _CODE)
+        self.sent += [value] if is_by_value else []
+        return reduced
+
+
+class _DataPickler(_Pickler):
+    """Enters no code."""
+
+    def reducer_override(self, value: Any) -> Any:
+        is_code = isinstance(value, _CODE) and value is not int
+        return (int, ()) if is_code else super().reducer_override(value)
+
+
+def _can_pickle(pickler: type[_Pickler], value: Any) -> bool:
+    try:
+        pickler(io.BytesIO()).dump(value)
+    except Exception:
+        return False
+    return True
+
+
+def _goes_by_name(cached: Any) -> bool:
+    """True if tasks can import a function with an `lru_cache`. pickle takes that for granted."""
+    module: Any = _module_of(cached)
+    by_value = {"__main__", *cloudpickle.list_registry_pickle_by_value()}
+    if module is None or module.__name__ in by_value:
+        return False
+    path = getattr(cached, "__qualname__", "").split(".")
+    found = functools.reduce(lambda owner, name: getattr(owner, name, None), path, module)
+    return getattr(found, "__func__", found) is cached
+
+
+def _reduced_cache(cached: Any) -> tuple[Any, ...]:
+    """The function with an empty cache."""
+    options = cached.cache_parameters()
+    attributes = {name: one for name, one in vars(cached).items() if name != "cache_parameters"}
+    arguments = cached.__wrapped__, options["maxsize"], options["typed"]
+    return loading.make_cached, arguments, attributes
+
+
+def _imported_late(pickler: _Pickler, sent_as_files: Collection[str]) -> _Names:
+    """Import the program's own modules that functions import. Returns the names that they use."""
+    names: _Names = set()
+    installed = installed_folders()
+    for name in sorted(pickler.imports):
+        top = name.partition(".")[0]
+        if top in sent_as_files or not is_own_file(location_of_name(top), installed):
+            continue
+        with contextlib.suppress(Exception):  # user code may handle this error when it is called
+            module = importlib.import_module(name)
+            names |= {(name, used) for used in vars(module).keys() & pickler.names}
+    return names
+
+
+def own_modules(same_machine: bool, sent_as_files: Collection[str]) -> list[ModuleType]:
+    """Those of the program's own modules that are imported now, and travel by value."""
+    if same_machine:
+        return [sys.modules["__main__"]]
+    installed = installed_folders()
+    others = {*sent_as_files, cloudpickle.__name__}
+    return [
+        module
+        for name, module in list(sys.modules.items())
+        if type(module) is ModuleType
+        and module.__name__ == name
+        and name.partition(".")[0] not in others
+        and (name == "__main__" or is_own_file(location_of(module), installed))
+    ]
+
+
+def own_modules_in(data: bytes) -> tuple[str, ...]:
+    """The program's own modules that a pickle may name. Code that has these names is sent with the
+    classes of these modules."""
+    names = (module.__name__ for module in own_modules(False, ()))
+    return tuple(sorted(name for name in names if name.encode() in data))
+
+
+def _code_in(program: Program) -> list[Any]:
+    """All classes and functions of a program, the first step's mapper first."""
+    values = [*program.mappers]
+    values += (getattr(step, field) for step in program.steps for field in NAMED)
+    return [value for value in values if callable(value)]
+
+
+def named(step: Step) -> StepSpec:
+    """The specification of a step, with names instead of code, and without its inputs."""
+    fields = {field: getattr(step, field) for field in options.names(options.StepOptions)}
+    names = {field: _name(fields[field]) for field in NAMED}
+    return StepSpec(**{**fields, **names, "mapper": names["mapper"] or ""})
+
+
+def _name(value: Any) -> Any:
+    if value is None or isinstance(value, bool):
+        return value
+    if isinstance(value, functools.partial) and isinstance(value.func, FunctionType):
+        value = value.func  # its repr has an address
+    return getattr(value, "__name__", repr(value))
+
+
+def _classes_in(modules: Iterable[ModuleType]) -> dict[tuple[str, str], Any]:
+    """The small classes that these modules define at their top level, if they can be pickled."""
+    return {
+        (module.__name__, name): value
+        for module in modules
+        for name, value in list(vars(module).items())
+        if isinstance(value, type) and value.__module__ == module.__name__ and _is_small(value)
+    }
+
+
+def _by_name(functions: Iterable[FunctionType]) -> dict[tuple[str, str], Any]:
+    """The functions at the top level of their modules. A process pool looks them up there."""
+    return {
+        (function.__module__, function.__name__): function
+        for function in functions
+        if getattr(_module_of(function), function.__name__, None) is function
+    }
+
+
+def _is_small(kind: type) -> bool:
+    try:
+        file = io.BytesIO()
+        _Pickler(file).dump(kind)
+        return file.tell() <= CLASS_BYTES
+    except Exception:  # the job may not need the class
+        return False
+
+
+def _module_of(value: Any) -> ModuleType | None:
+    return sys.modules.get(getattr(value, "__module__", None) or "")

@@ -1,0 +1,198 @@
+"""Sends files and modules with a job: checks and uploads them, and fetches them where tasks run.
+
+User code gets the path of a side file by its name: `self.context.file("stopwords.txt")`. Modules
+are zips (`mapreduce.engine.usercode.shipping.modules`). A process that runs tasks unpacks them to
+folders in `sys.path` before it loads the job's code.
+"""
+
+import contextlib
+import hashlib
+import itertools
+import os
+import shutil
+import sys
+import zipfile
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from types import ModuleType
+from typing import Any
+
+import msgspec
+
+from dynamo import atomic, files
+from dynamo.errors import DynamoError, FileMissing
+from dynamo.store import Store
+from mapreduce.data.inputs import Files
+from mapreduce.data.locations import JOBS
+from mapreduce.engine.plan.specs import JobSpec, SideFile
+from mapreduce.engine.usercode.shipping.ownership import location_of
+from mapreduce.engine.usercode.shipping.shadowing import shadowed_by
+from mapreduce.errors import InputMissing, JobError
+
+FOLDER = f"/{JOBS}"
+"""The folder of all side files in the store. Each job has its own folder in it."""
+
+
+# Where the job is submitted ----------------------------------------------------------------------
+
+
+def given(paths: Iterable[str | Path]) -> tuple[SideFile, ...]:
+    """Side files or modules for local `paths`. Raises `InputMissing` if one does not exist, and
+    `JobError` if two have the same name."""
+    sides = []
+    for path in map(Path, paths):
+        if not path.exists():
+            raise InputMissing(str(path), "it should be sent with the job as a side file or module")
+        executable = os.access(path, os.X_OK)
+        sides.append(SideFile(name=path.name, path=str(path.resolve()), executable=executable))
+    return joined(sides)
+
+
+def joined(*some: Iterable[SideFile]) -> tuple[SideFile, ...]:
+    """Join several lists, without duplicates. Raises `JobError` if two files have the same name."""
+    by_name: dict[str, SideFile] = {}
+    for side in itertools.chain(*some):
+        if by_name.setdefault(side.name, side) != side:
+            raise JobError(
+                f"the job has two side files or modules named {side.name!r}: "
+                f"{by_name[side.name].path!r} and {side.path!r}; rename one"
+            )
+    return tuple(by_name.values())
+
+
+def check_files(spec: JobSpec) -> None:
+    """Raise `JobError` if a side file is a folder. Only modules may be folders."""
+    for side in spec.files:
+        if side.content is None and not Path(side.path).is_file():
+            raise JobError(f"the side file {side.path!r} is a folder; name the files in it")
+
+
+def uploaded(spec: JobSpec, store: Store) -> JobSpec:
+    """Upload the local side files and modules of a job to the store. Returns `spec` with their new
+    paths.
+
+    Each call creates a new folder, as there may be a job of the same name. If the upload fails or
+    is interrupted, the uploaded files are deleted.
+    """
+    folder = f"{FOLDER}/{spec.name}-{os.urandom(4).hex()}"
+    try:
+        return msgspec.structs.replace(
+            spec,
+            files=tuple(_uploaded(side, f"{folder}/files", store) for side in spec.files),
+            modules=tuple(_uploaded(side, f"{folder}/modules", store) for side in spec.modules),
+        )
+    except BaseException:
+        with contextlib.suppress(DynamoError):  # it would hide the first error
+            for path in files.paths_under(store, folder):
+                files.remove(store, path, purge=True)
+        raise
+
+
+def _uploaded(side: SideFile, folder: str, store: Store) -> SideFile:
+    path = f"{folder}/{side.name}"
+    with Path(side.path).open("rb") as file:
+        digest = hashlib.file_digest(file, "sha256").hexdigest()
+        file.seek(0)
+        files.write(store, path, file)
+    return msgspec.structs.replace(side, path=path, digest=digest)
+
+
+def remove(store: Store, spec: JobSpec) -> None:
+    """Delete the side files of a job from the store, as far as they are there. Those that were
+    not uploaded for it stay: the master must not delete any path that a client names."""
+    for side in spec.files + spec.modules:
+        if side.path.startswith(f"{FOLDER}/"):
+            with contextlib.suppress(FileMissing):
+                files.remove(store, side.path, purge=True)
+
+
+# Where tasks run ---------------------------------------------------------------------------------
+
+
+class SideFiles:
+    """The side files of one job in a task's process. A file is fetched when it is first used."""
+
+    def __init__(self, spec: JobSpec, run: str, kind: Files, store: Store, scratch: Path) -> None:
+        self._spec = spec
+        self._kind = kind
+        self._store = store
+        self._folder = scratch / f"files-{run}"
+        self.tables: dict[int, Any] = {}
+        """Step -> its output, as `mapreduce.engine.tasks.broadcast` has loaded it."""
+
+    def find(self, name: str) -> Path:
+        """The local path of the side file `name`. Raises `JobError` if the job has no such file."""
+        for side in self._spec.files:
+            if side.name == name:
+                return self._fetched(side)
+        names = ", ".join(side.name for side in self._spec.files) or "none"
+        raise JobError(f"the job has no side file {name!r}; its side files: {names}")
+
+    def modules(self) -> list[str]:
+        """Fetch and unpack the job's modules. Returns the folders that belong into `sys.path`."""
+        folder = self._folder / ".modules"
+        return [unpacked(self._fetched(module), folder) for module in self._spec.modules]
+
+    def forget(self) -> None:
+        """Delete the fetched files."""
+        shutil.rmtree(self._folder, ignore_errors=True)
+
+    def _fetched(self, side: SideFile) -> Path:
+        if self._kind == "local":
+            return Path(side.path)
+        path = self._folder / side.name
+        if not path.exists():
+            self._folder.mkdir(parents=True, exist_ok=True)
+            with atomic.replacing(path) as partial, partial.open("w+b") as file:
+                file.writelines(files.read(self._store, side.path))
+                file.seek(0)
+                if side.digest not in ("", hashlib.file_digest(file, "sha256").hexdigest()):
+                    raise JobError(
+                        f"the file {side.path!r} in the store is not the one that was sent with "
+                        "the job: create the job again"
+                    )
+                if side.executable:
+                    partial.chmod(0o755)
+        return path
+
+
+def unpacked(archive: Path, folder: Path) -> str:
+    """Unpack an archive of modules, and return the new folder. Modules in C can't be loaded from a
+    zip, and others look for data files next to `__file__`."""
+    target = folder / archive.name
+    with zipfile.ZipFile(archive) as zipped:
+        zipped.extractall(target)
+    return str(target)
+
+
+@contextlib.contextmanager
+def importable(paths: Sequence[str]) -> Iterator[None]:
+    """Put folders of modules at the start of `sys.path`, before all installed modules.
+
+    At the end of the `with` block they are removed, and so are the modules imported from them, as
+    the next job may have another module of the same name.
+    """
+    if not paths:  # to look at every loaded module would take longer than many a small job
+        yield
+        return
+    shadowed = shadowed_by(paths)
+    loaded = list(sys.modules.items())
+    replaced = {name: module for name, module in loaded if name.partition(".")[0] in shadowed}
+    for name in replaced:
+        del sys.modules[name]
+    sys.path[:0] = paths
+    try:
+        yield
+    finally:
+        # Find all before deleting any: the path of a package may depend on its parent package.
+        imported = [name for name, one in list(sys.modules.items()) if _comes_from(one, paths)]
+        for name in imported:
+            del sys.modules[name]
+        sys.modules.update(replaced)
+        for path in paths:
+            sys.path.remove(path)
+
+
+def _comes_from(module: ModuleType, paths: Sequence[str]) -> bool:
+    location = location_of(module) or ""
+    return any(location.startswith(path + os.sep) for path in paths)

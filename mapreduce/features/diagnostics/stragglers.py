@@ -1,0 +1,170 @@
+"""Judges whether one key, one file or one reducer has held a step up, and says what to do.
+
+A task has held its step up if it took `FACTOR` times as long as the typical task of its stage, and
+the difference is at least `LEAST_S` and `LEAST_SHARE` of the step's time. Its input tells why.
+"""
+
+import statistics
+from collections.abc import Iterator, Sequence
+
+from mapreduce.data import formats
+from mapreduce.data.codecs import archive_of, codec_of
+from mapreduce.data.formats.by_ending import format_of
+from mapreduce.data.inputs import InputSpec, Slice, Split
+from mapreduce.engine.plan.notes import Note
+from mapreduce.features.outcomes import FullResult
+from mapreduce.terminal import safe_name
+
+FACTOR = 3.0
+LEAST_S = 5.0
+LEAST_SHARE = 0.25
+LEAST_RECORDS = 100
+"""With fewer, dividing the input of a task is no remedy."""
+MORE_INPUT = 2.0
+"""A task with this many times the typical input is slow because of its size."""
+
+_PROFILE = "--profile (profile=True) shows where the time goes"
+
+
+def notes(
+    splits: Sequence[Split],
+    results: Sequence[FullResult],
+    step_seconds: float,
+    inputs: Sequence[InputSpec] = (),
+) -> Iterator[Note]:
+    """The notes on a step that took `step_seconds`. `results` are those of all its tasks: one for
+    each of `splits`, then those of the reduces. `inputs` are the step's."""
+    maps, reduces = results[: len(splits)], results[len(splits) :]
+    for kind, tasks in (("map", maps), ("reduce", reduces)):
+        index = _straggler(tasks, step_seconds)
+        if index is None:
+            continue
+        took = _took(f"{kind}-{index:05d}", tasks, index)
+        if kind == "map":
+            text = _of_map(maps, index, took, splits, inputs)
+        else:
+            text = _of_reduce(tasks, index, took)
+        if text:
+            yield Note(topic="slow", text=text)
+
+
+def _straggler(tasks: Sequence[FullResult], step_seconds: float) -> int | None:
+    """The index of the task that has held the step up, if there is one. A stage with reused tasks
+    has none: their times are those of another run."""
+    if not tasks or step_seconds < LEAST_S or any(task.reused_as for task in tasks):
+        return None
+    times = [task.busy_seconds for task in tasks]
+    index = times.index(max(times))
+    typical_s = _typical(times, index)
+    is_costly = times[index] - typical_s >= max(LEAST_S, LEAST_SHARE * step_seconds)
+    return index if is_costly and times[index] >= FACTOR * typical_s else None
+
+
+def _of_map(
+    maps: Sequence[FullResult],
+    index: int,
+    took: str,
+    splits: Sequence[Split],
+    inputs: Sequence[InputSpec],
+) -> str:
+    split, records = splits[index], maps[index].usage.records
+    if not split.slices:
+        return ""
+    largest = max(split.slices, key=lambda part: part.stop - part.start)
+    path = safe_name(largest.path)
+    is_one_file = 2 * (largest.stop - largest.start) > split.size_bytes
+    sizes = [one.size_bytes for one in splits]
+    if records >= LEAST_RECORDS and is_one_file and _has_more(maps, index, sizes):
+        csv = _csv_format(largest, inputs)
+        if csv and not largest.file_bytes:
+            return (
+                f"the CSV file {path} is one task, and held the job up: {took}. Several tasks "
+                f"share it if its format is {csv}:split=yes; without a reducer, each writes a part"
+            )
+        if not (largest.splittable or csv):
+            remedy = "smaller row groups" if largest.file_bytes else "plain, uncompressed lines"
+            return (
+                f"the file {path} can't be split further, and held the job up: {took}. Cut it into "
+                f"several files, or write it as {remedy}"
+            )
+        if len(maps) > 1:
+            return (
+                f"the file {path} held the job up with {records:,} records in one task: {took}. "
+                "Divide it with a smaller split_bytes (--split-mib), and no task_per_file"
+            )
+    if not _is_alone(maps, index):
+        return ""
+    others = len(split.slices) - 1
+    files = f"the file {path}" + (f" or one of the {others:,} beside it" if others else "")
+    return f"{files} held the job up: {took}. Its records or its worker are slow; {_PROFILE}"
+
+
+def _csv_format(part: Slice, inputs: Sequence[InputSpec]) -> str:
+    """The format of a file without its option `split`, if it is CSV that this option divides."""
+    name = inputs[part.input].format if inputs else ""
+    name = ":".join(one for one in name.split(":") if not one.startswith("split="))
+    is_csv = (format_of(part.path) if name.startswith("auto") else name).startswith("csv")
+    is_plain = part.in_ranges and not (codec_of(part.path) or archive_of(part.path))
+    if not (is_csv and is_plain):
+        return ""
+    divided = formats.reading(f"{name}:split=yes").of_file(part.path)
+    return name if divided.divides(part.size_bytes) else ""
+
+
+def _of_reduce(reduces: Sequence[FullResult], index: int, took: str) -> str:
+    pairs, key = reduces[index].usage.records, reduces[index].largest_key
+    all_pairs = sum(task.usage.records for task in reduces)
+    has_more = pairs >= LEAST_RECORDS and _has_more(reduces, index)
+    if key and key.values >= LEAST_RECORDS and _is_hot(reduces, index, has_more):
+        return (
+            f"the key {key.key} held the job up with {key.values:,} of {all_pairs:,} pairs: "
+            f"{took}. More reducers won't help: use a combiner, or a finer key such as "
+            "(key, number) and a second step"
+        )
+    if has_more and len(reduces) == 1:
+        keys = reduces[index].counters.get("reduce_input_groups", 0)
+        remedy = "Set reducers (--reducers) to the number of processors, or to auto"
+        return f"one reducer got all {pairs:,} pairs: {took}. {remedy}" if keys > 1 else ""
+    if has_more:
+        return (
+            f"one reducer held the job up with {pairs:,} of {all_pairs:,} pairs: {took}. Use more "
+            "distinct keys, or a partitioner that spreads them evenly"
+        )
+    if not _is_alone(reduces, index):
+        return ""
+    return f"one reducer held the job up: {took}. Its keys or its worker are slow; {_PROFILE}"
+
+
+def _is_hot(reduces: Sequence[FullResult], index: int, has_more: bool) -> bool:
+    """True if the largest key of a task is most of its extra input. Without such, if it is far
+    larger than the keys of all other tasks: the time for a key may grow faster than its values."""
+    sizes = [task.largest_key.values if task.largest_key else 1 for task in reduces]
+    size = sizes.pop(index)
+    if has_more:
+        records = [task.usage.records for task in reduces]
+        return 2 * size >= records[index] - _typical(records, index)
+    return bool(sizes) and size >= FACTOR * max(sizes)
+
+
+def _has_more(tasks: Sequence[FullResult], index: int, sizes: Sequence[int] = ()) -> bool:
+    """True if a task has much more input than the typical one, in records or in `sizes`."""
+    amounts = [task.usage.records for task in tasks], sizes
+    return any(each[index] >= MORE_INPUT * _typical(each, index) for each in amounts if each)
+
+
+def _is_alone(tasks: Sequence[FullResult], index: int) -> bool:
+    """True if no other task was nearly as slow, and this is not the first. The first task of each
+    process may load a model or a library, which is no fault of its input."""
+    times = [task.busy_seconds for task in tasks]
+    return index > 0 and times.pop(index) >= FACTOR * max(times)
+
+
+def _typical(amounts: Sequence[float], index: int) -> float:
+    """The median of the amounts of the other tasks; 0 if there are none."""
+    return statistics.median([*amounts[:index], *amounts[index + 1 :]] or [0])
+
+
+def _took(name: str, tasks: Sequence[FullResult], index: int) -> str:
+    times = [task.busy_seconds for task in tasks]
+    others = f", the typical task {_typical(times, index):,.1f} s" if len(tasks) > 1 else ""
+    return f"{name} took {times[index]:,.1f} s{others}"

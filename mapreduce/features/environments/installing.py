@@ -1,0 +1,158 @@
+"""Installs the requirements of a job with uv or pip, and makes them importable.
+
+Installers run the code of packages, so this belongs in a task's process. The results are kept by
+`mapreduce.features.environments.installations`.
+"""
+
+import compileall
+import contextlib
+import functools
+import os
+import shutil
+import site
+import subprocess
+import sys
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.processes.worker_limits import WorkerLimits
+from mapreduce.engine.usercode.shipping.ownership import location_of, unload
+from mapreduce.errors import JobError
+from mapreduce.features.environments import installations, installers, requirements, variables
+from mapreduce.features.environments.installations import LIBRARIES, Installation
+from mapreduce.features.environments.installers import Installer
+
+Tell = Callable[[str], None]
+"""Hears each line of progress, and "" at the end."""
+LocalFile = Callable[[str], str | os.PathLike[str]]
+"""The path of a side file of the job, by its name."""
+ERROR_LINES = 30
+_IN_SANDBOX = (
+    "The installer runs in that sandbox too, so it can't reach an index. Send the packages with "
+    "the job: `pip download -r requirements.txt -d wheels`, and add the line `--find-links wheels` "
+    "to requirements.txt"
+)
+
+
+@contextlib.contextmanager
+def activated(spec: JobSpec, local_file: LocalFile, tell: Tell | None = None) -> Iterator[None]:
+    """Let this process and its children find the job's libraries first, during the block. Installs
+    them if needed. Raises `JobError`."""
+    with contextlib.ExitStack() as stack:
+        try:
+            installation = Installation(installations.key_of(spec))
+            stack.callback(installation.close)
+            if not installation.folder.exists():
+                _complete(installation, spec, local_file, tell or _print)
+        except OSError as error:
+            raise JobError(installations.no_room(error)) from error
+        with importable(installation.folder):
+            yield
+
+
+@contextlib.contextmanager
+def importable(installed: Path) -> Iterator[None]:
+    """The same for a complete installation."""
+    folder = installed / LIBRARIES
+    _warn_of_loaded(folder)
+    before = [*sys.path]
+    site.addsitedir(str(folder))  # it also follows .pth files
+    added = [path for path in sys.path if path not in before]
+    sys.path[:] = [*added, *before]
+    paths = {"PYTHONPATH": str(folder), "PATH": str(folder / "bin")}
+    for name, path in paths.items():
+        paths[name] = os.pathsep.join(filter(None, (path, os.environ.get(name))))
+    try:
+        with variables.applied(paths):
+            yield
+    finally:
+        sys.path[:] = [path for path in sys.path if path not in added]
+        unload(name for name in list(sys.modules) if _is_from(folder, name))
+
+
+def _is_from(folder: Path, module: str) -> bool:
+    return (location_of(sys.modules[module]) or "").startswith(f"{folder}{os.sep}")
+
+
+def _complete(installation: Installation, spec: JobSpec, local_file: LocalFile, tell: Tell) -> None:
+    """Build the installation, or wait for the process that does."""
+    building, tell_once = installation.folder.with_suffix(".building"), functools.cache(tell)
+    with installation.turn_to_build(lambda: tell_once(installations.WAITING)) as lock:
+        if lock is not None:
+            shutil.rmtree(building, ignore_errors=True)
+            try:
+                installer = installers.for_machine(spec.requirements)
+                arguments = _arguments(spec, local_file, building)
+                if installer.name == "uv" and requirements.has_local_files(spec.requirements):
+                    # It takes a wheel of a known name from its cache. `--refresh` fails offline.
+                    arguments.append("--reinstall")
+                tell(f"installing them with {installer.name} into {installation.folder}")
+                _run(installer, arguments, tell, [lock])
+                building.rename(installation.folder)
+            finally:
+                shutil.rmtree(building, ignore_errors=True)
+    tell("")
+
+
+def in_sandbox(
+    spec: JobSpec, local_file: LocalFile, folder: Path, tell: Tell, limits: WorkerLimits
+) -> None:
+    """Install into `folder`, in the sandbox of a worker with these `limits`. Raises `JobError`."""
+    installer, arguments = installers.offline(), _arguments(spec, local_file, folder)
+    tell(f"installing them with {installer.name} in a sandbox")
+    try:
+        _run(installer, arguments, tell)
+    except JobError as error:
+        raise JobError(f"{error}\n{limits.closed}. {_IN_SANDBOX}") from None
+    compileall.compile_dir(folder / LIBRARIES, quiet=2)  # tasks can't save their bytecode
+
+
+def _arguments(spec: JobSpec, local_file: LocalFile, folder: Path) -> list[str]:
+    """Prepare `folder`, and return what tells an installer to install into it."""
+    target, listed = folder / LIBRARIES, folder / "requirements.txt"
+    target.mkdir(parents=True)
+    text = requirements.with_files_at(
+        spec.requirements, lambda name: Path(local_file(name)).absolute()
+    )
+    listed.write_text(text + "\n", encoding="utf-8")
+    return ["--target", str(target), "-r", str(listed)]
+
+
+def _run(installer: Installer, arguments: list[str], tell: Tell, locks: Sequence[int] = ()) -> None:
+    """The installer inherits `locks`: if it outlives this process, nobody writes beside it."""
+    last: deque[str] = deque(maxlen=ERROR_LINES)
+    fixed = {"PIP_ROOT_USER_ACTION": "ignore", "PIP_USER": "no", "NO_COLOR": "1"}
+    with subprocess.Popen(
+        [*installer.command, *arguments],
+        env={**installer.variables, **os.environ, **fixed},
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        pass_fds=locks,
+        errors="replace",
+    ) as process:
+        for line in filter(None, map(str.strip, process.stdout or ())):
+            last.append(line)
+            tell(line)
+    if process.returncode:
+        name, said = installer.name, "\n".join(f"  {line}" for line in last)
+        raise JobError(
+            f"{name} could not install the job's requirements (exit code {process.returncode}); "
+            f"correct them, or the settings of {name} on this machine. It said:\n{said}"
+        )
+
+
+def _warn_of_loaded(folder: Path) -> None:
+    """A library that this process has imported already stays as it is."""
+    for found in sorted(folder.glob("*.dist-info")):
+        name, _, version = found.name.removesuffix(".dist-info").rpartition("-")
+        loaded = getattr(sys.modules.get(name.lower()), "__version__", version)
+        if str(loaded) != version:
+            _print(f"warning: {name} {loaded} is loaded already, and is used instead of {version}")
+
+
+def _print(line: str) -> None:
+    if line:
+        print(f"requirements: {line}", file=sys.stderr, flush=True)

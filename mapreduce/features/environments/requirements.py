@@ -1,0 +1,167 @@
+"""Reads the libraries that a job requires, in the format of pip's requirements files.
+
+A job has the text, not the path, as workers have other files than the user. Local packages, and
+what `--find-links` and `-c` name by a relative path, are sent as side files. A line that names
+something local gets a comment with its digest, so the text changes whenever the content does.
+
+    sent line = ["--find-links " | "--constraint "] path comment
+              | name [extras] " @ file://" quoted-path [fragment] [marker] [options] comment
+"""
+
+import hashlib
+import os
+import re
+import shlex
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from pathlib import Path
+from urllib.parse import quote, unquote
+
+from mapreduce.engine.plan.specs import Task
+from mapreduce.errors import JobError
+
+Declared = str | os.PathLike[str] | Sequence[str]
+"""The path of a requirements file, or its lines."""
+
+# Compiled at their first use: every job imports this module, and few have requirements.
+_COMMENT = r"(^|\s)#.*"
+_INCLUDE = r"(?:-r\s*|--requirement[=\s]\s*)(.+)"
+_LOCAL_OPTION = r"(-f|--find-links|-c|--constraint)[=\s]\s*(?!.*\$\{)(\S+)"
+_PACKAGE = r"""(?x)
+    (?!-) (?: (?P<name>[\w.-]+) \s* (?P<extras>\[[^]]*\])? \s*@\s* )?
+    (?P<place>[^;]+? (?:\.whl|\.tar\.gz|\.zip)) (?P<later_extras>\[[^]]*\])? (?P<fragment>\#\S+)?
+    \s* (?P<rest>;.*|(?<=\s)--.*)?"""
+_FILE_URL = r"file:(?://(?:localhost)?(?=/)|(?!//))(.*)"
+_FIND_LINKS, _CONSTRAINT = "--find-links ", "--constraint "
+_SENT = (
+    rf"(?m)^(?:(?P<option>{_FIND_LINKS}|{_CONSTRAINT}|)(?P<path>/.*)"
+    r"|(?P<name>\S+ @ file://)(?P<quoted>[^\s#]+)(?P<rest>.*))(?=  # sent, sha256 )"
+)
+_PACKAGES = (".whl", ".tar.gz", ".zip")
+_PROJECT = r"-e\b.*|--editable\b.*|[./].*"
+
+
+class InstallTask(Task, frozen=True, kw_only=True):
+    """Only install the job's requirements. A worker asks this of a sandbox."""
+
+
+def read(declared: Declared) -> str:
+    """The requirements without comments, and with the files that `-r` includes. Raises `JobError`.
+
+    >>> read(["numpy==2.1  # for arrays", "", "tokenizers"])
+    'numpy==2.1\\ntokenizers'
+    """
+    try:
+        if isinstance(declared, str | os.PathLike):
+            return "\n".join(_of_file(Path(declared), ()))
+        return "\n".join(_cleaned(declared, Path(), ()))
+    except OSError as error:
+        raise JobError(
+            f"the job's requirements can't be read: {error.filename}: {error.strerror}"
+        ) from None
+
+
+def sent_files(text: str) -> list[str]:
+    """The files that a job sends for a result of `read`."""
+    return list(dict.fromkeys(map(_sent_path, re.finditer(_SENT, text))))
+
+
+def has_local_files(text: str) -> bool:
+    return " sha256 " in text
+
+
+def with_files_at(text: str, path_of: Callable[[str], str | os.PathLike[str]]) -> str:
+    """A result of `read` with the paths that its sent files, given by name, have elsewhere.
+
+    >>> print(with_files_at("--find-links /here/a.whl  # sent, sha256 1f", "/there/{}".format))
+    --find-links /there  # sent, sha256 1f
+    """
+
+    def moved(line: re.Match[str]) -> str:
+        option, path = line["option"], Path(path_of(Path(_sent_path(line)).name))
+        if line["name"]:
+            return line["name"] + quote(str(path)) + line["rest"]
+        if not option:
+            return str(path)
+        return option + shlex.quote(str(path.parent if option == _FIND_LINKS else path))
+
+    return re.sub(_SENT, moved, text)
+
+
+def _sent_path(line: re.Match[str]) -> str:
+    return line["path"] or unquote(line["quoted"])
+
+
+def _of_file(path: Path, including: tuple[Path, ...]) -> Iterator[str]:
+    if path.resolve() in including:
+        raise JobError(f"the requirements file {path} includes itself")
+    try:
+        text = path.read_text(encoding="utf-8-sig")
+    except UnicodeDecodeError:
+        raise JobError(f"the requirements file {path} is not text in UTF-8") from None
+    lines = text.replace("\\\n", " ").splitlines()
+    return _cleaned(lines, path.parent, (*including, path.resolve()))
+
+
+def _cleaned(lines: Iterable[str], folder: Path, including: tuple[Path, ...]) -> Iterator[str]:
+    for line in filter(None, (re.sub(_COMMENT, "", line).strip() for line in lines)):
+        if included := re.fullmatch(_INCLUDE, line):
+            yield from _of_file(folder / included[1], including)
+        elif (option := re.fullmatch(_LOCAL_OPTION, line)) and (name := _path(option[2], folder)):
+            yield from _local(_FIND_LINKS if "-f" in option[1] else _CONSTRAINT, folder, name)
+        elif (package := re.fullmatch(_PACKAGE, line)) and (
+            name := _path(package["place"], folder)
+        ):
+            yield _sent_package(package, (folder / name).absolute())
+        elif re.fullmatch(_PROJECT, line):
+            raise JobError(
+                f"the requirement {line!r} is a project in a folder, or editable: build a wheel "
+                "(pip wheel --no-deps FOLDER) and name that file, or send it with --module"
+            )
+        else:
+            yield line
+
+
+def _path(place: str, folder: Path) -> str:
+    """The local path for a path or a URL. "" for other URLs, and for a file: URL of something that
+    is not here, as the workers may have it."""
+    if url := re.fullmatch(_FILE_URL, place):
+        return unquote(url[1]) if (folder / unquote(url[1])).exists() else ""
+    return "" if "://" in place or "${" in place else place
+
+
+def _sent_package(line: re.Match[str], path: Path) -> str:
+    """The line for a wheel or a source archive, however it was written."""
+    is_wheel = path.suffix == ".whl"
+    if is_wheel and line[0] == line["place"]:
+        return _sent("", path)
+    in_file_name = path.name.partition("-")[0] if is_wheel else path.name.rpartition("-")[0]
+    if not (name := line["name"] or in_file_name):
+        raise JobError(f"the requirement {line[0]!r} has no name: write `NAME @ {line['place']}`")
+    extras = "".join((line["extras"] or line["later_extras"] or "").split())
+    url = f"file://{quote(str(path))}{line['fragment'] or ''}"
+    written = f"{name}{extras} @ {url} {line['rest'] or ''}".rstrip()
+    return f"{written}  # sent, sha256 {_digest(path)}"
+
+
+def _local(option: str, folder: Path, name: str) -> list[str]:
+    """The lines for an option with a path. Workers must have an absolute one themselves."""
+    path = (folder / name).absolute()
+    files = [path]
+    if option == _FIND_LINKS:
+        files = [file for file in sorted(path.glob("*")) if file.name.endswith(_PACKAGES)]
+    if files and not Path(name).is_absolute():
+        return [_sent(option, file) for file in files]
+    return [f"{option}{shlex.quote(str(path))}  # sha256 {_digest(path)}"]
+
+
+def _sent(option: str, path: Path) -> str:
+    return f"{option}{path}  # sent, sha256 {_digest(path)}"
+
+
+def _digest(path: Path) -> str:
+    """Of a file, or of the files directly in a folder."""
+    digest = hashlib.sha256()
+    for one in sorted(filter(Path.is_file, path.iterdir())) if path.is_dir() else [path]:
+        with one.open("rb") as file:
+            digest.update(os.fsencode(one.name) + hashlib.file_digest(file, "sha256").digest())
+    return digest.hexdigest()

@@ -1,0 +1,94 @@
+"""Compares the values in the modules that a task's process has imported with the program's."""
+
+import sys
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.usercode.shipping.loading import SentModule
+from mapreduce.engine.usercode.shipping.ownership import location_of
+from mapreduce.engine.usercode.shipping.stored_code import secrets_in
+from mapreduce.features.own_modules import OWN_MODULES
+from mapreduce.features.own_modules.checksums import attributes_of, checksum
+
+_NAMED = 5
+"""How many variables a warning names."""
+
+
+class Comparison:
+    """Create it when the job's code is newly loaded. It imports nothing: a module that only a
+    running task imports is compared after that task."""
+
+    def __init__(self, spec: JobSpec) -> None:
+        self._compared = spec.code.compared
+        self._secrets = secrets_in(spec.env)
+        self._waiting = dict(self._compared.checksums)
+        """Place -> checksum, for the variables whose module is not imported yet."""
+        self._different: list[str] = []
+        """The places of those that differ."""
+        self._compare()
+        for place in self._compared.assigned:
+            self._waiting.pop(place, None)
+
+    def warnings(self) -> tuple[Note, ...]:
+        """Call it at the end of a task, while the modules that this has imported are there."""
+        self._compare()
+        if not self._different:
+            return ()
+        names = ", ".join(sorted(self._different)[:_NAMED]).replace(":", ".")
+        if (more := len(self._different) - _NAMED) > 0:
+            names += f" and {more:,} more"
+        tops = {place.partition(":")[0].partition(".")[0] for place in self._different}
+        sent = ", ".join(sorted(tops & self._compared.locations.keys()))
+        text = (
+            f"tasks import your modules anew, and don't see the program's value of {names}. Give "
+            f"modules_by_value=True{sent and f', and leave {sent} out of modules='}; or, if you "
+            "have edited the module, reload it in the program."
+        )
+        return (Note(topic="warning", text=text, subject=f"{OWN_MODULES} {names}"),)
+
+    def missed(self) -> dict[str, str]:
+        """Place -> a text for the fingerprints of reuse, which changes if the warning may: a task
+        that is reused compares nothing."""
+        waiting = {place: str(checksum) for place, checksum in self._waiting.items()}
+        return waiting | dict.fromkeys(self._different, "differs")
+
+    def _compare(self) -> None:
+        for place in list(filter(_is_imported, self._waiting)):
+            if self._differs(place, self._waiting.pop(place)):
+                self._different.append(place)
+
+    def _differs(self, place: str, of_program: int) -> bool:
+        module, _, path = place.partition(":")
+        value: Any = sys.modules[module]
+        for name in path.split("."):
+            if name not in (attributes := attributes_of(value)):
+                return True
+            value = attributes[name]
+        return all(checksum(value, one) != of_program for one in self._readings())
+
+    def _readings(self) -> Iterator[Mapping[str, str]]:
+        """The texts of a value as they are, and as if the sent modules were where the program has
+        them: paths that they derive from `__file__` are no difference."""
+        yield self._secrets
+        for top, locations in self._compared.locations.items():
+            if here := top in sys.modules and location_of(sys.modules[top]):
+                for there in locations:
+                    yield self._secrets | _moved(Path(here).resolve(), there) | _moved(here, there)
+
+
+def _is_imported(place: str) -> bool:
+    module = sys.modules.get(place.partition(":")[0])
+    return module is not None and not isinstance(module, SentModule)
+
+
+def _moved(here: str | Path, there: str) -> dict[str, str]:
+    """A file and the folders above it, each with its counterpart.
+
+    >>> _moved("/run/a.zip/a.py", "/home/ann/shop/a.py")
+    {'/run/a.zip/a.py': '/home/ann/shop/a.py', '/run/a.zip': '/home/ann/shop', '/run': '/home/ann'}
+    """
+    pairs = zip((Path(here), *Path(here).parents[:-1]), (Path(there), *Path(there).parents))
+    return {str(one): str(other) for one, other in pairs}

@@ -1,0 +1,115 @@
+"""Finds in a module's file the environment variables that it reads when it is imported.
+
+A read is `environ[NAME]`, or any call whose first argument is the name, such as `getenv(NAME)` or
+the user's own `setting(NAME)`. The name is a literal, at the top level or in a function of the
+module that the top level calls.
+"""
+
+import ast
+import linecache
+import os
+import sys
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from types import ModuleType
+
+from mapreduce.engine.usercode.shipping.source_check import parsed
+
+_FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
+
+
+def warn(modules: Iterable[ModuleType], env: Mapping[str, str]) -> None:
+    """Tell of each of these modules, which travel by value, if it has read another value than
+    `env` gives."""
+    for module in modules:
+        for name in _read_otherwise(module, env):
+            is_main = module.__name__ == "__main__"
+            who = "the main program" if is_main else f"the module {module.__name__}"
+            print(
+                f"warning: {who} has read {name} here, so tasks get that value from it, and not "
+                f"the one of env=. Read the variable inside a function, or set it before the "
+                f"{'program starts' if is_main else 'import; or name the module in modules='}",
+                file=sys.stderr,
+            )
+
+
+def _read_otherwise(module: ModuleType, env: Mapping[str, str]) -> Iterator[str]:
+    """The program may have changed its environment since, so a global that is simply assigned the
+    variable tells more than `os.environ`."""
+    tree = _tree(module, env)
+    for name, value in env.items():
+        for statement in _reading(tree, name):
+            had = os.environ.get(name)
+            match statement:
+                case ast.Assign([ast.Name(target)], read) if _is_read(read, name):
+                    had = vars(module).get(target, had)
+            if str(had) != value:
+                yield name
+                break
+
+
+def derived(module: ModuleType, variables: Collection[str]) -> set[str]:
+    """The globals that the top level computes from these variables."""
+    tree = _tree(module, variables)
+    reading = [one for name in variables for one in _reading(tree, name)]
+    names: set[str] = set()
+    while new := {name for one in reading for name in _defined(one)} - names:
+        names |= new
+        reading = [one for one in tree.body if not names.isdisjoint(_used(_at_import(one)))]
+    return names
+
+
+def _tree(module: ModuleType, variables: Iterable[str]) -> ast.Module:
+    """Empty if the file names none of the variables, or is none of Python."""
+    text = "".join(linecache.getlines(vars(module).get("__file__") or ""))
+    try:
+        # The comment lines hide a coding line.
+        return parsed(f"#\n#\n{text}".encode() if any(one in text for one in variables) else b"")
+    except (SyntaxError, ValueError):
+        return parsed(b"")
+
+
+def _reading(tree: ast.Module, variable: str) -> list[ast.stmt]:
+    """The statements of the top level that read the variable."""
+    readers: set[str] = set()
+
+    def reads(nodes: Iterable[ast.AST]) -> bool:
+        return any(_is_read(one, variable) or _called(one) in readers for one in nodes)
+
+    functions = [one for one in tree.body if isinstance(one, _FUNCTIONS)]
+    while new := {one.name for one in functions if reads(ast.walk(one))} - readers:
+        readers |= new
+    return [one for one in tree.body if reads(_at_import(one))]
+
+
+def _is_read(node: ast.AST, variable: str) -> bool:
+    match node:
+        case ast.Subscript(source, ast.Constant(name), ast.Load()) if name == variable:
+            return ast.unparse(source).endswith("environ")
+        case ast.Call(_, [ast.Constant(name), *_]):
+            return name == variable
+    return False
+
+
+def _called(node: ast.AST) -> str:
+    return node.func.id if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) else ""
+
+
+def _at_import(node: ast.AST) -> Iterator[ast.AST]:
+    """The nodes outside the bodies of functions."""
+    yield node
+    is_function = isinstance(node, (*_FUNCTIONS, ast.Lambda))
+    for child in [node.args] if is_function else ast.iter_child_nodes(node):  # type: ignore[attr-defined]
+        yield from _at_import(child)
+
+
+def _used(nodes: Iterable[ast.AST]) -> Iterator[str]:
+    return (one.id for one in nodes if isinstance(one, ast.Name) and isinstance(one.ctx, ast.Load))
+
+
+def _defined(statement: ast.stmt) -> Iterator[str]:
+    if isinstance(statement, (*_FUNCTIONS, ast.ClassDef)):
+        yield statement.name
+        return
+    for node in _at_import(statement):
+        if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
+            yield node.id

@@ -1,0 +1,57 @@
+"""Takes the checksums of the program's values in the modules that tasks import anew."""
+
+import os
+import sys
+from collections.abc import Collection, Iterable, Mapping
+from pathlib import Path
+from typing import Any
+
+from mapreduce.engine.plan.specs import Compared
+from mapreduce.engine.usercode.shipping.ownership import location_of
+from mapreduce.engine.usercode.shipping.stored_code import secrets_in
+from mapreduce.features.own_modules.checksums import checksum
+from mapreduce.features.own_modules.search import Search
+
+
+def compared(
+    code: Iterable[Any], by_value: Collection[str], *, sent: Collection[str], env: Mapping[str, str]
+) -> Compared:
+    """For the variables that these functions, classes and modules reach. The modules `by_value`
+    are not imported, and the top-level modules `sent` are imported from another folder."""
+    search = Search(code, lambda module: module not in by_value)
+    secrets = secrets_in(env)  # everyone can read a checksum, and could confirm a guess by it
+    sums = {place: checksum(value, secrets, search.enter) for place, value in search.variables()}
+    modules = {place.partition(":")[0] for place in sums}
+    caches, assigned = search.caches(), search.assigned()
+    left_out = search.with_named_attributes()
+    from_env = _set_by(env, modules)
+    places = [
+        place
+        for place in sums
+        if place not in left_out
+        and _path_of(place)[-1] not in caches
+        and (place.partition(":")[0], _path_of(place)[0]) not in from_env
+    ]
+    tops = {module.partition(".")[0] for module in modules}.intersection(sent)
+    return Compared(
+        checksums={place: sums[place] for place in places},
+        assigned=tuple(place for place in places if _path_of(place)[-1] in assigned),
+        locations={top: _spellings(location_of(sys.modules[top]) or "") for top in sorted(tops)},
+    )
+
+
+def _path_of(place: str) -> list[str]:
+    return place.partition(":")[2].split(".")
+
+
+def _spellings(path: str) -> tuple[str, ...]:
+    return tuple(dict.fromkeys([path, str(Path(path).resolve())]))
+
+
+def _set_by(env: Mapping[str, str], modules: Iterable[str]) -> set[tuple[str, str]]:
+    """The modules and names of the globals to which `env` gives other values, as is its purpose."""
+    if not (others := [name for name, value in env.items() if os.environ.get(name) != value]):
+        return set()
+    from mapreduce.features.own_modules import env_reads  # few jobs need it
+
+    return {(one, name) for one in modules for name in env_reads.derived(sys.modules[one], others)}

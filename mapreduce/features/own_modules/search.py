@@ -1,0 +1,161 @@
+"""Finds the variables in the user's modules that the job's code names.
+
+The place of a variable is written like "package.module:Class.attribute".
+"""
+
+import dis
+import functools
+import sys
+from collections.abc import Callable, Iterable, Iterator
+from enum import Enum
+from types import CodeType, FunctionType, ModuleType
+from typing import Any
+
+from mapreduce.engine.usercode.shipping.imports import codes_in, imported_by
+from mapreduce.engine.usercode.shipping.ownership import is_own
+from mapreduce.features.own_modules.checksums import attributes_of
+
+_CHANGING = {"add", "append", "extend", "setdefault", "update"}
+_WITH_CONTENT = (Enum, dict, list, set, frozenset, tuple, str, bytes, int, float)
+"""Objects of their subclasses are more than their attributes."""
+
+
+class Search:
+    """Follows the names in the user's functions through the user's modules, classes and objects.
+
+    Only variables of the modules for which `is_imported` is True are found.
+    """
+
+    def __init__(self, code: Iterable[Any], is_imported: Callable[[str], bool]) -> None:
+        self._is_imported = functools.cache(is_imported)
+        self._names: set[str] = set()
+        self._functions: list[FunctionType] = []
+        self._methods: set[FunctionType] = set()
+        self._entered: dict[int, object] = {}
+        self._owners: dict[str, Any] = {}
+        """The modules, classes and objects whose attributes count, by their places."""
+        self._found: set[str] = set()
+        for one in code:
+            self.enter(one)
+            if not isinstance(one, ModuleType) and self._has_imported(one.__module__):
+                self.enter(sys.modules[one.__module__])  # its pickle has only this name
+                self._names.update(getattr(one, "__qualname__", "").split("."))
+
+    def _has_imported(self, module: object) -> bool:
+        is_module = isinstance(module, str) and sys.modules.get(module) is not None
+        return is_module and self._is_imported(module) and is_own(str(module))
+
+    def enter(self, value: Any, place: str = "") -> None:
+        """Follow a value too."""
+        if id(value) in self._entered:
+            return
+        self._entered[id(value)] = value
+        kind = type(value)
+        if issubclass(kind, ModuleType):
+            if self._has_imported(name := attributes_of(value).get("__name__")):
+                self._owners[f"{name}:"] = value
+        elif kind is FunctionType:
+            self._enter_function(value)
+        elif issubclass(kind, type):
+            self._enter_class(value)
+        elif kind in (classmethod, staticmethod, property, functools.cached_property):
+            self.enter(_function_in(value))
+        elif "__wrapped__" in attributes_of(value):
+            self.enter(value.__wrapped__)
+        elif place and not issubclass(kind, _WITH_CONTENT) and self._has_attributes(kind):
+            self._owners[f"{place}."] = value
+            self.enter(kind)
+
+    def _has_attributes(self, kind: type) -> bool:
+        return self._has_imported(kind.__module__) or kind.__name__.endswith("Namespace")
+
+    def _enter_function(self, function: FunctionType) -> None:
+        self.enter(vars(function).get("__wrapped__"))
+        module = function.__globals__.get("__name__", "")
+        if not is_own(module):
+            return
+        self._functions.append(function)
+        for code in codes_in(function.__code__):
+            self._names.update(code.co_names)
+            if "getattr" in code.co_names:
+                self._names.update(text for text in code.co_consts if isinstance(text, str))
+        for name in (module, *imported_by(function)):
+            self.enter(sys.modules.get(name))
+
+    def _enter_class(self, kind: type) -> None:
+        if not self._has_imported(kind.__module__):
+            return
+        if "<locals>" not in kind.__qualname__ and not issubclass(kind, Enum):
+            self._owners[f"{kind.__module__}:{kind.__qualname__}."] = kind
+        parts = list(vars(kind).values())
+        self._methods.update(one for one in map(_function_in, parts) if type(one) is FunctionType)
+        for part in (*parts, *kind.__bases__):
+            self.enter(part)
+
+    def variables(self) -> Iterator[tuple[str, Any]]:
+        """The place and value of each attribute that the functions name, once. The caller may
+        `enter` the code in a value before it takes the next."""
+        while new := [one for one in self._named() if one[0] not in self._found]:
+            for place, value in new:
+                self._found.add(place)
+                self.enter(value, place)
+                yield place, value
+
+    def _named(self) -> Iterator[tuple[str, Any]]:
+        for prefix, owner in self._owners.items():
+            attributes = attributes_of(owner)
+            for name in sorted(attributes.keys() & self._names):
+                if not (name.startswith("__") or _comes_with_use(owner, name, attributes[name])):
+                    yield prefix + name, attributes[name]
+
+    # After `variables` ---------------------------------------------------------------------------
+
+    def with_named_attributes(self) -> set[str]:
+        """The places of the objects of which single attributes were found."""
+        return {place.rpartition(".")[0] for place in self._found}
+
+    def caches(self) -> set[str]:
+        """The names of the job's own caches and counters, which tasks need not share with the
+        program. A method that no code names may be one that only the program calls."""
+        called = (f for f in self._functions if f not in self._methods or f.__name__ in self._names)
+        return {name for one in called for name in _written_by(one.__code__)}
+
+    def assigned(self) -> set[str]:
+        """The names of all that running tasks may change, as far as their code shows it."""
+        codes = [one.__code__ for one in self._functions if one.__name__ != "__init__"]
+        return {name for code in codes for name in _written_by(code) | _attributes_set_by(code)}
+
+
+def _function_in(method: Any) -> Any:
+    inner = {property: "fget", functools.cached_property: "func"}.get(type(method), "__func__")
+    is_wrapped = type(method) in (classmethod, staticmethod, property, functools.cached_property)
+    return getattr(method, inner) if is_wrapped else method
+
+
+def _comes_with_use(owner: Any, name: str, value: Any) -> bool:
+    """True for the part of a package, which its import adds, and for a cached property."""
+    if issubclass(type(owner), ModuleType):
+        return sys.modules.get(f"{owner.__name__}.{name}", owner) is value
+    return any(
+        type(vars(one).get(name)) is functools.cached_property for one in type(owner).__mro__
+    )
+
+
+@functools.lru_cache(maxsize=4096)
+def _written_by(function: CodeType) -> set[str]:
+    """The globals that it assigns to, and the names in `a.b[key] = value` or `a.b.append(value)`.
+    These begin at the same column as the whole expression."""
+    steps = [(one, one.positions and one.positions[::2]) for one in _instructions(function)]
+    named = [(one, start) for one, start in steps if one.opcode in dis.hasname]
+    changes = {start for one, start in steps if one.opname == "STORE_SUBSCR"}
+    changes.update(start for one, start in named if one.argval in _CHANGING)
+    return {one.argval for one, start in named if start in changes or one.opname == "STORE_GLOBAL"}
+
+
+@functools.lru_cache(maxsize=4096)
+def _attributes_set_by(function: CodeType) -> set[str]:
+    return {one.argval for one in _instructions(function) if one.opname == "STORE_ATTR"}
+
+
+def _instructions(function: CodeType) -> Iterator[dis.Instruction]:
+    return (one for code in codes_in(function) for one in dis.get_instructions(code))

@@ -1,0 +1,178 @@
+"""Makes the summary of a run from what the features have put into the results of its tasks."""
+
+import itertools
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+import msgspec
+from msgspec.structs import asdict, replace
+
+from mapreduce.data.outputs import is_main
+from mapreduce.engine.plan import notes
+from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.runs.hooks import Reporter
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.runs.subjob import Subjob, SubjobResult
+from mapreduce.engine.scheduling import usage
+from mapreduce.engine.scheduling.status import JobStatus, StageStatus
+from mapreduce.engine.usercode.current import REJECTED_COUNTER
+from mapreduce.features.diagnostics import isolation_cost, profiles, stragglers
+from mapreduce.features.environments import library_versions
+from mapreduce.features.outcomes import FullResult, HotLine
+from mapreduce.features.report.summary import (
+    ABSENT,
+    SkippedRecord,
+    StageSummary,
+    StepSummary,
+    Summary,
+)
+from mapreduce.features.reuse.report import savings
+
+SKIPPED_LISTED = 1000
+"""At most this many skipped records are listed. All are counted."""
+
+
+class FullSubjobResult(SubjobResult, frozen=True, kw_only=True):
+    """With the subjob's share of the summary. Decode stored results as this class, or these fields
+    are lost."""
+
+    summary: StepSummary = StepSummary()
+    skipped: tuple[SkippedRecord, ...] = ()
+    notes: tuple[Note, ...] = ()
+    profile: tuple[HotLine, ...] = ()
+
+
+class FullReporter(Reporter):
+    def subjob_result(self, run: Run, subjob: Subjob) -> FullSubjobResult:
+        return replace(_share(run, subjob), **asdict(subjob.as_result()))
+
+    def summary(self, run: Run, seconds: float) -> Any:
+        summary = summarise(run, seconds)
+        said = [*_all_rejected(run, summary.counters), *summary.notes]
+        return msgspec.to_builtins(replace(summary, notes=said))
+
+
+def _all_rejected(run: Run, counters: Mapping[str, int]) -> Iterator[Note]:
+    """A warning for a load that was to add or replace rows, and has only rejected some."""
+    rejected = {name: n for name, n in counters.items() if name.startswith(REJECTED_COUNTER)}
+    parts = run.output_parts() if rejected else ()
+    has_rows = any(part.records for part in parts if is_main(part.name))
+    if rejected and run.spec.changes_output and not has_rows:
+        reason = max(rejected, key=rejected.__getitem__).removeprefix(REJECTED_COUNTER)
+        text = (
+            f"the job has written no row to {run.spec.output}, and has rejected "
+            f"{sum(rejected.values()):,}, mostly for {reason!r}: rejects=True keeps them"
+        )
+        yield Note(topic="warning", text=text)
+
+
+def summarise(run: Run, seconds: float = 0.0) -> Summary:
+    """The summary of all that has finished, as if the run had succeeded after `seconds`."""
+    shares = {subjob: _share(run, subjob) for subjob in run.subjobs.values()}
+    begun = (one.step for one in shares if not one.sampling and (one.is_scheduled or one.result))
+    steps = [_step(StageStatus(), StageStatus(), ())] * (max(begun, default=-1) + 1)
+    for subjob, share in shares.items():
+        if subjob.step < len(steps):
+            stages = {name: one for name, one in share.summary.stages.items() if one is not ABSENT}
+            steps[subjob.step] = replace(steps[subjob.step], **stages)
+    said = [*run.driver_notes, *(note for share in shares.values() for note in share.notes)]
+    return Summary(
+        job=run.spec.name,
+        state="succeeded",
+        seconds=round(seconds, 3),
+        steps=steps,
+        counters=run.counters(),
+        skipped=[one for share in shares.values() for one in share.skipped][:SKIPPED_LISTED],
+        notes=list(notes.distinct(sorted(said, key=lambda note: note.step))),
+        profile=list(profiles.merged(line for share in shares.values() for line in share.profile)),
+    )
+
+
+def _share(run: Run, subjob: Subjob) -> FullSubjobResult:
+    """What the winning attempts of a subjob add to the summary so far."""
+    if subjob.result:
+        assert isinstance(subjob.result, FullSubjobResult)
+        return subjob.result
+    if not subjob.is_scheduled:
+        return FullSubjobResult()
+    status, results = subjob.status(), subjob.results()
+    summary = _step(status.map, status.reduce, results, run.spec.reuses)
+    if subjob.sampling:
+        heavy = [key for result in results for key in result.heavy_keys]
+        summary = StepSummary(sample=replace(summary.map, usage=_used(results), heavy_keys=heavy))
+    skipped = (
+        SkippedRecord(subjob.step + 1, one.input, one.position, one.error)
+        for result in (() if subjob.sampling else results)
+        for one in result.skipped
+    )
+    return FullSubjobResult(
+        summary=summary,
+        skipped=tuple(itertools.islice(skipped, SKIPPED_LISTED)),
+        notes=_notes(run, subjob, status, results),
+        profile=profiles.merged(line for result in results for line in result.profile),
+    )
+
+
+def _step(
+    maps: StageStatus, reduces: StageStatus, results: Sequence[FullResult], reuses: bool = False
+) -> StepSummary:
+    cores = Counter(one.shuffle_core for one in results if one.shuffle_core and reduces.total)
+    return StepSummary(
+        _stage(maps, results[: maps.done], reuses),
+        replace(_stage(reduces, results[maps.done :], reuses), shuffle=dict(cores)),
+    )
+
+
+def _stage(tasks: StageStatus, results: Sequence[FullResult], reuses: bool) -> StageSummary:
+    stage = StageSummary(
+        tasks=tasks.total,
+        seconds=round(tasks.seconds or 0.0, 3),
+        failed_attempts=tasks.failed_attempts,
+        lost_attempts=tasks.lost_attempts,
+        localities=tasks.localities,
+        usage=_used(results),
+    )
+    return replace(stage, **savings(results)._asdict()) if reuses else stage
+
+
+def _used(results: Sequence[FullResult]) -> usage.Usage:
+    return usage.total(result.usage for result in results if not result.reused_as)
+
+
+def _notes(
+    run: Run, subjob: Subjob, status: JobStatus, results: Sequence[FullResult]
+) -> tuple[Note, ...]:
+    """What the attempts have to say, and what follows from their results together."""
+    said = [note for result in results for note in result.notes if not _is_shared(note)]
+    said += _shared_notes(subjob, results)
+    said += isolation_cost.notes(results)
+    said += library_versions.notes([result for result in results if not result.reused_as])
+    if not subjob.sampling and len(results) == len(subjob.layout.splits) + subjob.reducers:
+        inputs = run.inputs(subjob.step)
+        said += stragglers.notes(subjob.layout.splits, results, _seconds(status), inputs)
+    said += subjob.hook_notes(subjob)
+    return tuple(replace(note, step=subjob.step + 1) for note in notes.distinct(said))
+
+
+def _is_shared(note: Note) -> bool:
+    return note.subject.startswith(notes.SHARED)
+
+
+def _shared_notes(subjob: Subjob, results: Sequence[FullResult]) -> list[Note]:
+    """Those that all map tasks with records of one input have."""
+    by_input: dict[int, list[Note]] = {}
+    is_complete = not subjob.sampling and len(results) >= len(subjob.layout.splits)
+    for split, result in zip(subjob.layout.splits if is_complete else (), results):
+        if result.counters.get("map_input_records"):
+            own = list(filter(_is_shared, result.notes))
+            index = split.slices[0].input if split.slices else 0  # a reused step has no slices
+            by_input[index] = [note for note in by_input.get(index, own) if note in own]
+    return [note for own in by_input.values() for note in own]
+
+
+def _seconds(status: JobStatus) -> float:
+    """From the start of a subjob to the end of its last task."""
+    assert status.started_at is not None
+    ends = (stage.ended_at or status.started_at for stage in (status.map, status.reduce))
+    return max(ends) - status.started_at

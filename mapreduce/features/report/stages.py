@@ -1,0 +1,67 @@
+"""The stages of a job by the names that users see, each with its tasks counted."""
+
+from mapreduce.engine.scheduling.status import JobStatus, StageStatus
+from mapreduce.features.report.record import JobRecord, StepRecord
+from mapreduce.features.report.summary import StageSummary
+
+VERIFY = "verify"
+"""The master's check of reused output. It counts MiB in the place of tasks."""
+KEYS = "keys"
+"""The commit of an output keys:PREFIX. It counts pairs."""
+
+
+def current(job: JobStatus | JobRecord) -> dict[str, StageStatus]:
+    """The stages with tasks of the current step, and of those beside it."""
+    steps: list[JobStatus | JobRecord | StepRecord] = [job, *job.parallel]
+    found: dict[str, StageStatus] = {}
+    for step in steps:
+        own = {"sample": step.map} if step.sampling else {"map": step.map, "reduce": step.reduce}
+        found |= {_name(name, step.step, job.steps): one for name, one in own.items() if one.total}
+    return found
+
+
+def in_progress(job: JobStatus | JobRecord) -> dict[str, StageStatus]:
+    """The `current` stages, after `VERIFY` and before `KEYS` if the job has those."""
+    done_mib, total_mib = (size_bytes >> 20 for size_bytes in job.verified_bytes)
+    return _counted(VERIFY, done_mib, total_mib) | current(job) | _counted(KEYS, *job.written_keys)
+
+
+def so_far(record: JobRecord) -> dict[str, StageStatus]:
+    """The stages that have ended, and those `in_progress`, which replace their summaries."""
+    now = in_progress(record)
+    first = {name: one for name, one in now.items() if name == VERIFY}
+    past = {name: _ended(one) for name, one in summaries(record, record.step).items()}
+    return first | past | now
+
+
+def summaries(record: JobRecord, steps: int | None = None) -> dict[str, StageSummary]:
+    """Those of the stages with tasks, in all steps or in the first `steps`."""
+    return {
+        _name(name, number, record.steps): stage
+        for number, step in enumerate(record.told[:steps], 1)
+        for name, stage in step.stages.items()
+        if stage.tasks
+    }
+
+
+def _ended(stage: StageSummary) -> StageStatus:
+    return StageStatus(
+        total=stage.tasks,
+        done=stage.tasks,
+        seconds=stage.seconds,
+        failed_attempts=stage.failed_attempts,
+        lost_attempts=stage.lost_attempts,
+        localities=stage.localities,
+    )
+
+
+def _counted(name: str, done: int, total: int) -> dict[str, StageStatus]:
+    return {name: StageStatus(done=done, total=total)} if total else {}
+
+
+def _name(stage: str, step: int, steps: int) -> str:
+    """
+    >>> _name("map", 2, 5), _name("map", 1, 1)
+    ('2/5 map', 'map')
+    """
+    return f"{step}/{steps} {stage}" if steps > 1 else stage

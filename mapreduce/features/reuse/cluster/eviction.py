@@ -1,0 +1,157 @@
+"""Lists the cache, removes entries, and deletes the pieces that nothing names any more.
+
+An entry stays while the run that saved it, or one that uses it, is running. Any master may do this
+at any time, also one that no longer leads: see `StoreCache._use`.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import NamedTuple
+
+import msgspec
+
+from dynamo.files.catalog import calls, jobs
+from dynamo.store import Store
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.runs import piece_deletion
+from mapreduce.features.reuse.cluster import entries
+from mapreduce.features.reuse.cluster.entries import ENTRIES, RUNS, USES, CacheEntry, Limits, Use
+
+
+class Usage(msgspec.Struct, frozen=True):
+    """What the runs of one job have saved."""
+
+    job: str
+    owner: str
+    entries: int
+    size_bytes: int
+    used_at: float
+    in_use: bool
+    """True if a running job needs some of them."""
+
+
+class Cleared(msgspec.Struct, frozen=True):
+    """What was removed, and how many entries stay because running jobs need them."""
+
+    entries: int = 0
+    size_bytes: int = 0
+    in_use: int = 0
+
+
+class _Contents(NamedTuple):
+    entries: dict[str, CacheEntry]
+    """By key, without their contents."""
+    in_use: set[str]
+    """Keys of entries."""
+    garbage: list[str]
+    """The keys of damaged entries, and of the uses of runs that have ended."""
+
+
+def usage(store: Store) -> list[Usage]:
+    """By job, the one that was used last first."""
+    contents = _read(store)
+    by_job: dict[tuple[str, str], dict[str, CacheEntry]] = {}
+    for key, entry in contents.entries.items():
+        by_job.setdefault((entries.job_of(entry.run), entry.owner), {})[key] = entry
+    listed = (
+        Usage(
+            *job_and_owner,
+            entries=len(own),
+            size_bytes=_size_bytes(own.values()),
+            used_at=max(entry.used_at for entry in own.values()),
+            in_use=not contents.in_use.isdisjoint(own),
+        )
+        for job_and_owner, own in by_job.items()
+    )
+    return sorted(listed, key=lambda one: -one.used_at)
+
+
+def clear(store: Store, chosen: Callable[[CacheEntry], bool]) -> Cleared:
+    """Remove the `chosen` entries, unless they are in use."""
+    contents = _read(store)
+    found = {key: entry for key, entry in contents.entries.items() if chosen(entry)}
+    removed = {key: entry for key, entry in found.items() if key not in contents.in_use}
+    _remove(store, [*removed, *contents.garbage])
+    return Cleared(len(removed), _size_bytes(removed.values()), len(found) - len(removed))
+
+
+def forget_job(store: Store, job: str, *, only_unasked: bool = False) -> None:
+    """Remove what the runs of a job have saved; with `only_unasked`, what they have kept because
+    they failed."""
+
+    def is_chosen(entry: CacheEntry) -> bool:
+        return entries.job_of(entry.run) == job and (entry.ttl_s is not None or not only_unasked)
+
+    if any(store.list(f"{RUNS}{job}-", limit=1)):
+        clear(store, is_chosen)
+
+
+def evict(store: Store, limits: Limits, now: float) -> None:
+    """Remove the entries that are too old, and then those used longest ago until the rest fits."""
+    contents = _read(store)
+    excess_bytes = _size_bytes(contents.entries.values()) - limits.size_bytes
+    unused = [(key, one) for key, one in contents.entries.items() if key not in contents.in_use]
+    unused.sort(key=lambda item: (not item[1].is_expired(limits, now), item[1].used_at))
+    evicted = []
+    for key, entry in unused:
+        if excess_bytes <= 0 and not entry.is_expired(limits, now):
+            break
+        evicted.append(key)
+        excess_bytes -= entry.size_bytes
+    _remove(store, [*evicted, *contents.garbage])
+
+
+def _read(store: Store) -> _Contents:
+    keys = list(store.list(ENTRIES))
+    found = _heads(store, keys)
+    uses = _uses(store)
+    running = _running(store, {one.run for one in found.values()} | {u.run for u in uses.values()})
+    in_use = {key for key, entry in found.items() if entry.run in running}
+    in_use.update(key for use in uses.values() if use.run in running for key in use.keys)
+    garbage = [key for key in keys if key not in found]
+    garbage += [key for key, use in uses.items() if use.run not in running]
+    return _Contents(found, in_use, garbage)
+
+
+def _remove(store: Store, keys: Iterable[str]) -> None:
+    """Delete entries and uses, and then the unnamed pieces of runs that have ended.
+
+    A piece is named by its run, then by an entry, then by a use. They are read in this order, so a
+    name that passes from one to the next is not missed.
+    """
+    _delete(store, keys)
+    runs = {key.removeprefix(RUNS) for key in store.list(RUNS)}
+    ended = runs - _running(store, runs)
+    kept = _heads(store, store.list(ENTRIES))
+    named = {entry.origin for entry in kept.values()}
+    named.update(origin for use in _uses(store).values() for origin in use.origins)
+    with_entries = {entry.run for entry in kept.values()}
+    for run in sorted(ended):
+        blocks = list(store.list(store_keys.pieces(run)))
+        unnamed = (key for key in blocks if store_keys.origin_of(key) not in named)
+        piece_deletion.delete(store, unnamed)
+        if run not in with_entries and not (
+            blocks and any(store.list(store_keys.pieces(run), limit=1))
+        ):
+            store.delete(RUNS + run)
+
+
+def _heads(store: Store, keys: Iterable[str]) -> dict[str, CacheEntry]:
+    found = entries.read(store, keys, CacheEntry)
+    return {key: msgspec.structs.replace(entry, content=b"") for key, entry in found}
+
+
+def _uses(store: Store) -> Mapping[str, Use]:
+    return dict(entries.read(store, store.list(USES), Use))
+
+
+def _running(store: Store, runs: set[str]) -> set[str]:
+    return jobs.running(store, runs, calls.majority(store))
+
+
+def _delete(store: Store, keys: Iterable[str]) -> None:
+    for batch in calls.in_batches(keys):
+        store.multi_delete(batch)
+
+
+def _size_bytes(found: Iterable[CacheEntry]) -> int:
+    return sum(entry.size_bytes for entry in found)

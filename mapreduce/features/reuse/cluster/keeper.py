@@ -1,0 +1,79 @@
+"""Keeps the cluster's cache (`mapreduce.features.reuse.cluster`) within its limits, during one
+term."""
+
+import logging
+import time
+from collections.abc import Callable, Sequence
+from fnmatch import fnmatchcase
+from typing import Any, ParamSpec, Protocol, TypeVar
+
+import gevent
+from gevent.event import Event
+
+from dynamo.errors import DynamoError
+from dynamo.store import Store
+from mapreduce.features.reuse.cluster import eviction
+from mapreduce.features.reuse.cluster.entries import RUNS, CacheEntry, Limits, job_of
+from mapreduce.features.reuse.cluster.eviction import Cleared
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+log = logging.getLogger("mapreduce.master")
+
+ROUND_S = 600.0
+FIRST_ROUND_S = 20.0
+"""A new leader first continues the jobs."""
+TIME_SHARE = 0.05
+"""A round reads all entries. Rounds take at most this part of the time."""
+
+
+class Threads(Protocol):
+    """See `mapreduce.cluster.master.threads`."""
+
+    def call(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T: ...
+
+
+class CacheKeeper:
+    """Evicts from time to time, and after each run that has used the cache. Used in the hub."""
+
+    def __init__(self, store: Store, threads: Threads, limits: Limits) -> None:
+        self.limits = limits
+        self._store = store
+        self._threads = threads
+        self._is_due = Event()
+
+    def evict_soon(self) -> None:
+        self._is_due.set()
+
+    def usage(self) -> dict[str, Any]:
+        return {
+            "limit_bytes": self.limits.size_bytes,
+            "limit_age_s": self.limits.age_s,
+            "jobs": self._threads.call(eviction.usage, self._store),
+        }
+
+    def clear(self, patterns: Sequence[str], owner: str | None) -> Cleared:
+        """Remove what the jobs with matching names have saved; with `owner`, only that person's."""
+
+        def is_chosen(entry: CacheEntry) -> bool:
+            matches = any(fnmatchcase(job_of(entry.run), pattern) for pattern in patterns)
+            return matches and owner in (None, entry.owner)
+
+        return self._threads.call(eviction.clear, self._store, is_chosen)
+
+    def run(self) -> None:
+        self._is_due.wait(FIRST_ROUND_S)
+        while True:
+            self._is_due.clear()
+            began_at = time.monotonic()
+            self._threads.call(self._evict)
+            gevent.sleep(min(ROUND_S, (time.monotonic() - began_at) / TIME_SHARE))
+            self._is_due.wait(ROUND_S)
+
+    def _evict(self) -> None:
+        try:
+            if any(self._store.list(RUNS, limit=1)):
+                eviction.evict(self._store, self.limits, time.time())
+        except (DynamoError, OSError) as error:
+            log.warning("can't evict from the cache, retrying later: %s", error)

@@ -1,0 +1,222 @@
+"""The cache as one run sees it: see `mapreduce.features.reuse.contract`."""
+
+import threading
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cache
+
+import msgspec
+from msgspec.structs import replace
+
+from dynamo import files
+from dynamo.errors import UNDECODABLE, CorruptData
+from dynamo.files import Manifest
+from dynamo.files.catalog import calls, contents, sharing
+from dynamo.store import Store
+from mapreduce.data.locations import is_url
+from mapreduce.data.outputs import Part, is_main
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.runs.run import Run
+from mapreduce.features.outcomes import FullResult
+from mapreduce.features.reuse.cluster import entries
+from mapreduce.features.reuse.cluster.entries import CacheEntry, Limits, Use
+from mapreduce.features.reuse.contract import Finished, Wanted
+
+
+class StoreCache:
+    """The entries of the owner of `run`. `clock` returns seconds since 1970."""
+
+    def __init__(
+        self, store: Store, run: Run, limits: Limits, clock: Callable[[], float] = time.time
+    ) -> None:
+        self._store = store
+        self._run = run
+        self._limits = limits
+        self._clock = clock
+        self._room_bytes = limits.size_bytes
+        """A run that saved more than this would only evict its own entries."""
+        self._progress_lock = threading.Lock()
+        """Steps that run side by side restore their tasks in a thread each."""
+        self.has_written = False
+
+    # Results of tasks ----------------------------------------------------------------------------
+
+    def find(self, fingerprints: Iterable[str]) -> dict[str, FullResult]:
+        results = {one: _result(entry) for one, entry in self._entries(fingerprints).items()}
+        return {one: result for one, result in results.items() if result}
+
+    def restore(self, wanted: Sequence[Wanted]) -> list[FullResult | None]:
+        found = self._use(self._entries(one.fingerprint for one in wanted))
+        listed = cache(lambda prefix: set(self._store.list(prefix)))
+        results = [
+            self._present(one, found[one.fingerprint], listed) if one.fingerprint in found else None
+            for one in wanted
+        ]
+        self._count(total=sum(part.size_bytes for one in results if one for part in one.parts))
+        return [one if one and self._are_intact(one.parts) else None for one in results]
+
+    def _present(
+        self, wanted: Wanted, entry: CacheEntry, listed: Callable[[str], set[str]]
+    ) -> FullResult | None:
+        """What is wanted of an entry, if its pieces exist. `listed` returns keys by prefix."""
+        if (result := _result(entry)) is None:
+            return None
+        has_pieces = wanted.with_pieces and result.pieces
+        pieces = replace(result.map_output, origin=entry.origin) if has_pieces else ()
+        parts = [part for part in result.parts if wanted.with_main_part or not is_main(part.name)]
+        blocks = [key for piece in pieces for key in store_keys.block_keys("", piece)]
+        writer = store_keys.run_of(entry.origin.partition(":")[0])
+        is_usable = self._are_in_store(wanted.attempt.task.job, parts) and (
+            not blocks or listed(store_keys.pieces(writer)).issuperset(blocks)
+        )
+        return replace(result, pieces=pieces, parts=tuple(parts)) if is_usable else None
+
+    def _are_intact(self, parts: Sequence[Part]) -> bool:
+        """True if the chunks have what the task wrote: every user can overwrite them. This reads
+        all of the parts, but gives up when the run is killed."""
+        left_bytes = sum(part.size_bytes for part in parts)
+        try:
+            for manifest in map(_manifest, parts):
+                for block in files.read_range(self._store, manifest, 0, manifest.size_bytes):
+                    if self._run.ending or not manifest.is_sealed:
+                        return False
+                    left_bytes -= len(block)
+                    self._count(done=len(block))
+        except CorruptData:
+            return False
+        finally:
+            self._count(done=left_bytes)
+        return True
+
+    def _count(self, done: int = 0, total: int = 0) -> None:
+        """Add bytes to the progress that the run's users see."""
+        with self._progress_lock:
+            done_before, total_before = self._run.verified_bytes
+            self._run.verified_bytes = done_before + done, total_before + total
+
+    def save(self, finished: Sequence[Finished], ttl_s: float | None = None) -> int:
+        new: dict[str, CacheEntry] = {}
+        manifests: list[Manifest] = []
+        for fingerprint, attempt, result, *_ in finished:
+            size_bytes = _size_bytes(result)
+            fits = size_bytes <= self._room_bytes
+            if not (fits and self._are_in_store(attempt.task.job, result.parts)):
+                continue
+            self._room_bytes -= size_bytes
+            own = list(map(_manifest, result.parts))
+            entry = self._entry(msgspec.msgpack.encode(result), own, size_bytes, ttl_s)
+            if any(not piece.attached for piece in result.pieces):
+                origin = store_keys.origin(attempt.task.job, attempt.task.index, attempt.number)
+                entry = replace(entry, origin=result.map_output.origin or origin)
+            new[fingerprint] = entry
+            manifests += own
+        self._add(new, manifests)
+        return len(new)
+
+    def _are_in_store(self, subjob: str, parts: Iterable[Part]) -> bool:
+        """False for parts of an output at a URL, which its commit moves."""
+        is_last = subjob == self._run.last.name
+        return not is_url(self._run.spec.output) or not any(
+            is_last or not is_main(part.name) for part in parts
+        )
+
+    # Records -------------------------------------------------------------------------------------
+
+    def read_record(self, key: str) -> bytes | None:
+        entry = self._entries([key]).get(key)
+        if entry is None:
+            return None
+        try:
+            manifest = msgspec.msgpack.decode(entry.content, type=Manifest)
+            return b"".join(files.read_range(self._store, manifest, 0, manifest.size_bytes))
+        except (CorruptData, *UNDECODABLE):
+            return None
+
+    def write_record(self, key: str, value: bytes, ttl_s: float | None = None) -> None:
+        with files.Writer(self._store, owner=self._run.id) as writer:
+            writer.write(value)
+        content = msgspec.msgpack.encode(writer.manifest)
+        entry = self._entry(content, [writer.manifest], len(value), ttl_s)
+        self._add({key: entry}, [writer.manifest])
+
+    # Entries -------------------------------------------------------------------------------------
+
+    def _entry(
+        self, content: bytes, manifests: list[Manifest], size_bytes: int, ttl_s: float | None
+    ) -> CacheEntry:
+        return CacheEntry(
+            run=self._run.id,
+            owner=self._run.spec.owner,
+            used_at=self._clock(),
+            ttl_s=ttl_s,
+            size_bytes=size_bytes + len(content),
+            uploads=tuple(sorted(contents.uploads(self._store, manifests))),
+            content=content,
+        )
+
+    def _entries(self, fingerprints: Iterable[str]) -> dict[str, CacheEntry]:
+        wanted = {self._key(one): one for one in fingerprints}
+        return {
+            wanted[key]: entry
+            for key, entry in entries.read(self._store, wanted, CacheEntry)
+            if not entry.is_expired(self._limits, self._clock())
+        }
+
+    def _add(self, new: Mapping[str, CacheEntry], manifests: Sequence[Manifest]) -> None:
+        """The marks keep the run's cleanup, and a purge of its output, from deleting the chunks."""
+        if new:
+            self._register()
+            sharing.mark(self._store, manifests)
+            self._put(new)
+
+    def _use(self, found: Mapping[str, CacheEntry]) -> dict[str, CacheEntry]:
+        """Protect what the entries name until the run has ended. Returns those that are protected.
+
+        This writes the use and then reads the entry; eviction deletes the entry and then reads the
+        uses. So one of the two sees the other.
+        """
+        if not found:
+            return {}
+        self._register()
+        for batch in calls.in_batches(found):
+            origins = [found[one].origin for one in batch]
+            uploads = [upload for one in batch for upload in found[one].uploads]
+            use = Use(self._run.id, list(map(self._key, batch)), origins, uploads)
+            self._store.put(entries.new_use_key(self._run.id), msgspec.msgpack.encode(use))
+        now = self._clock()
+        renewed = {
+            one: replace(entry, used_at=now, ttl_s=None)
+            for one, entry in self._entries(found).items()
+            if (entry.run, entry.content) == (found[one].run, found[one].content)
+        }
+        self._put(renewed)
+        return renewed
+
+    def _register(self) -> None:
+        if not self.has_written:
+            self._store.put(entries.RUNS + self._run.id, b"")
+            self.has_written = True
+
+    def _put(self, new: Mapping[str, CacheEntry]) -> None:
+        for batch in calls.in_batches(new):
+            self._store.multi_put({self._key(k): msgspec.msgpack.encode(new[k]) for k in batch})
+
+    def _key(self, fingerprint: str) -> str:
+        return entries.entry_key(self._run.spec.owner, fingerprint)
+
+
+def _result(entry: CacheEntry) -> FullResult | None:
+    try:
+        return msgspec.msgpack.decode(entry.content, type=FullResult)
+    except UNDECODABLE:
+        return None
+
+
+def _size_bytes(result: FullResult) -> int:
+    """A piece knows only its size before compression; the counter has what was stored."""
+    pieces = result.counters.get("shuffle_bytes") or sum(one.size_bytes for one in result.pieces)
+    return (pieces if result.pieces else 0) + sum(part.size_bytes for part in result.parts)
+
+
+def _manifest(part: Part) -> Manifest:
+    return msgspec.msgpack.decode(part.token, type=Manifest)

@@ -1,0 +1,76 @@
+"""`depends_on`: the paths and values that a job declares, because reuse can't see them.
+
+A path counts twice: as the program sees it that starts the job, and as its tasks do.
+"""
+
+import glob
+import hashlib
+import os
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from types import FunctionType, MethodType
+from typing import Any
+
+from mapreduce.engine.plan.specs import Dependency
+from mapreduce.errors import JobError
+from mapreduce.features.reuse.code import files, named
+from mapreduce.features.reuse.code.values import Digests
+
+
+def of(given: Any) -> tuple[Dependency, ...]:
+    """The dependencies as they are now. `given` is one, or a list or a dict of them."""
+    if not isinstance(given, Mapping):
+        listed = given if isinstance(given, list | tuple) else [given]
+        given = {f"number {number}": one for number, one in enumerate(listed, 1)}
+    return tuple(_dependency(str(name), value) for name, value in given.items())
+
+
+def _dependency(name: str, value: Any) -> Dependency:
+    """A text is a path too if there is such a file, or if it is absolute. Others are not stored."""
+    if not isinstance(value, str | os.PathLike):
+        return Dependency(name, _digest(name, value))
+    text = os.fsdecode(value)
+    here = version(text) if text.isprintable() else ""
+    is_path = here or text.startswith("/") or not isinstance(value, str)
+    path = str.__str__(text) if is_path and text.isprintable() else ""
+    return Dependency(path or name, f"{_digest(name, text)} {here}", path)
+
+
+def _digest(name: str, value: Any) -> str:
+    if isinstance(value, FunctionType | MethodType):
+        raise JobError(f"depends_on has the function {value.__name__}: give its result")
+    try:
+        return Digests(_name_of).of("", value)
+    except Exception as error:  # an object's own methods may raise any error
+        raise JobError(
+            f"{name} of depends_on can't be compared with an earlier run ({error}): give a path, "
+            "or plain data such as a version"
+        ) from error
+
+
+def _name_of(code: Any) -> str:
+    return f"{getattr(code, '__module__', '')}:{getattr(code, '__qualname__', code.__name__)}"
+
+
+def version(path: str) -> str:
+    """Of a file, of all files below a folder, or of those that match a pattern; "" if there are
+    none here. They are compared as other files that tasks read (`files.version`)."""
+    path = os.path.expanduser(path)  # noqa: PTH111 - it raises nothing
+    tops = [path] if os.path.lexists(path) else glob.glob(path, recursive=True)  # noqa: PTH207
+    found = sorted({file for top in tops for file in _files(top)})
+    is_small = sum(Path(file).stat().st_size for file in found) <= files.COMPARED_BYTES
+    versions = [(file, files.version(file) if is_small else files.stamp(file)) for file in found]
+    return hashlib.sha256(ascii((sorted(tops), versions)).encode()).hexdigest()[:32] if tops else ""
+
+
+def _files(top: str) -> Iterable[str]:
+    if not Path(top).is_dir():
+        return named.with_logs(top) if Path(top).is_file() else ()
+    below = glob.glob(f"{glob.escape(top)}/**", recursive=True, include_hidden=True)  # noqa: PTH207
+    return filter(os.path.isfile, below)
+
+
+def ingredients(dependencies: Iterable[Dependency]) -> dict[str, str]:
+    """The paths that exist where tasks run."""
+    versions = ((one.path, version(one.path)) for one in dependencies if one.path)
+    return {f"{path} of depends_on": found for path, found in versions if found}

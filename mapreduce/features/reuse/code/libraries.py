@@ -1,0 +1,105 @@
+"""The versions of Python, of this package and of installed libraries."""
+
+import contextlib
+import functools
+import hashlib
+import importlib.metadata
+import importlib.util
+import platform
+import re
+import sys
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+
+from mapreduce.engine.usercode.shipping.ownership import location_of
+
+OURS = ("mapreduce", "dynamo")
+"""The modules of this package."""
+_OF_FORMATS = ("lz4", "msgspec", "pyarrow", "zstandard")
+"""The libraries with which this package reads and writes data."""
+_REQUIRED = re.compile(r"[\w.-]+(?!.*\bextra\s*==)")
+
+
+def versions_of(modules: Iterable[str], *, with_requirements: bool = False) -> dict[str, str]:
+    """Distribution -> version, for the installed distributions that have these top-level modules,
+    and `with_requirements` for all that they need. Nothing is imported.
+
+    >>> list(versions_of(["json", "click", "no_such_module"]))
+    ['click']
+    """
+    wanted = sorted(set(modules) - sys.stdlib_module_names - set(OURS))
+    names = [name for module in wanted for name in _distributions(tuple(sys.path)).get(module, ())]
+    return {name: one.version for name, one in _installed(names, with_requirements).items()}
+
+
+def ingredients(modules: Iterable[str]) -> dict[str, str]:
+    """The versions that a task depends on if its code uses these top-level modules of libraries."""
+    modules = sorted(set(modules) - sys.stdlib_module_names - set(OURS))
+    names = [*versions_of(modules, with_requirements=True), *_OF_FORMATS]
+    loose = (name for name in modules if name not in _distributions(tuple(sys.path)))
+    return {
+        "the version of Python": f"{sys.implementation.name} {platform.python_version()}",
+        "the version of dynamo-mapreduce": _own_version(),
+        **{f"the library {name}": _build(one) for name, one in _installed(names).items()},
+        **{f"the library {name}": _digest_of_module(name) for name in loose},
+    }
+
+
+def file_digest(path: str | Path) -> str:
+    """The SHA-256 of a file."""
+    with Path(path).open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
+
+
+def _installed(
+    names: Iterable[str], with_requirements: bool = False
+) -> dict[str, importlib.metadata.Distribution]:
+    found: dict[str, importlib.metadata.Distribution] = {}
+    wanted = list(names)
+    for given in wanted:
+        name = re.sub(r"[-_.]+", "-", given).lower()
+        with contextlib.suppress(importlib.metadata.PackageNotFoundError):
+            if name not in found:
+                found[name] = importlib.metadata.distribution(name)
+                lines = found[name].requires if with_requirements else None
+                wanted += (match[0] for line in lines or () if (match := _REQUIRED.match(line)))
+    return dict(sorted(found.items()))
+
+
+def _build(distribution: importlib.metadata.Distribution) -> str:
+    """The version. All commits of a repository may have the same, so their origin counts too."""
+    origin = distribution.read_text("direct_url.json")
+    if origin is None:
+        return distribution.version
+    files = (f"{one}{one.hash.value}" for one in distribution.files or () if one.hash)
+    own = sorted(text for text in files if not text.startswith(".."))
+    return f"{distribution.version} {hashlib.sha256(str(own).encode()).hexdigest()[:12]}"
+
+
+@functools.lru_cache(maxsize=1)
+def _distributions(path: tuple[str, ...]) -> Mapping[str, list[str]]:
+    """Top-level module -> its distributions, while `sys.path` is `path`."""
+    return importlib.metadata.packages_distributions()
+
+
+def _digest_of_module(name: str) -> str:
+    """For a module that no installer knows."""
+    with contextlib.suppress(ImportError, ValueError):
+        if (spec := importlib.util.find_spec(name)) is not None:
+            return _digest_of_code(spec.submodule_search_locations or [spec.origin or ""])
+    return "not installed"
+
+
+@functools.cache
+def _own_version() -> str:
+    """A digest of our code, as a checkout has the same version number after each edit."""
+    return _digest_of_code(Path(location_of(sys.modules[name]) or "").parent for name in OURS)
+
+
+def _digest_of_code(places: Iterable[str | Path]) -> str:
+    digest = hashlib.sha256()
+    for place in map(Path, places):
+        files = [place] if place.is_file() else [*place.rglob("*.py"), *place.rglob("*.pyx")]
+        for file in sorted(files):
+            digest.update(f"{file.relative_to(place)} {file_digest(file)}".encode())
+    return digest.hexdigest()[:32]

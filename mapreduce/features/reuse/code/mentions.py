@@ -1,0 +1,54 @@
+"""The names and texts that occur in code. Code from a notebook or a pickle has no source, so they
+come from the tables that each code object has."""
+
+import re
+from collections.abc import Iterable, Iterator
+from types import CodeType
+from typing import Any, NamedTuple
+
+from mapreduce.engine.usercode.shipping.imports import codes_in, with_packages
+
+_WORD = re.compile(r"[^\W\d]\w*")
+
+
+class Mentions(NamedTuple):
+    """What occurs in some code, also in the functions inside it."""
+
+    names: frozenset[str] = frozenset()
+    """Of globals, attributes and imported modules, but not of local variables."""
+    texts: frozenset[str] = frozenset()
+    imports: frozenset[str] = frozenset()
+    """The full names of the modules that it may import."""
+
+
+def of_code(code: CodeType, docstring: object = None) -> Mentions:
+    """What this code mentions outside its `docstring`.
+
+    >>> found = of_code((lambda rows: rows.query("size > @LEAST")).__code__)
+    >>> sorted(found.names), sorted(words_in(found.texts))
+    (['query'], ['LEAST', 'size'])
+    """
+    codes = list(codes_in(code))
+    names = (part for one in codes for name in one.co_names for part in name.split("."))
+    texts = (text for one in codes for text in _texts(one.co_consts) if text is not docstring)
+    return Mentions(frozenset(filter(str.isidentifier, names)), frozenset(texts))
+
+
+def possible_imports(code: CodeType, package: str) -> frozenset[str]:
+    """For code of `package` without a source, in which any name may be that of a module."""
+    names = {name for one in codes_in(code) for name in one.co_names}
+    packages = list(with_packages(package)) if package else []
+    modules = {*names, *packages, *(f"{a}.{b}" for a in packages for b in names)}
+    return frozenset(filter(None, modules))
+
+
+def words_in(texts: Iterable[str]) -> set[str]:
+    return {word for text in texts for word in _WORD.findall(text)}
+
+
+def _texts(constants: Iterable[Any]) -> Iterator[str]:
+    for constant in constants:
+        if isinstance(constant, str):
+            yield constant
+        elif isinstance(constant, tuple | frozenset):
+            yield from _texts(constant)

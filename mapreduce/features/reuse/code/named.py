@@ -1,0 +1,208 @@
+"""The files and environment variables whose names are texts in the code.
+
+A library in C opens files without Python's knowledge, and nothing tells which variables are read.
+"""
+
+import contextlib
+import functools
+import glob
+import hashlib
+import itertools
+import os
+import re
+import tempfile
+from collections.abc import Collection, Iterable, Iterator
+from pathlib import Path
+
+from mapreduce.data.locations import cache_home
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.features.reuse.code import files
+from mapreduce.features.reuse.code.mentions import words_in
+
+MOST_FILES = 1000
+"""A folder or a pattern with more files does not count."""
+_LEVELS = 3
+"""How many folders of a path may each be a text of their own."""
+_PATH = re.compile(r"[\w~*./-]*[./][\w*./-]*\w")
+"""A path in a longer text, such as a query."""
+_FILE = re.compile(r"[\w*][\w*./-]*\.\w+")
+_PATTERN = re.compile(r"[\w~./-]*\*[\w*./-]*\.\w+|[\w~.-]*/[\w./-]*\w[\w./-]*\*")
+_LOGS = ("-wal", ".wal")
+"""SQLite and DuckDB keep the latest changes of a database in a file with such an ending."""
+_SETTINGS = (".sql", ".json", ".yaml", ".yml", ".toml", ".ini", ".cfg")
+_SETTINGS_BYTES = 64 << 10
+_BEGINNING = re.compile(r"[\w./-]*\w[\w./-]*[/_=.-]$|[\w.-]*/[\w./-]*\w$")
+_ENDING = re.compile(r"[\w-]*\.[a-z]\w*")
+_NUMBERED = re.compile(r"([\w./-]+)($|[{%])")
+"""What may stand before a number, as in `f"ck{n}"` or `"ck%d"`."""
+_EXPANDED = re.compile(r"\$\{?(\w+)")
+
+
+def variables(texts: Collection[str], scripts: str) -> dict[str, str]:
+    """The ingredients for the variables that are set, and are named by one of the `texts` of Python
+    code, or by a word in the `scripts` of executables."""
+    found = _values(texts, scripts)
+    return {f"the variable {name}": _digest(value) for name, value in found.items()}
+
+
+def _values(texts: Collection[str], scripts: str = "") -> dict[str, str]:
+    names = {*texts, *_EXPANDED.findall(" ".join(texts)), *words_in([scripts])} - {"_"}
+    return {name: os.environ[name] for name in sorted(names.intersection(os.environ))}
+
+
+def _digest(value: object) -> str:
+    return hashlib.sha256(ascii(value).encode()).hexdigest()[:32]
+
+
+class Files:
+    """Finds the files that the code of a job names."""
+
+    def __init__(self, spec: JobSpec) -> None:
+        self._sent = {one.path for one in spec.files}
+        self._busy = [str(Path.cwd()), tempfile.gettempdir(), files.absolute(spec.output)]
+        self._busy += [str(cache_home()), *(files.absolute(one.path) for one in spec.inputs)]
+        """A folder with one of these in it is no data, but only the start of other paths."""
+        self._version = functools.cache(files.version)
+
+    def versions(self, texts: Collection[str], code: Iterable[str]) -> dict[str, str]:
+        """Path -> version, for the files that exist. `code` are the files of code. A path may also
+        be the value of a named variable, or stand in a named query or configuration."""
+        code = {files.absolute(path) for path in code}
+        found = self._named([*texts, *filter(os.path.exists, _values(texts).values())], code)
+        quoted = [path for file in found for path in _paths_in(Path(file))]
+        return self._named(quoted, code) | found
+
+    def _named(self, texts: Collection[str], code: Collection[str]) -> dict[str, str]:
+        names = {*texts, *(path for text in texts for path in _PATH.findall(text))}
+        paths = [os.path.expanduser(one) for one in sorted(names) if _may_be_path(one)]  # noqa: PTH111
+        starts = {*_origins(code), *_folders(paths, code)}
+        starts = {one for one in starts if files.absolute(one) != self._busy[0]}
+        ends = list(filter(_FILE.fullmatch, paths))
+        joined = (f"{start}/{end}" for start in sorted(starts) for end in ends)
+        found: dict[str, str] = {}
+        for path in map(os.path.normpath, (*paths, *joined)):
+            if inside := [one for one in self._files(path, code) if self._counts(one, code)]:
+                is_small = sum(map(os.path.getsize, inside)) <= files.COMPARED_BYTES
+                version = self._version if is_small else files.stamp
+                found |= {one: version(one) for one in inside if files.is_printable(one)}
+        return found
+
+    def _files(self, path: str, code: Collection[str]) -> list[str]:
+        """The file with this path, those in the folder, or those that match the pattern."""
+        if os.path.isfile(path):  # noqa: PTH113 - it raises nothing
+            return with_logs(path)
+        if _PATTERN.fullmatch(path):
+            found: Iterator[str] = glob.iglob(path)  # noqa: PTH207
+        elif os.path.isdir(path) and self._is_data(files.absolute(path), code):  # noqa: PTH112
+            found = glob.iglob(f"{glob.escape(path)}/**", recursive=True)  # noqa: PTH207
+        else:
+            return []
+        some = list(itertools.islice(found, MOST_FILES + 1))
+        data = (one for one in some if not one.endswith((".py", ".pyc")))
+        return sorted(filter(os.path.isfile, data)) if len(some) <= MOST_FILES else []
+
+    def _is_data(self, folder: str, code: Collection[str]) -> bool:
+        is_busy = any(files.is_within(one, folder) for one in (*self._busy, *code))
+        return not is_busy and files.is_data(folder)
+
+    def _counts(self, file: str, code: Collection[str]) -> bool:
+        path = files.absolute(file)
+        is_known = path in code or str(Path(path).resolve()) in self._sent
+        return not is_known and files.is_data(path)
+
+
+def _origins(code: Iterable[str]) -> list[str]:
+    """Where code may begin a path without naming it: in the current folder or its own, up to two
+    levels above these, or at home. The root has the system's folders, so it counts only as one of
+    the first two.
+
+    >>> [("/" in _origins([file])) for file in ("/job.py", "/app/job.py")]
+    [True, False]
+    """
+    paths = [Path(path) for path in sorted(code)]
+    above = (str(folder) for path in paths for folder in path.parents[:3])
+    found = ["..", "../..", *above, os.path.expanduser("~")]  # noqa: PTH111
+    below_root = (folder for folder in found if files.absolute(folder) != "/")
+    return _distinct([".", *below_root, *(str(path.parent) for path in paths)])
+
+
+def _folders(texts: Collection[str], code: Iterable[str]) -> list[str]:
+    """The folders that texts name, alone or together, as in `root / "data" / "rates"`."""
+    names = {name for text in texts for name in text.split("/")}
+    found = sorted(filter(os.path.isdir, texts))
+    level = [*found, *_origins(code)]
+    for _ in range(_LEVELS):
+        level = _distinct(inner for folder in level for inner in _subfolders(folder, names))
+        found += level
+    return _distinct(found)
+
+
+def _subfolders(folder: str, names: Collection[str]) -> list[str]:
+    if files.is_data(files.absolute(folder)):
+        with contextlib.suppress(OSError), os.scandir(folder) as entries:
+            some = itertools.islice(entries, 10 * MOST_FILES)
+            return sorted(one.path for one in some if one.name in names and one.is_dir())
+    return []
+
+
+def _distinct(paths: Iterable[str]) -> list[str]:
+    """The first spelling of each path. A relative one also holds in a copy of the project."""
+    first: dict[str, str] = {}
+    for path in paths:
+        first.setdefault(files.absolute(path), os.path.normpath(path))
+    return list(first.values())
+
+
+def completions(texts: Iterable[str], code: Iterable[str]) -> Iterator[str]:
+    """The paths of which a text may be a part, as in `root / "data" / f"rates_{year}.parquet"`."""
+    texts = list(filter(_may_be_path, texts))
+    yield from (folders := _folders(texts, map(files.absolute, code)))
+    yield from itertools.islice(_numbered(texts, folders), 10 * MOST_FILES)
+    for text, folder in itertools.product(texts, ["", *map(glob.escape, folders)]):
+        if (start := _BEGINNING.search(text[-200:])) and not os.path.isfile(start[0]):  # noqa: PTH113
+            yield from _matches(folder, f"{start[0]}*")
+        if end := _ENDING.match(text):
+            yield from filter(os.path.isfile, _matches(folder, f"*{end[0]}"))
+
+
+def _numbered(texts: Iterable[str], folders: Iterable[str]) -> Iterator[str]:
+    """The paths in which a digit follows a text. Each word of a long list is such a text, so a
+    folder is listed once for all of them."""
+    stems = {os.path.split(found[1]) for found in map(_NUMBERED.match, texts) if found}
+    for folder, inner in itertools.product(["", *folders], {inner for inner, _ in stems}):
+        with contextlib.suppress(OSError):
+            for path in Path(folder, inner).iterdir():
+                starts = (path.name[: digit.start()] for digit in re.finditer("[0-9]", path.name))
+                if any((inner, start) in stems for start in starts):
+                    yield str(path)
+
+
+def _matches(folder: str, pattern: str) -> Iterator[str]:
+    return itertools.islice(glob.iglob(str(Path(folder, pattern))), MOST_FILES)  # noqa: PTH207
+
+
+def with_logs(file: str) -> list[str]:
+    """A file, and if it is a database, the files with its latest changes."""
+    return [file, *(file + log for log in _LOGS if _has_content(file + log))]
+
+
+def _has_content(path: str) -> bool:
+    try:
+        return Path(path).stat().st_size > 0
+    except OSError:
+        return False
+
+
+def _paths_in(file: Path) -> list[str]:
+    """The paths of data in a small file of queries or settings. It may also name logs and folders
+    for results, which change all the time: so only paths with another ending count."""
+    with contextlib.suppress(OSError):
+        if file.suffix in _SETTINGS and file.stat().st_size <= _SETTINGS_BYTES:
+            paths = _PATH.findall(file.read_text(errors="replace"))
+            return [path for path in paths if Path(path).suffix not in ("", ".log")]
+    return []
+
+
+def _may_be_path(text: str) -> bool:
+    is_line = 0 < len(text) < 4096 and text.isprintable()
+    return is_line and bool(text.strip("./")) and not text.startswith("//")

@@ -1,0 +1,170 @@
+"""Where functions and classes come from: the user or a library, which module, and which file."""
+
+import functools
+import linecache
+import os
+import sys
+from collections.abc import Iterator
+from importlib.machinery import EXTENSION_SUFFIXES, all_suffixes
+from pathlib import Path
+from types import BuiltinFunctionType, FunctionType
+from typing import Any
+
+from mapreduce.api import Input, Step
+from mapreduce.engine.usercode.shipping.imports import location_of_name, with_packages
+from mapreduce.engine.usercode.shipping.loading import MODULE, SentModule
+from mapreduce.engine.usercode.shipping.ownership import is_own, is_own_file, location_of
+from mapreduce.features.reuse.code import statements
+from mapreduce.features.reuse.code.parts import names_in
+
+Namespace = dict[str, Any]
+"""The global names of a module."""
+
+_HEAP_TYPE = 1 << 9
+"""The flag of classes that were created at run time."""
+
+
+class Module:
+    """A namespace of the user's. `job` is the name of the job in the job's file."""
+
+    def __init__(self, space: Namespace, job: str | None) -> None:
+        self.space = space
+        self.name = str(space.get("__name__"))
+        self.package = str(space.get("__package__") or "")
+        file = _file_of(space)
+        self.path = file if file and space["__spec__"].loader is not None else ""
+        self.is_compiled = file.endswith(tuple(EXTENSION_SUFFIXES))
+        self.source = statements.read(_source_of(space, file), self.package)
+        """Empty if the module has not run here, but has come in a pickle or is the main program."""
+        self.is_imported = bool(file)
+        """False if only its own functions can get at its names."""
+        self.imports = {name for one in self.source.statements for name in one.mentions.imports}
+        defined = {name for one in self.source.statements for name in one.defines}
+        self.names = names_in([*space, *defined])
+        self.submodules = {
+            name
+            for name in space.keys() - defined
+            if "__path__" in space and sys.modules.get(f"{self.name}.{name}", self) is space[name]
+        }
+        """The names that a package has only because somebody has imported these parts of it. A
+        program may have far more of them than its job needs."""
+        self.job_names = {name for name in self.names if file and _is_of_job(space.get(name))}
+        """The names that describe the job. What they give a stage counts there, by its value."""
+        self.job_names.update([job] if job and self.name == MODULE else [])
+
+
+class Modules:
+    """The user's modules, each read once for all stages."""
+
+    def __init__(self, job: str | None = None) -> None:
+        self._job = job
+        self._modules: dict[int, Module] = {}
+        self.location = functools.cache(_location)
+
+    def of(self, space: Namespace) -> Module:
+        if id(space) not in self._modules:
+            self._modules[id(space)] = Module(space, self._job)
+        return self._modules[id(space)]
+
+
+def _is_of_job(value: Any) -> bool:
+    """True for jobs, datasets, steps and inputs. The first two are in a layer above."""
+    kind = type(value)
+    if kind in (list, tuple):
+        return bool(value) and all(type(one) in (Step, Input) for one in value)
+    is_ours = str(kind.__module__).startswith("mapreduce.")
+    return kind in (Step, Input) or (is_ours and kind.__name__ in ("Job", "Dataset"))
+
+
+def _location(name: str) -> str | None:
+    """The file of the user's module with this name, or its folder if it has none. "" for a library,
+    None if there is no such module. Nothing is imported."""
+    package, _, last = name.rpartition(".")
+    if not last.isidentifier() or name in ("__main__", MODULE):
+        return None
+    if sys.modules.get(name) is not None:
+        return (location_of(sys.modules[name]) or name) if is_own(name) else ""
+    if not package:
+        location = location_of_name(name)
+        return location and (location if is_own_file(location) else "")
+    if not (folder := folder_of(_location(package))):
+        return None
+    stems = (f"{folder}/{last}/__init__", f"{folder}/{last}")
+    paths = [*(stem + suffix for stem in stems for suffix in all_suffixes()), stems[1]]
+    return next(filter(os.path.exists, paths), None)
+
+
+def folder_of(location: str | None) -> str:
+    """The folder of the package at a location; "" if that is no package."""
+    path = Path(location or "")
+    if path.name.startswith("__init__."):
+        return str(path.parent)
+    return location if location and path.is_dir() else ""
+
+
+def loaded_with(module: Module) -> Iterator[Namespace]:
+    """The user's modules that may have run because this one has: its packages and its imports."""
+    names = (module.name, *module.imports) if module.source.statements else ()
+    for name in sorted({one for full in names for one in with_packages(full)}):
+        if name != "__main__" and sys.modules.get(name) is not None and is_own(name):
+            yield vars(sys.modules[name])
+
+
+def is_users(space: Namespace) -> bool:
+    """False for the namespace of an installed module."""
+    name = space.get("__name__") or ""
+    return is_own(name) or vars(sys.modules[name]) is not space
+
+
+def is_of_library(code: Any) -> bool:
+    """True if a library has this function or class under its name."""
+    if isinstance(code, type) and not code.__flags__ & _HEAP_TYPE:
+        return code.__module__ not in sys.modules or not is_own(code.__module__)
+    if is_own(str(code.__module__)):
+        return False
+    found: Any = sys.modules[code.__module__]
+    for name in code.__qualname__.split("."):
+        found = getattr(found, name, None)
+    is_replaced = isinstance(code, FunctionType) and is_users(code.__globals__)
+    return getattr(found, "__func__", found) is code and not is_replaced
+
+
+def is_of_python(value: Any) -> bool:
+    """True for a function of the standard library."""
+    is_function = type(value) in (FunctionType, BuiltinFunctionType)
+    return is_function and value.__module__ in sys.stdlib_module_names
+
+
+def space_of(kind: type) -> Namespace:
+    """The module of a class. If both came in a pickle, only its methods know that module."""
+    spaces = (one.__globals__ for one in vars(kind).values() if isinstance(one, FunctionType))
+    own = (space for space in spaces if space.get("__name__") == kind.__module__)
+    module = sys.modules.get(kind.__module__)
+    return next(own, vars(module) if module else {"__name__": kind.__module__})
+
+
+def place(space: Namespace) -> str:
+    """A module for people, the same in every folder and run."""
+    name = str(space.get("__name__"))
+    if name == "__main__":
+        return "the main program"
+    if name == MODULE:
+        return Path(space.get("__file__", "job.py")).name
+    return name.replace(".", "/") + ("/__init__.py" if "__path__" in space else ".py")
+
+
+def _file_of(space: Namespace) -> str:
+    """The file that has run as this module in this process, or ""."""
+    module = sys.modules.get(space.get("__name__") or "")
+    has_run = module is not None and vars(module) is space and space["__name__"] != "__main__"
+    has_run &= not isinstance(module, SentModule)
+    return str(space.get("__file__") or "") if has_run and space.get("__spec__") else ""
+
+
+def _source_of(space: Namespace, file: str) -> bytes:
+    """The text of the module's file; empty if it has none."""
+    if not file:
+        return b""
+    if space["__spec__"].loader is None:  # the job's source, which has no file here
+        return ("#\n#\n" + "".join(linecache.getlines(file))).encode()  # hides a coding line
+    return Path(file).read_bytes() if file.endswith(".py") else b""

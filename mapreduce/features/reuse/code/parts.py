@@ -1,0 +1,198 @@
+"""What functions, classes and other objects consist of, for `values` to digest."""
+
+import copyreg
+import dataclasses
+import functools
+import gc
+import importlib
+import inspect
+import io
+import struct
+import sys
+import threading
+import types
+import typing
+import weakref
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from pathlib import PurePath
+from typing import Any
+
+import msgspec
+
+from mapreduce.engine.usercode.shipping.ownership import is_own
+
+_CODE_PARTS = (
+    *("co_name", "co_code", "co_consts", "co_names", "co_varnames", "co_freevars", "co_cellvars"),
+    *("co_flags", "co_argcount", "co_posonlyargcount", "co_kwonlyargcount", "co_exceptiontable"),
+)
+"""All but the file and the lines. They are compared, never interpreted."""
+_OF_PYTHON = {
+    *("__builtins__", "__cached__", "__file__", "__loader__", "__path__", "__spec__", "__doc__"),
+    *("__dict__", "__weakref__", "__slotnames__", "__firstlineno__", "_abc_impl", "__name__"),
+    *("__warningregistry__", "__annotations__", "__annotate__", "__annotate_func__", "__package__"),
+    *("__annotations_cache__", "__conditional_annotations__", "__classdict__"),
+}
+"""What Python itself notes in modules, classes and closures."""
+_OF_PYDANTIC = {
+    *("__pydantic_core_schema__", "__pydantic_validator__", "__pydantic_serializer__"),
+    *("__pydantic_parent_namespace__", "__pydantic_setattr_handlers__", "__signature__"),
+}
+"""What pydantic derives from the rest of a class. It has addresses in it."""
+
+
+class Prose(str):
+    """A docstring: it counts, but its words mean no variables and no files."""
+
+    __slots__ = ()
+
+
+def _cell(cell: types.CellType) -> list[Any]:
+    try:
+        return [cell.cell_contents]
+    except ValueError:  # the variable is not set yet
+        return []
+
+
+_PARTS: Mapping[type, Callable[[Any], object]] = {
+    types.CellType: _cell,
+    types.MethodType: lambda method: (method.__func__, method.__self__),
+    property: lambda one: (one.fget, one.fset, one.fdel),
+    classmethod: lambda one: one.__func__,
+    staticmethod: lambda one: one.__func__,
+    types.MappingProxyType: dict,
+    **dict.fromkeys((type({}.keys()), type({}.values()), type({}.items())), list),
+    weakref.ref: lambda reference: reference(),
+    weakref.WeakKeyDictionary: dict,
+    weakref.WeakValueDictionary: dict,
+    struct.Struct: lambda one: one.format,
+    memoryview: lambda view: (view.format, view.shape, view.tobytes()),
+    threading.local: vars,
+    **dict.fromkeys((type(threading.Lock()), type(threading.RLock())), lambda lock: None),
+}
+"""The parts of objects that can't be pickled, or whose pickle has only a name."""
+_OF_LIBRARIES: Mapping[str, Callable[[Any], object]] = {
+    "numba ReduceMixin": lambda one: {**one._reduce_states(), "uuid": None},
+    "pydantic Decorator": lambda one: (one.cls_var_name, one.func, one.shim, one.info),
+    "pydantic TypeAdapter": lambda one: (one._type, one._config),
+    "msgspec Meta": lambda one: list(one.__rich_repr__()),
+    "msgspec Factory": lambda one: one.factory,
+    "msgspec StructConfig": lambda one: [getattr(one, n) for n in dir(one) if n[0] != "_"],
+    **dict.fromkeys(
+        ["typing ForwardRef", "annotationlib ForwardRef"], lambda one: one.__forward_arg__
+    ),
+}
+"""The same by package and class, for objects that have no pickle, or another in each process."""
+
+
+def names_in(space: Iterable[str]) -> list[str]:
+    """The names in a module or a class that are not Python's."""
+    return sorted(name for name in set(space) - _OF_PYTHON if isinstance(name, str))
+
+
+def of_code(code: types.CodeType) -> tuple[Any, ...]:
+    return tuple(getattr(code, name) for name in _CODE_PARTS)
+
+
+def of_function(function: types.FunctionType) -> object:
+    """Without its globals and annotations."""
+    cells = zip(function.__code__.co_freevars, function.__closure__ or ())
+    return (
+        *(function.__code__, Prose(function.__name__), Prose(function.__doc__)),
+        [cell for name, cell in cells if name not in _OF_PYTHON],
+        *(function.__defaults__, function.__kwdefaults__, vars(function)),
+    )
+
+
+def of_class(kind: type) -> object:
+    """Without its annotations."""
+    derived = _OF_PYDANTIC if "__pydantic_fields__" in vars(kind) else ()
+    names = [
+        (Prose(name), vars(kind)[name]) for name in names_in(vars(kind)) if name not in derived
+    ]
+    docstring = Prose(vars(kind).get("__doc__"))
+    if dataclasses.is_dataclass(kind) and docstring.startswith(f"{kind.__name__}("):
+        docstring = Prose()  # Python has made it of the defaults, with their addresses
+    if issubclass(kind, msgspec.Struct):  # it keeps these outside of its namespace
+        hidden = ("__struct_defaults__", "__struct_encode_fields__", "__struct_config__")
+        names += ((Prose(name), getattr(kind, name)) for name in hidden)
+    return type(kind), kind.__bases__, docstring, names
+
+
+def annotations(code: Any) -> dict[str, Any]:
+    """Those of a function or a class. From Python 3.14 on they are computed late, and may have
+    names that don't exist."""
+    if sys.version_info < (3, 14):
+        return inspect.get_annotations(code)
+    library = importlib.import_module("annotationlib")
+    return dict(library.get_annotations(code, format=library.Format.FORWARDREF))
+
+
+def texts_in_annotations(hints: Iterable[Any]) -> Iterator[str]:
+    for hint in hints:
+        if isinstance(text := getattr(hint, "__forward_arg__", hint), str):
+            yield text
+        yield from texts_in_annotations(typing.get_args(hint))
+
+
+def of_object(value: Any) -> object:
+    """What an object consists of, besides its class."""
+    kind = type(value)
+    if kind in _PARTS:
+        return _PARTS[kind](value)
+    if name := _name_in_library(value):
+        return name
+    for base in kind.__mro__:
+        if of_library := _OF_LIBRARIES.get(
+            f"{str(base.__module__).partition('.')[0]} {base.__name__}"
+        ):
+            return of_library(value)
+    if isinstance(value, io.IOBase) and (value.closed or _is_log(value)):
+        return None  # as `with open(...) as file` at the top of a module leaves it
+    if is_own(kind.__module__):
+        # Its own way to pickle may leave out attributes, and tasks may get it without a pickle.
+        return _reduced(value), object.__getstate__(value)
+    if isinstance(value, PurePath):
+        return str(value)
+    # The pickle of a wrapper may have only the name of the function in it.
+    package = str(kind.__module__).partition(".")[0]
+    is_wrapper = callable(value) and package not in sys.stdlib_module_names
+    return _reduced(value), getattr(value, "__dict__", None) if is_wrapper else None
+
+
+def _is_log(file: io.IOBase) -> bool:
+    return file.writable() and not file.readable()
+
+
+def _reduced(value: Any) -> object:
+    reduce = copyreg.dispatch_table.get(type(value))
+    reduced: Any = reduce(value) if reduce else value.__reduce_ex__(5)
+    if isinstance(reduced, str):  # a name in a module: a function in C, or a wrapper of a function
+        module = sys.modules.get(getattr(value, "__module__", None) or "")
+        wrapped = getattr(value, "__dict__", None) if hasattr(value, "__wrapped__") else None
+        is_found = module and not is_own(module.__name__) and vars(module).get(reduced) is value
+        inner = () if is_found else gc.get_referents(value)
+        return reduced, wrapped or module, [one for one in inner if _is_wrapped(one)]
+    make, arguments, state, items, pairs = (*reduced, None, None, None)[:5]
+    if isinstance(value, set | frozenset) and arguments == (list(value),):
+        arguments = frozenset(value)
+    return make, arguments, state, tuple(items or ()), tuple(pairs or ())
+
+
+def _is_wrapped(referent: Any) -> bool:
+    """True for what an object in C may call, as that of `numpy.frompyfunc` does."""
+    return callable(referent) and not isinstance(referent, type)
+
+
+def _name_in_library(value: Any) -> str | None:
+    """The name of an object that belongs to a library, such as `sys.stderr` or `os.environ`."""
+    for stream in ("stdin", "stdout", "stderr"):  # programs replace these
+        if getattr(sys, stream) is value:
+            return f"sys.{stream}"
+    names = (_objects_in(module).get(id(value)) for module in ("sys", type(value).__module__))
+    return next((name for name, one in filter(None, names) if one is value), None)
+
+
+@functools.cache
+def _objects_in(module: str) -> dict[int, tuple[str, Any]]:
+    names: Iterable[tuple[str, Any]] = () if is_own(module) else vars(sys.modules[module]).items()
+    return {id(value): (f"{module}.{name}", value) for name, value in list(names)}

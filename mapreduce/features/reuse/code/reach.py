@@ -1,0 +1,331 @@
+"""What one stage uses: the values that its code reaches, and every definition whose name occurs in
+these, as a variable, as an attribute or in a text.
+
+Code of the user is followed. Code of a library stands for itself by its name, and the library is
+noted. A class counts with all its methods.
+"""
+
+import functools
+import sys
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Set
+from pathlib import Path
+from types import FunctionType, ModuleType
+from typing import Any
+
+from mapreduce.engine.usercode.shipping.imports import with_packages
+from mapreduce.features.reuse.code import mentions, origins, parts, statements
+from mapreduce.features.reuse.code.libraries import file_digest
+from mapreduce.features.reuse.code.mentions import Mentions
+from mapreduce.features.reuse.code.origins import Module, Modules, Namespace, place
+from mapreduce.features.reuse.code.statements import Statement
+from mapreduce.features.reuse.code.values import CODE, Digests
+
+_LOOKS_UP = {
+    *("getattr", "eval", "exec", "globals", "vars", "dir", "attrgetter", "methodcaller"),
+    *("getmembers", "__dict__", "__getattribute__", "__globals__", "__subclasses__", "f_globals"),
+}
+"""With these, code can reach names that it does not spell out."""
+_IMPORTS = {"__import__", "import_module", "spec_from_file_location", "run_path", "run_module"}
+
+
+class Reach:
+    """Give it a stage's code with `add`, then call `follow_values` and `follow_sources`."""
+
+    def __init__(self, modules: Modules) -> None:
+        self.ingredients: dict[str, str] = {}
+        """A name for people -> a digest."""
+        self.never = ""
+        """Why no fingerprint can tell whether the code has changed."""
+        self.libraries: set[str] = set()
+        """The top-level modules that are not the user's."""
+        self.words = {"__getattr__"}
+        """All names and words that occur."""
+        self.texts: set[str] = set()
+        self.functions: list[FunctionType] = []
+        """The user's functions that it reaches."""
+        self.all_functions: list[FunctionType] = []
+        """These, and the wrappers that libraries have made."""
+        self.imports: set[str] = set()
+        """The modules that its code may import."""
+        self.names_in_functions: set[str] = set()
+        """The names in the functions that the stage's values lead to."""
+        self.looks_up = False
+        self.modules: dict[int, Module] = {}
+        """The user's modules that code comes from or imports, by the id of their namespace."""
+        self.paths: list[str] = []
+        """The files of these, and of those that tasks may import."""
+        self.code_files: set[str] = set()
+        """The files in which its functions were written."""
+        self.counted: set[tuple[int, str]] = set()
+        """The globals that count: the id of a namespace, and a name."""
+        self.factories: set[tuple[int, str]] = set()
+        """The globals that have made functions or classes, which count by their values."""
+        self.classes: list[type] = []
+        """The classes that count by their parts, in an order that follows from the ingredients."""
+        self._known = modules
+        self._with_sources = False
+        self._in_texts: set[str] = set()
+        self._tried: set[str] = set()
+        self._statements: set[tuple[int, int]] = set()
+        self._labels: dict[object, str] = {}
+        self._counts: Counter[str] = Counter()
+        self._kept: list[Any] = []
+        """The objects whose ids are in `_labels`."""
+        self._todo: deque[tuple[str, Callable[[], Any]]] = deque()
+        self._digests = Digests(self._refer, self._note_text)
+
+    @property
+    def objects(self) -> list[Any]:
+        """The objects in the values that it reaches."""
+        return self._digests.objects
+
+    def add(self, name: str, value: Any) -> None:
+        """Make a value an ingredient, with all that it reaches."""
+        self._ingredient(name, name, lambda: value)
+
+    def add_module(self, space: Namespace) -> Module:
+        if id(space) not in self.modules:
+            module = self.modules[id(space)] = self._known.of(space)
+            self.paths += [module.path] if module.path else []
+            if module.is_compiled:
+                self.add(f"the compiled module {module.name}", file_digest(module.path))
+            for other in origins.loaded_with(module):
+                self.add_module(other)
+        return self.modules[id(space)]
+
+    def add_name(self, module: Module, name: str) -> None:
+        """Let a global count, by its value and by the statements that define it."""
+        key = id(module.space), name
+        if key not in self.counted:
+            self.counted.add(key)
+            if name in module.space:
+                self._global(module.space, name)
+
+    def add_statement(self, module: Module, statement: Statement) -> None:
+        key = id(module.space), id(statement)
+        if key not in self._statements:
+            self._statements.add(key)
+            label = f"`{statement.title}` in {place(module.space)}"
+            self.ingredients[label] = self.ingredients.get(label, "") + statement.digest
+            self.mention(statement.mentions)
+
+    def mention(self, found: Mentions) -> None:
+        self.imports.update(one for name in found.imports for one in with_packages(name))
+        self.words |= found.names
+        self.texts |= found.texts
+        self._add_words(found.texts)
+
+    def _add_words(self, texts: Iterable[str]) -> None:
+        """A query or an annotation may name a global."""
+        words = mentions.words_in(texts)
+        self.words |= words
+        self._in_texts |= words
+
+    def follow_values(self) -> None:
+        """Digest what running tasks can reach. What can't be digested sets `never`."""
+        size = -1
+        while self._todo or size < self._size():
+            size = self._size()
+            while self._todo:
+                self._digest(*self._todo.popleft())
+            self._follow_imports()
+            for module in list(self.modules.values()):
+                self._follow_names(module)
+
+    def _size(self) -> int:
+        texts = sum(map(len, (self.words, self._in_texts, self.imports)))
+        return len(self.counted) + len(self._statements) + texts + self.looks_up
+
+    def follow_sources(self) -> None:
+        """Add the statements that define these values, and what they mention. Those have run
+        already, so a value that only they use need not have a digest."""
+        self._with_sources = True
+        self.follow_values()
+
+    def _follow_names(self, module: Module) -> None:
+        space = module.space
+        for name in module.names:
+            if name in module.submodules and self._with_sources:
+                continue  # sources name their imports
+            if name in module.job_names:
+                is_used = name in self.names_in_functions and name in module.source.in_functions
+            elif module.is_imported:
+                is_used = self.looks_up or name in self.words or self._has(space.get(name))
+            else:  # `_follow_code` adds the names in its own functions
+                is_used = name in self._in_texts
+            if is_used:
+                self.add_name(module, name)
+        for statement in module.source.statements if self._with_sources else ():
+            if any((id(space), name) in self.counted for name in statement.defines):
+                self.add_statement(module, statement)
+
+    def _has(self, value: Any) -> bool:
+        return id(value) in self._labels or self._digests.has(value)
+
+    def _digest(self, label: str, parts: Callable[[], Any]) -> None:
+        try:
+            digest = self._digests.of(label, parts())
+        except Exception as error:  # an object's own methods may raise any error
+            digest = "unknown"
+            self._refuse(
+                f"{label} can't be compared with an earlier run ({type(error).__name__}: {error}); "
+                "create it in setup(), or in the function that uses it"
+            )
+        self.ingredients[label] = self.ingredients.get(label, "") + digest
+
+    def _refuse(self, reason: str) -> None:
+        if not self._with_sources:
+            self.never = self.never or reason
+
+    def _ingredient(self, key: object, name: str, parts: Callable[[], Any]) -> str:
+        """The unique label of an ingredient, which is digested later if it is new."""
+        if key not in self._labels:
+            self._counts[name] += 1
+            label = name if self._counts[name] == 1 else f"{name} (number {self._counts[name]})"
+            self._labels[key] = label
+            self._kept.append(parts)
+            self._todo.append((label, parts))
+        return self._labels[key]
+
+    def _note_text(self, text: str) -> None:
+        """A text in a value may be a path or a query. A single word is data."""
+        self.texts.add(text)
+        if " " in text or "@" in text:
+            self._add_words([text])
+
+    # References ----------------------------------------------------------------------------------
+
+    def _refer(self, code: Any) -> str:
+        """The text that stands for a function, a class or a module inside a value."""
+        if code is hash:
+            self.names_in_functions.add("hash")
+            return "hash"
+        if isinstance(code, ModuleType):
+            if origins.is_users(vars(code)):  # any code may get it, also that of a library
+                self._add_all_of(self.add_module(vars(code)))
+            return self._module(code)
+        if origins.is_of_library(code):
+            self.libraries.add(str(code.__module__).partition(".")[0])
+            return f"{code.__module__}:{code.__qualname__}"
+        if isinstance(code, FunctionType):
+            space, own = code.__globals__, functools.partial(self._function, code)
+        else:
+            space, own = origins.space_of(code), functools.partial(self._class, code)
+        if origins.is_users(space):
+            self._add_definition(self.add_module(space), code.__qualname__)
+        else:
+            self.libraries.add(space["__name__"].partition(".")[0])
+        name = code.__qualname__.replace(".<locals>", "")
+        return self._ingredient(id(code), f"`{name}` in {place(space)}", own)
+
+    def _add_definition(self, module: Module, qualified: str) -> None:
+        name = qualified.partition(".")[0]
+        if "<locals>" in qualified:
+            self.factories.add((id(module.space), name))
+        elif module.source.statements:
+            self.words.add(name)
+
+    def _module(self, module: ModuleType) -> str:
+        if not origins.is_users(vars(module)):
+            self.libraries.add(module.__name__.partition(".")[0])
+            return module.__name__
+        self.add_module(vars(module)).is_imported = True
+        return place(vars(module))
+
+    def _global(self, space: Namespace, name: str) -> None:
+        value, label = space[name], f"`{name}` in {place(space)}"
+        if issubclass(type(value), CODE):
+            text = self._module(value) if isinstance(value, ModuleType) else self._refer(value)
+            if text != label:
+                self.ingredients[label] = self.ingredients.get(label, "") + text
+        else:
+            self._ingredient((id(space), name), label, lambda: value)
+
+    def _add_all_of(self, module: Module) -> None:
+        for name in module.names:
+            if name not in module.job_names:
+                self.add_name(module, name)
+
+    def _class(self, kind: type) -> object:
+        self.classes.append(kind)
+        return parts.of_class(kind), self._annotations(kind)
+
+    def _annotations(self, code: Any) -> object:
+        found = parts.annotations(code)
+        self._add_words(parts.texts_in_annotations(found.values()))
+        return found
+
+    def _function(self, function: FunctionType) -> object:
+        """Of a library's function, such as the wrapper that a decorator returns, only the closure
+        can lead to the user's code."""
+        self.all_functions.append(function)
+        if origins.is_users(function.__globals__):
+            self.functions.append(function)
+            self._follow_code(function)
+        return parts.of_function(function), self._annotations(function)
+
+    def _follow_code(self, function: FunctionType) -> None:
+        space = function.__globals__
+        module, found = (
+            self.add_module(space),
+            mentions.of_code(function.__code__, function.__doc__),
+        )
+        imports = self._imports_of(function, module, found.names)
+        self.mention(found._replace(imports=frozenset(imports)))
+        self.code_files.add(function.__code__.co_filename)
+        for name in sorted(found.names & space.keys() - module.job_names):
+            self.add_name(module, name)
+        if self._with_sources:
+            return
+        aliases = (space[name] for name in found.names if name in space)
+        names = found.names | {one.__name__ for one in aliases if origins.is_of_python(one)}
+        self.names_in_functions |= names - {"hash"} if function.__name__ == "__hash__" else names
+        if hiding := names & _IMPORTS:
+            self._refuse(
+                f"`{function.__qualname__}` in {place(space)} uses {min(hiding)}, so the code "
+                "that it imports is not known; import it at the top of the file"
+            )
+        if names & _LOOKS_UP or names >= {"sys", "modules"}:
+            self.looks_up = True
+            self._add_all_of(module)
+
+    # Imports inside functions --------------------------------------------------------------------
+
+    def _imports_of(self, function: FunctionType, module: Module, names: Set[str]) -> set[str]:
+        if module.source.statements:
+            return {one for one in module.imports if one.rpartition(".")[2] in names}
+        possible = mentions.possible_imports(function.__code__, module.package)
+        packages = [one for one in possible if origins.folder_of(self._known.location(one))]
+        return {*possible, *(f"{package}.{name}" for package in packages for name in names)}
+
+    def _follow_imports(self) -> None:
+        """Nothing is imported here: a library may take seconds, and a guess may be a script."""
+        while wanted := sorted(self.imports - self._tried):
+            self._tried.update(wanted)
+            for name in wanted:
+                location = self._known.location(name)
+                if location == "":
+                    self.libraries.add(name.partition(".")[0])
+                elif location and name in sys.modules:
+                    self._module(sys.modules[name])
+                elif location and location not in self.code_files and Path(location).is_file():
+                    self._add_file(name, location)
+
+    def _add_file(self, name: str, path: str) -> None:
+        """A module that has not run has no values, so all its statements count."""
+        self.paths.append(path)
+        is_package = bool(origins.folder_of(path))
+        label = place({"__name__": name} | ({"__path__": ""} if is_package else {}))
+        try:
+            package = name if is_package else name.rpartition(".")[0]
+            source = statements.read(Path(path).read_bytes(), package)
+        except (SyntaxError, ValueError):  # it is compiled, or importing it fails
+            self.ingredients[label] = file_digest(path)
+            return
+        self.ingredients[label] = source.digest
+        for found in (one.mentions for one in source.statements):
+            self.mention(found)
+            if not self._with_sources:
+                self.names_in_functions |= found.names
+                self.looks_up |= bool(found.names & _LOOKS_UP)

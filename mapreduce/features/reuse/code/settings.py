@@ -1,0 +1,78 @@
+"""The settings of a process that change what the same code computes."""
+
+import ast
+import decimal
+import hashlib
+import linecache
+import locale
+import os
+import sys
+import time
+from collections.abc import Collection, Mapping
+from importlib import import_module
+from types import ModuleType
+from typing import Any
+
+from mapreduce.engine.usercode.shipping.ownership import is_own_file
+from mapreduce.features.reuse.code.reach import Reach
+
+_CATEGORIES = (locale.LC_COLLATE, locale.LC_MONETARY, locale.LC_NUMERIC, locale.LC_TIME)
+_NO_LIBRARIES = sys.stdlib_module_names | {"dynamo", "mapreduce"}
+
+
+def ingredients(reach: Reach, *, has_executables: bool) -> dict[str, str]:
+    """The settings of this process, for tasks that run the reached code."""
+    context = decimal.getcontext()
+    locales = [locale.getencoding(), *map(locale.setlocale, _CATEGORIES)]
+    if has_executables:  # the order of `sort` depends on these
+        variables = sorted(os.environ.items())
+        locales += (
+            f"{name}={text}" for name, text in variables if name.startswith(("LANG", "LC_"))
+        )
+    return {
+        "the time zone": f"{time.tzname} {time.timezone} {os.environ.get('TZ', '')}",
+        "the locale": " ".join(locales),
+        "the context of decimal": f"{context.prec} {context.rounding}",
+        "the seed of hash()": _hash_seed(reach),
+        **_of_libraries(reach.libraries - _NO_LIBRARIES),
+    }
+
+
+def _hash_seed(reach: Reach) -> str:
+    """Task processes all have one seed. With the runner "inline" each program has its own, which
+    counts if the code calls `hash`: a key must not go to two partitions."""
+    if reach.names_in_functions & {"hash", "__hash__"}:
+        return str(hash("seed"))
+    return "any" if sys.flags.hash_randomization else "that of task processes"
+
+
+def _of_libraries(libraries: Collection[str]) -> dict[str, str]:
+    """With the runner "inline", tasks have what the main program has set in these libraries: by a
+    call without a result, such as `numpy.seterr(...)`, or by an assignment to an attribute."""
+    main = vars(import_module("__main__"))
+    path = main.get("__file__", "")
+    if not (libraries and path and is_own_file(path)):
+        return {}
+    found: dict[str, list[str]] = {}
+    for node in ast.walk(ast.parse("".join(linecache.getlines(path)))):
+        match node:
+            case ast.Expr(value=ast.Call() as used) | ast.Assign(targets=[ast.Attribute() as used]):
+                if (library := _library_of(used, main)) in libraries:
+                    names = (one.id for one in ast.walk(node) if isinstance(one, ast.Name))
+                    values = [
+                        main[one] for one in names if isinstance(main.get(one), str | int | float)
+                    ]
+                    found.setdefault(library, []).append(f"{ast.dump(node)} {values!a}")
+    return {
+        f"what the main program sets in {name}": hashlib.sha256(ascii(texts).encode()).hexdigest()
+        for name, texts in found.items()
+    }
+
+
+def _library_of(used: ast.expr, space: Mapping[str, Any]) -> str:
+    """The top-level module at which a chain of attributes and calls begins; "" if it is unknown."""
+    while isinstance(used, ast.Call | ast.Attribute):
+        used = used.func if isinstance(used, ast.Call) else used.value
+    first = space.get(used.id) if isinstance(used, ast.Name) else None
+    name = first.__name__ if isinstance(first, ModuleType) else getattr(first, "__module__", "")
+    return str(name).partition(".")[0]

@@ -1,0 +1,223 @@
+"""A module as the statements at its top level, each with the digest of its syntax tree."""
+
+import ast
+import functools
+import hashlib
+import re
+import warnings
+from collections.abc import Iterable, Iterator, Set
+from typing import Literal, NamedTuple
+
+from mapreduce.engine.usercode.shipping.imports import named_by
+from mapreduce.engine.usercode.shipping.source_check import parsed
+from mapreduce.features.reuse.code import mentions
+from mapreduce.features.reuse.code.mentions import Mentions
+
+_NEVER_IN_TASKS = ("__name__ == '__main__'", "TYPE_CHECKING", "typing.TYPE_CHECKING")
+_SETS = re.compile(r"(set(?!_index)\w+|\w*seed|field_size_limit|register\w*)$")
+_FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
+_CONSTRUCTORS = ("__new__", "__init__", "__post_init__", "__init_subclass__")
+
+Kind = Literal["import", "literal", "function", "other"]
+
+
+class Running(NamedTuple):
+    """What some code does when it runs."""
+
+    calls: frozenset[str]
+    """The last names of what it calls."""
+    changes_library: bool
+    """True if it may change something that was imported, as `os.environ["TZ"] = zone` does. That
+    shows in no value of the user's."""
+
+
+class Statement(NamedTuple):
+    """An import of several names is one statement for each."""
+
+    defines: tuple[str, ...]
+    """The names that it binds, if it does nothing else."""
+    kind: Kind
+    title: str
+    """For people: its first name, or its beginning."""
+    digest: str
+    mentions: Mentions
+    at_import: Running
+    when_called: Running
+    """For a function or a class."""
+    subject: str
+    """The name with which it begins, if it is a call or an assignment to a part of an object."""
+
+
+class Source(NamedTuple):
+    """A module without its comments, its layout and its docstring."""
+
+    statements: tuple[Statement, ...] = ()
+    in_main_block: frozenset[str] = frozenset()
+    """The names in what never runs in a task, such as `if __name__ == "__main__":`."""
+    in_functions: frozenset[str] = frozenset()
+    """The variables in all its functions, as opposed to attributes."""
+
+    @property
+    def digest(self) -> str:
+        return _digest(" ".join(one.digest for one in self.statements))
+
+
+@functools.lru_cache(maxsize=256)
+def read(source: bytes, package: str = "") -> Source:
+    """Read a module of `package`. Raises `SyntaxError`.
+
+    >>> found = read(b"import os, re\\nSIZE = len('abc')\\nos.nice(SIZE)  # why")
+    >>> [(one.title, one.defines) for one in found.statements]
+    [('os', ('os',)), ('re', ('re',)), ('SIZE', ('SIZE',)), ('os.nice(SIZE)', ())]
+    """
+    with warnings.catch_warnings(action="ignore"):  # loading the module has shown them
+        tree = parsed(source)
+        nodes = list(ast.walk(tree))
+        skipped = [one for top in tree.body if _is_skipped(top) for one in ast.walk(top)]
+        functions = (one for one in nodes if isinstance(one, (*_FUNCTIONS, ast.Lambda)))
+        imported = _imported(nodes)
+        return Source(
+            tuple(_statement(one, imported, package) for one in _single(tree.body)),
+            frozenset(_variables(skipped)),
+            frozenset(name for one in functions for name in _variables(ast.walk(one))),
+        )
+
+
+def digest_of_script(source: bytes) -> str:
+    """Of a whole file, also its main block. Raises `SyntaxError`."""
+    return _digest(ast.dump(parsed(source)))
+
+
+def _single(body: Iterable[ast.stmt]) -> Iterator[ast.stmt]:
+    for node in body:
+        match node:
+            case ast.If() if _is_skipped(node):
+                yield from _single(node.orelse)
+            case ast.Import():
+                yield from (ast.Import([alias]) for alias in node.names)
+            case ast.ImportFrom():
+                yield from (ast.ImportFrom(node.module, [one], node.level) for one in node.names)
+            case _ if not _is_docstring(node):
+                yield node
+
+
+def _is_skipped(node: ast.stmt) -> bool:
+    return isinstance(node, ast.If) and ast.unparse(node.test) in _NEVER_IN_TASKS
+
+
+def _is_docstring(node: ast.AST) -> bool:
+    return isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
+
+
+def _variables(nodes: Iterable[ast.AST]) -> Iterator[str]:
+    return (node.id for node in nodes if isinstance(node, ast.Name))
+
+
+def _imported(nodes: Iterable[ast.AST]) -> set[str]:
+    """The names that imports bind, except those from this package."""
+    return {
+        _bound_by(alias)
+        for node in nodes
+        if isinstance(node, ast.Import | ast.ImportFrom)
+        for alias in node.names
+        if (getattr(node, "module", None) or alias.name).partition(".")[0] != "mapreduce"
+    }
+
+
+def _bound_by(alias: ast.alias) -> str:
+    return (alias.asname or alias.name).partition(".")[0]
+
+
+def _statement(node: ast.stmt, imported: Set[str], package: str) -> Statement:
+    defines, digest = _defines(node), _digest(ast.dump(node))
+    title = defines[0] if defines else ast.unparse(node).partition("\n")[0][:60]
+    at_import, when_called = _running([node], imported), _running(_body(node), imported)
+    subject, found = _subject(node), _mentions(node, package)
+    return Statement(defines, _kind(node), title, digest, found, at_import, when_called, subject)
+
+
+def _digest(text: str) -> str:
+    return hashlib.sha256(text.encode(errors="surrogatepass")).hexdigest()[:32]
+
+
+def _defines(node: ast.stmt) -> tuple[str, ...]:
+    match node:
+        case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.ClassDef():
+            return (node.name,)
+        case ast.Import(names=[alias]) | ast.ImportFrom(names=[alias]) if alias.name != "*":
+            return (_bound_by(alias),)
+    targets = [one for target in _targets(node) for one in ast.walk(target)]
+    is_plain = not any(isinstance(one, ast.Attribute | ast.Subscript) for one in targets)
+    return tuple(_variables(targets)) if is_plain else ()
+
+
+def _targets(node: ast.AST) -> list[ast.expr]:
+    match node:
+        case ast.Assign() | ast.Delete():
+            return node.targets
+        case ast.AugAssign() | ast.AnnAssign():
+            return [node.target]
+    return []
+
+
+def _kind(node: ast.stmt) -> Kind:
+    if isinstance(node, ast.Import | ast.ImportFrom):
+        return "import"
+    if isinstance(node, _FUNCTIONS):
+        return "other" if node.decorator_list else "function"
+    has_code = any(isinstance(one, ast.Call | ast.Lambda) for one in ast.walk(node))
+    return "literal" if _targets(node) and not has_code else "other"
+
+
+def _mentions(node: ast.stmt, package: str) -> Mentions:
+    """The compiler knows which names are local. This removes the docstrings from `node`."""
+    imports = []
+    for one in ast.walk(node):
+        imports += named_by(one, package)
+        if isinstance(one, ast.Expr) and _is_docstring(one):
+            one.value = ast.Constant(None)
+    module = ast.fix_missing_locations(ast.Module([node], []))
+    found = mentions.of_code(compile(module, "", "exec", dont_inherit=True))
+    return found._replace(names=found.names - {"__doc__"}, imports=frozenset(imports))
+
+
+# What statements do ------------------------------------------------------------------------------
+
+
+def _body(node: ast.stmt) -> list[ast.stmt]:
+    """What runs when a function or a class is called."""
+    if isinstance(node, ast.ClassDef):
+        makers = (one for one in node.body if getattr(one, "name", "") in _CONSTRUCTORS)
+        return [statement for one in makers for statement in _body(one)]
+    return node.body if isinstance(node, _FUNCTIONS) else []
+
+
+def _running(body: Iterable[ast.AST], imported: Set[str]) -> Running:
+    nodes = list(_executed(body))
+    called = [one.func for one in nodes if isinstance(one, ast.Call)]
+    called += (one for node in nodes for one in getattr(node, "decorator_list", ()))
+    calls = [(_root(one), str(getattr(one, "attr", getattr(one, "id", "")))) for one in called]
+    changed = {*map(_subject, nodes), *(root for root, name in calls if _SETS.match(name))}
+    return Running(frozenset(name for _, name in calls), not changed.isdisjoint(imported))
+
+
+def _executed(nodes: Iterable[ast.AST]) -> Iterator[ast.AST]:
+    """All nodes, but not the bodies of functions."""
+    for node in nodes:
+        yield node
+        if isinstance(node, (*_FUNCTIONS, ast.Lambda)):
+            yield from _executed([node.args, *getattr(node, "decorator_list", ())])
+        else:
+            yield from _executed(ast.iter_child_nodes(node))
+
+
+def _subject(node: ast.AST) -> str:
+    parts = [node.value] if isinstance(node, ast.Expr) else _targets(node)
+    return next((_root(one) for one in parts if not isinstance(one, ast.Name)), "")
+
+
+def _root(node: ast.expr) -> str:
+    """The `a` of `a.b(c)[d]`."""
+    while isinstance(node, ast.Attribute | ast.Subscript | ast.Call):
+        node = node.func if isinstance(node, ast.Call) else node.value
+    return node.id if isinstance(node, ast.Name) else ""

@@ -1,0 +1,222 @@
+"""The fingerprints of a loaded program: for each step, of its map tasks and of its reduce tasks.
+
+This may run user code, so it belongs in a process that may run tasks.
+"""
+
+import functools
+import re
+import sys
+from collections.abc import Callable, Collection, Iterator, Mapping
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from mapreduce.api import Mapper, Step, TaskObject
+from mapreduce.data.locations import ITEMS
+from mapreduce.engine.plan.plan import Plan
+from mapreduce.engine.plan.specs import OUR_FILES, JobSpec
+from mapreduce.engine.shuffle.partial_aggregation import aggregate_of
+from mapreduce.engine.usercode.executables.streaming import Executable
+from mapreduce.engine.usercode.isolation import randomness
+from mapreduce.engine.usercode.shipping import loading
+from mapreduce.engine.usercode.shipping.loading import Program
+from mapreduce.engine.usercode.shipping.source_check import NAMED
+from mapreduce.features.outcomes import CodePrint, StepPrints
+from mapreduce.features.reuse.code import dependencies, libraries, named, sent, settings, unclaimed
+from mapreduce.features.reuse.code.mentions import Mentions
+from mapreduce.features.reuse.code.origins import Modules
+from mapreduce.features.reuse.code.reach import Reach
+from mapreduce.features.reuse.code.values import Digests
+
+Roles = Mapping[str, Any]
+"""The code of one kind of tasks, by its field in `Step`."""
+
+_ONLY_IN_MAPS = ("mapper", "partitioner", "do_hash")
+_TASK = {"task", "get_task_attempt_id"}
+_TASK_PROPERTY = re.compile(r"task[._](id|attempt|partition)|tip[._]id")
+_JOB_PROPERTY = re.compile(r"job[._]name")
+_RUN_PROPERTY = re.compile(r"mapred(uce)?[._]job[._]id")
+"""Hadoop's properties, which executables get as variables."""
+_PICKLE_MODULES = {"pickle", "_pickle", "cloudpickle", "dill", "joblib", "shelve"}
+
+
+def of_program(
+    spec: JobSpec,
+    program: Program,
+    find_file: Callable[[str], Path],
+    missed: Mapping[str, str] | None = None,
+) -> tuple[StepPrints, ...]:
+    """The fingerprints of all steps. The program is loaded by a `TaskCode` that is still open, and
+    no task has changed it. `find_file` gives the local path of a side file. `missed` has a text
+    for each "module:variable" in which tasks may lack the program's value."""
+    return _Job(spec, program, find_file, missed or {}).prints()
+
+
+def libraries_of(program: Program) -> dict[str, str]:
+    """Distribution -> version, for the libraries that a loaded program uses."""
+    return libraries.versions_of(reach_of(program).libraries)
+
+
+def reach_of(program: Program) -> Reach:
+    """What the tasks of all steps can reach."""
+    reach = Reach(Modules())
+    for number, code in enumerate(_all_code(program)):
+        reach.add(str(number), code)
+    reach.follow_values()
+    return reach
+
+
+class _Stage(NamedTuple):
+    """The map tasks of a step that have one mapper, or its reduce tasks."""
+
+    step: int
+    reach: Reach
+    executables: list[Executable]
+    reads_pickles: bool
+
+
+class _Job:
+    def __init__(
+        self,
+        spec: JobSpec,
+        program: Program,
+        find_file: Callable[[str], Path],
+        missed: Mapping[str, str],
+    ) -> None:
+        self._spec = spec
+        self._missed = missed
+        self._program = program
+        executables = (code for code in _all_code(program) if isinstance(code, Executable))
+        self._files = sent.SentFiles(spec.files, find_file, executables)
+        self._seeds = randomness.common_seeds(spec)
+        self._versions = functools.cache(libraries.ingredients)
+        self._modules = Modules(spec.code.job)
+        self._named = named.Files(spec)
+        self._declared = dependencies.ingredients(spec.depends_on)
+
+    def prints(self) -> tuple[StepPrints, ...]:
+        steps = range(len(self._program.steps))
+        maps, reduces = list(map(self._maps, steps)), list(map(self._reduce, steps))
+        stages = [*(one for own in maps for one in own.values()), *filter(None, reduces)]
+        common = unclaimed.reach([one.reach for one in stages], self._modules)
+        return tuple(
+            StepPrints(
+                {mapper: self._print(one, common) for mapper, one in own.items()},
+                self._print(reduce, common) if reduce else CodePrint(),
+            )
+            for own, reduce in zip(maps, reduces)
+        )
+
+    def _maps(self, index: int) -> dict[int, _Stage]:
+        step, plan = self._program.steps[index], Plan(self._spec)
+        inputs = list(zip(plan.inputs(index, str), plan.input_steps(index)))
+        maps = {}
+        for number in sorted({one.mapper for one, _ in inputs}):
+            given = [one for one, writer in inputs if one.mapper == number and writer is None]
+            reads_pickles = any(one.format.startswith("pickle") for one in given)
+            items = (one.path for one in given if one.path.startswith(ITEMS))
+            in_items = [code for path in items for code in self._files.code_in_items(path)]
+            roles = {**self._map_roles(step, number), "code in the items": in_items or None}
+            maps[number] = self._stage(index, roles, reads_pickles)
+        return maps
+
+    def _reduce(self, index: int) -> _Stage | None:
+        step = self._program.steps[index]
+        roles = {name: getattr(step, name) for name in NAMED if name not in _ONLY_IN_MAPS}
+        return None if step.reducer is None else self._stage(index, roles, False)
+
+    def _map_roles(self, step: Step, mapper: int) -> Roles:
+        """Map tasks do a part of the work of a reducer with a name, such as "sum". Without a
+        reducer, they keep the column types of the input if no mapper of the job can change a pair.
+        """
+        only_copies = all(one in (None, Mapper) for one in self._program.mappers)
+        return {
+            **{name: getattr(step, name) for name in NAMED},
+            "mapper": self._program.mappers[mapper] if mapper else step.mapper,
+            "reducer": aggregate_of(step.reducer) if step.reducer else None,
+            "keeping of the input's column types": only_copies and not step.reducer,
+        }
+
+    def _stage(self, step: int, roles: Roles, reads_pickles: bool) -> _Stage:
+        reach = Reach(self._modules)
+        for name, code in roles.items():
+            if code is not None and code is not False:
+                reach.add(f"the {name}", code)
+        reach.mention(Mentions(texts=frozenset(self._spec.params.values())))
+        if self._spec.code.kind == "source":  # it has run, even if all code comes from modules
+            reach.add_module(vars(sys.modules[loading.MODULE]))
+        reach.follow_values()
+        if reads_pickles := reads_pickles or not _PICKLE_MODULES.isdisjoint(reach.libraries):
+            reach.add("the classes that pickles may contain", list(_data_classes(reach)))
+            reach.follow_values()
+        reach.follow_sources()
+        executables = [code for code in roles.values() if isinstance(code, Executable)]
+        return _Stage(step, reach, executables, reads_pickles)
+
+    def _print(self, stage: _Stage, common: Reach) -> CodePrint:
+        """`common` counts for all stages."""
+        reach, executables = stage.reach, stage.executables
+        if reach.never:
+            return CodePrint(never=reach.never)
+        paths, texts = [*reach.paths, *common.paths], reach.texts | common.texts
+        try:
+            scripts = self._files.text(executables)
+            used = reach.libraries | common.libraries | self._files.imports(executables)
+            followed = [self._spec.code.filename, *paths, *reach.code_files]
+            ingredients = {
+                **_joined(reach.ingredients, common.ingredients),
+                **self._files.ingredients(executables, opens_files="file" in reach.words),
+                **sent.module_data(),
+                **(sent.loaded_modules(followed) if stage.reads_pickles else {}),
+                **self._versions(frozenset(used)),
+                **settings.ingredients(reach, has_executables=bool(executables)),
+                **named.variables(texts, scripts),
+                **self._missed_in(paths),
+                **self._declared,
+                "the seed of random numbers": Digests(repr).of("", self._seeds[stage.step]),
+            }
+            named_files = self._named.versions(texts, followed)
+        except (OSError, SyntaxError) as error:
+            return CodePrint(never=str(error))
+        properties = " ".join([scripts, *reach.texts])
+        if _RUN_PROPERTY.search(properties):
+            return CodePrint(never="the code reads mapreduce.job.id, which differs in each run")
+        if _JOB_PROPERTY.search(properties):
+            ingredients["the job's name"] = self._spec.name
+        if "argv" in reach.names_in_functions:  # the runner inline lets tasks see them
+            ingredients["`sys.argv`"] = ascii(sys.argv[1:])
+        sees_task = bool(_TASK & reach.words or _TASK_PROPERTY.search(properties))
+        sees_task |= self._spec.steps[stage.step].max_splits > 0  # `take` marks the last output
+        users = (file for file in self._spec.files if not file.name.startswith(OUR_FILES))
+        local = (file.path for file in users if file.path and not file.digest)
+        return CodePrint(
+            ingredients,
+            sees_task=sees_task,
+            files=(*dict.fromkeys(paths), *local),
+            named=named_files,
+            may_read=tuple(sorted({"job", "run"} & reach.words)),
+        )
+
+    def _missed_in(self, paths: Collection[str]) -> dict[str, str]:
+        return {
+            f"the program's value of {place.replace(':', '.')}": text
+            for place, text in self._missed.items()
+            if self._modules.location(place.partition(":")[0]) in paths
+        }
+
+
+def _joined(own: Mapping[str, str], common: Mapping[str, str]) -> dict[str, str]:
+    return {name: own.get(name, "") + common.get(name, "") for name in {**own, **common}}
+
+
+def _all_code(program: Program) -> list[Any]:
+    return [*program.mappers, *(getattr(step, name) for step in program.steps for name in NAMED)]
+
+
+def _data_classes(reach: Reach) -> Iterator[type]:
+    """The classes in the user's modules, except mappers and reducers."""
+    for space in [module.space for module in reach.modules.values()]:
+        # Functions from a pickle have only the names that they use; their module has the others.
+        module = sys.modules.get(str(space.get("__name__")))
+        for _, value in sorted((vars(module) if module else space).items()):
+            if isinstance(value, type) and not issubclass(value, TaskObject):
+                yield value

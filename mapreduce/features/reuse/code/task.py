@@ -1,0 +1,46 @@
+"""The task that takes the fingerprints of a job's code, for reuse.
+
+Only a process that runs the job's tasks has the code, the libraries and the Python that they use.
+"""
+
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.usercode.shipping.loading import Program
+from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
+from mapreduce.features.environments.masking import masked_ours
+from mapreduce.features.outcomes import CodePrint, FullResult, Reads, StepPrints
+from mapreduce.features.reuse.code import files, steps
+
+
+def look_at(paths: Iterable[str]) -> FullResult:
+    """A task has noted either the stamp of a file or its version, so this returns both."""
+    both = {path: f"{files.stamp(path)} {files.version(path)}" for path in paths}
+    return FullResult(reads=Reads(both))
+
+
+def run(
+    spec: JobSpec, program: Program, side_files: SideFiles, scratch: Path, missed: Mapping[str, str]
+) -> FullResult:
+    """`missed` is as for `steps.of_program`."""
+
+    def without_copies(code: CodePrint) -> CodePrint:
+        """Nobody edits the run's own copies of modules."""
+        own = tuple(one for one in code.files if not Path(one).is_relative_to(scratch))
+        named: dict[str, str] = {}
+        for path, version in code.named.items():
+            if not Path(path).is_relative_to(scratch):
+                shown = masked_ours(path, spec.env)
+                named[shown] = named.get(shown, "") + version
+        return replace(code, files=own, named=named, never=masked_ours(code.never, spec.env))
+
+    prints = (
+        StepPrints(
+            {n: without_copies(one) for n, one in step.maps.items()}, without_copies(step.reduce)
+        )
+        for step in steps.of_program(spec, program, side_files.find, missed)
+    )
+    return FullResult(code_prints=tuple(prints))

@@ -1,0 +1,180 @@
+"""Digests any value, with the same result in every process.
+
+A pickle won't do: its bytes depend on the order of sets, and on which equal strings are one object.
+So this module walks the value itself, and asks objects for their parts as pickle does.
+"""
+
+import datetime
+import decimal
+import hashlib
+import itertools
+import pickle
+import re
+import sys
+import types
+from collections.abc import Callable, Collection
+from typing import Any
+
+from mapreduce.features.reuse.code import parts
+
+CODE = (types.FunctionType, type, types.ModuleType)
+"""What a value only refers to, by the text that `Digests` is given for it."""
+
+_MANY = 32
+"""Containers with this many items are first tried in one piece, which is 20 times as fast."""
+_ATOMS = {type(None), bool, int, float, complex, str, bytes}
+_SCALARS = {*_ATOMS, decimal.Decimal, datetime.date, datetime.timedelta}
+_OF_THIS_RUN = re.compile(r"^/.*/\.modules(?=/)")
+"""The folder of sent modules, which is another in each run."""
+_LONGEST_TEXT = 10_000
+
+
+def _ignore(text: str) -> None:
+    pass
+
+
+class Digests:
+    """Digests values, and remembers the objects in them: whether two names have the same list or
+    two equal ones matters as soon as a task changes it.
+
+    `refer` returns the text that stands for a function, a class or a module. `note` is told the
+    texts, except long ones and those in large tables.
+
+    >>> def digest(value):
+    ...     return Digests(repr).of("x", value)
+    >>> digest({"a", "b"}) == digest({"b", "a"}), digest(1) == digest(1.0)
+    (True, False)
+    >>> digest([[0]] * 2) == digest([[0], [0]])
+    False
+    """
+
+    def __init__(self, refer: Callable[[Any], str], note: Callable[[str], None] = _ignore) -> None:
+        self._refer = refer
+        self._note = note
+        self._places: dict[int, tuple[str, int]] = {}
+        """The id of an object -> the name of the value that had it first, and its number there."""
+        self._kept: list[Any] = []
+        """These objects: the id of one that is freed would be used again."""
+
+    def of(self, name: str, value: Any) -> str:
+        """The digest of a value. Raises what pickle would, for an object such as a socket."""
+        self._hash = hashlib.sha256()
+        self._next_places = zip(itertools.repeat(name), itertools.count())
+        known = len(self._places)
+        try:
+            self._add(value)
+        except Exception:
+            while len(self._places) > known:  # another value with these objects must fail too
+                self._places.popitem()
+            raise
+        return self._hash.hexdigest()[:32]
+
+    @property
+    def objects(self) -> list[Any]:
+        """Those for which `has` is True."""
+        return [*itertools.chain.from_iterable(self._kept)]
+
+    def has(self, value: Any) -> bool:
+        """True if this very object is in a value that was digested."""
+        return id(value) in self._places
+
+    def _write(self, kind: str, data: Any = b"") -> None:
+        self._hash.update(f"{kind} {len(data)} ".encode())
+        self._hash.update(data)
+
+    def _add(self, value: Any) -> None:
+        kind = type(value)
+        if kind is str:
+            self._write("str", _OF_THIS_RUN.sub("", value).encode(errors="surrogatepass"))
+            if len(value) <= _LONGEST_TEXT:
+                self._note(value)
+        elif kind is parts.Prose:
+            self._write("prose", value.encode(errors="surrogatepass"))
+        elif kind is bytes or kind is pickle.PickleBuffer:
+            self._write("bytes", pickle.PickleBuffer(value).raw())
+        elif kind in _ATOMS:
+            self._write("atom", pickle.dumps(value, protocol=5))
+        elif issubclass(kind, CODE) or value is hash:
+            self._write("code", self._refer(value).encode(errors="surrogatepass"))
+        elif kind is tuple:
+            self._add_items("tuple", value)
+        elif kind is frozenset:
+            self._add_items("frozenset", self._sorted(value))
+        elif kind is types.CodeType:
+            noting, self._note = self._note, _ignore  # `mentions` knows which texts matter
+            self._add_items("compiled", parts.of_code(value))
+            self._note = noting
+        elif (place := self._places.get(id(value))) is not None:
+            self._add_items("again", place)
+        else:
+            self._remember([value])
+            self._add_object(value)
+
+    def _remember(self, objects: list[Any]) -> None:
+        self._kept.append(objects)
+        self._places.update(zip(map(id, objects), self._next_places))
+
+    def _add_object(self, value: Any) -> None:
+        kind = type(value)
+        if kind is list:
+            self._add_items("list", value)
+        elif kind is dict:
+            self._add_items("keys", value)
+            self._add_items("values", value.values())
+        elif kind is set:
+            self._add_items("set", self._sorted(value))
+        else:
+            self._add_items("object", (kind, parts.of_object(value)))
+
+    def _add_items(self, kind: str, items: Collection[Any]) -> None:
+        self._write(f"{kind} {len(items)}")
+        if len(items) >= _MANY and (inner := self._plain_containers(items)) is not None:
+            self._remember(inner)
+            pickler = pickle.Pickler(types.SimpleNamespace(write=self._hash.update), protocol=5)
+            pickler.fast = True  # writes no references to objects that it has written
+            pickler.dump(list(items))
+        else:
+            for item in items:
+                self._add(item)
+
+    def _plain_containers(self, items: Collection[Any]) -> list[Any] | None:
+        """All lists and dicts in `items`, if these are trees of them, of tuples and of scalars."""
+        found: list[Any] = []
+        ids: set[int] = set()
+        while kinds := {kind for kind in set(map(type, items)) if not _is_scalar(kind)}:
+            if not kinds <= {tuple, list, dict}:
+                return None
+            level = [item for item in items if type(item) in kinds]
+            mutable = [item for item in level if type(item) is not tuple]
+            found += mutable
+            ids.update(map(id, mutable))
+            if len(ids) < len(found) or not self._places.keys().isdisjoint(ids):
+                return None
+            values = (item.values() for item in mutable if type(item) is dict)
+            items = [*itertools.chain(*level), *itertools.chain.from_iterable(values)]
+        return found
+
+    def _sorted(self, items: Collection[Any]) -> list[Any]:
+        if set(map(type, items)) in ({str}, {bytes}, {int}):
+            return sorted(items)
+        return sorted(items, key=_rank)
+
+
+class _Ranks(Digests):
+    """Digests the items of a set only to sort them. It does not enter their sets, which often lead
+    back to them."""
+
+    def _sorted(self, items: Collection[Any]) -> list[Any]:
+        return [len(items)]
+
+
+def _rank(item: Any) -> str:
+    if type(item) in _ATOMS or (type(item) is tuple and _ATOMS.issuperset(map(type, item))):
+        return repr(item)
+    return _Ranks(lambda code: getattr(code, "__qualname__", "")).of("", item)
+
+
+def _is_scalar(kind: type) -> bool:
+    numpy = sys.modules.get("numpy")
+    is_of_numpy = numpy is not None and kind.__module__ == "numpy"
+    return kind in _SCALARS or (is_of_numpy and issubclass(kind, numpy.number))  # type: ignore[union-attr]

@@ -1,0 +1,193 @@
+"""Notes the files that the user's code opens while a task runs, by Python's audit events (PEP 578).
+
+Every run does this, because one without reuse keeps its work if it fails. Python can't remove an
+audit hook, so it stays in the process, and does nothing between tasks.
+"""
+
+import contextlib
+import functools
+import os
+import sys
+import weakref
+from collections.abc import Callable, Collection, Iterator
+from pathlib import Path
+from types import FrameType
+from typing import Any, Protocol
+
+from mapreduce.api import Context
+from mapreduce.engine.plan.specs import SubjobSpec, TaskSpec, slices_of
+from mapreduce.engine.usercode import frames
+from mapreduce.engine.usercode.isolation.working_folder import current_folder
+from mapreduce.engine.usercode.shipping.ownership import installed_folders, is_own_file
+from mapreduce.engine.usercode.task_context import RunningContext
+from mapreduce.features.environments.masking import masked_ours
+from mapreduce.features.outcomes import Reads
+from mapreduce.features.reuse.code import files
+from mapreduce.features.reuse.code.messages import COPIED, MOST_READ, TOO_MANY
+
+SHARED = 100
+"""A task may get a file's content from a cache that an earlier task has filled. So the first files
+of a process count for all its later tasks, as do all that `per_process` functions read."""
+MOST_WRITTEN = 100
+
+_EVENTS = frozenset({"open", "os.listdir", "os.scandir", "exec"})
+_WRITES = os.O_WRONLY | os.O_TRUNC | os.O_EXCL
+
+
+class Watch:
+    """What one attempt reads and writes."""
+
+    def __init__(
+        self, subjob: SubjobSpec, task_spec: TaskSpec, scratch: Path, shared: Reads
+    ) -> None:
+        self._spec = subjob.spec
+        self._is_map = task_spec.attempt.task.kind == "map"
+        self._folder = current_folder()
+        self._scratch = str(scratch)
+        self._task_spec = task_spec
+        self._shared, self._noticed = shared.files, shared.context
+        self._read: dict[str, str] = {}
+        self._written: dict[str, None] = {}
+
+    @functools.cached_property
+    def _known(self) -> set[str]:
+        """The task's own input and the side files."""
+        paths = [part.path for part in slices_of(self._task_spec)]
+        paths += [side.path for side in self._spec.files]
+        return {os.path.normpath(Path(self._folder, path)) for path in paths}
+
+    def reads(self, context: Context) -> Reads:
+        """All so far, without temporary files: those that were there, and are gone."""
+        read = {
+            path: version
+            for path, version in (self._shared | self._read).items()
+            if version == files.MISSING or self._exists(path)
+        }
+        if len(self._read) > MOST_READ:
+            return Reads(never=TOO_MANY)
+        if unfit := [path for path in read if not self._can_tell(path)]:
+            name = masked_ours(ascii(unfit[0]), self._spec.env)
+            return Reads(never=f"a change of {name} would not be noticed")
+        written = filter(self._exists, self._written)
+        assert isinstance(context, RunningContext)
+        self._noticed |= context.noticed | ({COPIED: ""} if context.is_copied else {})
+        noticed = dict(self._noticed)
+        if self._noticed.pop("task", None) and not self._is_map:
+            del noticed["task"]  # the number of a reduce task always counts
+        return Reads(read, tuple(filter(self._can_tell, written))[:MOST_WRITTEN], noticed)
+
+    def _exists(self, path: str) -> bool:
+        return files.stamp(str(Path(self._folder, path))) != files.MISSING
+
+    def _can_tell(self, path: str) -> bool:
+        return files.is_printable(path) and masked_ours(path, self._spec.env) == path
+
+    def hear(self, path: str, flags: int | None, frame: FrameType) -> None:
+        """The user's code opens a file with these flags; None: it lists or imports one."""
+        whole = files.absolute(path)
+        path = path if current_folder() == self._folder else whole
+        if path in self._read or path in self._written or not self._counts(whole):
+            return
+        if is_written(path, flags):
+            self._written[path] = None
+        elif flags is None or not Path(path).is_dir():
+            self._add(path, frame)
+
+    def _counts(self, path: str) -> bool:
+        is_known = path in self._known or files.is_within(path, self._scratch)
+        return not is_known and files.is_data(path)
+
+    def _add(self, path: str, frame: FrameType) -> None:
+        if len(self._read) > MOST_READ:
+            return
+        version = files.version(path) if self._spec.reuses else files.stamp(path)
+        if self._shared.get(path, version) != version:
+            version = ""  # the task may use both
+        self._read[path] = version
+        if len(self._shared) < SHARED or frames.is_in_per_process(frame):
+            self._shared[path] = version
+
+
+class Listener(Protocol):
+    def hear(self, path: str, flags: int | None, frame: FrameType) -> None:
+        """As for `Watch`."""
+
+
+def is_written(path: str, flags: int | None) -> bool:
+    flags = flags or 0
+    return bool(flags & _WRITES or (flags & os.O_CREAT and not Path(path).exists()))
+
+
+_watches: list[Listener] = []
+_listeners: dict[str, Callable[..., None]] = {}
+_shared: "weakref.WeakKeyDictionary[object, Reads]" = weakref.WeakKeyDictionary()
+
+
+@contextlib.contextmanager
+def watched(
+    subjob: SubjobSpec, task_spec: TaskSpec, scratch: Path, loaded: object
+) -> Iterator[Watch]:
+    """Watch all threads of this process during the block. `loaded` lives as long as the job's code
+    is loaded here."""
+    _add_hook()
+    _watches.append(watch := Watch(subjob, task_spec, scratch, _shared.setdefault(loaded, Reads())))
+    try:
+        yield watch
+    finally:
+        _watches.remove(watch)
+
+
+@contextlib.contextmanager
+def noting(listener: Listener) -> Iterator[None]:
+    """Tell `listener` what any thread opens during the block, also outside of a task."""
+    _add_hook()
+    _watches.append(listener)
+    try:
+        yield
+    finally:
+        _watches.remove(listener)
+
+
+def open_again(paths: Collection[str]) -> None:
+    """Let the files of a result from an earlier run count as if this task had made it."""
+    for watch in _watches:
+        for path in paths:
+            watch.hear(path, None, sys._getframe())
+
+
+@functools.cache
+def _add_hook() -> None:
+    # The hook needs these folders, and Python 3.14's `sysconfig` can't name them while it sets
+    # itself up. That is an event too, for instance when a task imports `zoneinfo`.
+    installed_folders()
+    sys.addaudithook(_hear)
+
+
+def listen(event: str, listener: Callable[..., None]) -> None:
+    """From now on, call `listener` with the frame and the arguments of an audit event. A second
+    hook would slow down all events."""
+    _add_hook()
+    _listeners[event] = listener
+
+
+def _hear(event: str, arguments: tuple[Any, ...]) -> None:
+    if event in _listeners:
+        _listeners[event](sys._getframe().f_back, *arguments)
+    if event in _EVENTS and _watches:
+        # The call fails too if its path is wrong, with the error that the user expects.
+        with contextlib.suppress(OSError, TypeError, ValueError):
+            frame = sys._getframe(1)
+            if path := _users_path(event, arguments[0], frame):
+                for watch in _watches:
+                    watch.hear(path, arguments[2] if event == "open" else None, frame)
+
+
+def _users_path(event: str, given: Any, frame: FrameType) -> str:
+    """The path of an event; "" if it is not for the user."""
+    if event == "exec":  # a module is imported, perhaps from a folder that the task has chosen
+        given = getattr(given, "co_filename", "")
+        if not (given.endswith(".py") and is_own_file(given)):
+            return ""
+    elif isinstance(given, int) or not frames.is_for_user(frame):
+        return ""
+    return os.path.normpath(os.fsdecode("." if given is None else given))

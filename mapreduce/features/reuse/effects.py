@@ -1,0 +1,161 @@
+"""What reuse does with a driver's cache and store. Everything here blocks."""
+
+import hashlib
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TypeVar
+
+import msgspec
+from msgspec.structs import replace
+
+from dynamo.errors import UNDECODABLE
+from dynamo.store import Store
+from mapreduce.data import outputs
+from mapreduce.data.outputs import Output, Part
+from mapreduce.data.outputs.parts import USER_NAMED
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import SubjobSpec
+from mapreduce.engine.runs import effects
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
+from mapreduce.engine.scheduling.usage import Usage
+from mapreduce.engine.shuffle.pieces import Piece
+from mapreduce.features.outcomes import FullResult
+from mapreduce.features.reuse.code.messages import FingerprintTask, LookTask
+from mapreduce.features.reuse.contract import Finished, Wanted
+from mapreduce.features.reuse.ingredients import digest
+from mapreduce.features.reuse.requests import Resources
+
+T = TypeVar("T")
+
+_TASK_NUMBER = re.compile(r"\d{5,}(?=(\.[^/]*)?$)")
+
+
+def fingerprinting(
+    run: Run, name: str, look_at: tuple[str, ...] = ()
+) -> tuple[SubjobSpec, FingerprintTask | LookTask]:
+    """The task that answers `FingerprintCode` or `LookAtFiles`, alone in a subjob of this name."""
+    subjob = SubjobSpec(name=name, spec=run.spec, run=run.id, code=run.code)
+    attempt = AttemptId(TaskId(name, "map", 0), 1)
+    return subjob, LookTask(attempt=attempt, paths=look_at) if look_at else FingerprintTask(
+        attempt=attempt
+    )
+
+
+def read_record(using: Resources, key: str, kind: type[T]) -> T | None:
+    try:
+        return msgspec.msgpack.decode(using.cache.read_record(key) or b"", type=kind)
+    except UNDECODABLE:
+        return None
+
+
+def write_record(using: Resources, key: str, value: object, ttl_s: float | None) -> None:
+    using.cache.write_record(key, msgspec.msgpack.encode(value), ttl_s)
+
+
+def split_points(using: Resources, step: int) -> bytes:
+    return using.store.get(store_keys.split_points(using.run.id, step)).value or b""
+
+
+# Entries -----------------------------------------------------------------------------------------
+
+
+def save(using: Resources, finished: Sequence[Finished], ttl_s: float | None) -> int:
+    """Save tasks, and the split points that one of them has stored. Returns how many."""
+    for one in finished:
+        if (step := _step_of_split_points(using.run, one.attempt)) is not None:
+            key = digest("split points", one.fingerprint)
+            using.cache.write_record(key, split_points(using, step), ttl_s)
+    return using.cache.save(finished, ttl_s)
+
+
+def restore(using: Resources, wanted: Sequence[Wanted]) -> list[FullResult | None]:
+    """The results of the wanted attempts; None for those that have to run."""
+    results = using.cache.restore(wanted) if wanted else []
+    return [
+        as_reused(result, one) if result and _restore_split_points(using, one) else None
+        for one, result in zip(wanted, results, strict=True)
+    ]
+
+
+def as_reused(result: FullResult, wanted: Wanted) -> FullResult:
+    """A saved result with the numbers of its new attempt, and without measures of the old one."""
+    index, number = wanted.attempt.task.index, wanted.attempt.number
+    return replace(
+        result,
+        pieces=result.pieces and replace(result.map_output, map_index=index, attempt=number),
+        parts=tuple(_renumbered(part, index) for part in result.parts),
+        notes=tuple(note for note in result.notes if note.topic == "warning"),
+        usage=Usage(),
+        profile=(),
+        isolation=None,
+        reused_as=wanted.fingerprint,
+        despite_changes=False,
+    )
+
+
+def _renumbered(part: Part, index: int) -> Part:
+    if part.name.startswith(USER_NAMED):  # the digits of IMG_20240501.jpg are not a task's
+        return part
+    return replace(part, name=_TASK_NUMBER.sub(f"{index:05d}", part.name, 1))
+
+
+def _restore_split_points(using: Resources, wanted: Wanted) -> bool:
+    """False if the task's split points are needed and missing."""
+    step = _step_of_split_points(using.run, wanted.attempt)
+    if step is None or not wanted.with_main_part:
+        return True
+    if points := using.cache.read_record(digest("split points", wanted.fingerprint)):
+        using.store.put(store_keys.split_points(using.run.id, step), points)
+    return bool(points)
+
+
+def _step_of_split_points(run: Run, attempt: AttemptId) -> int | None:
+    subjob = run.subjobs[attempt.task.job]
+    return subjob.step if subjob.sampling and attempt.task.kind == "reduce" else None
+
+
+def differs(using: Resources, fresh: Finished, spare: AttemptId) -> bool:
+    """True if a task has written other bytes than its entry has. The entry is restored as the
+    attempt `spare`, and deleted again."""
+    [saved] = using.cache.restore([wanted := Wanted(fresh.fingerprint, spare)])
+    if saved is None:
+        return False
+    saved = as_reused(saved, wanted)
+    try:
+        return _contents(using, spare, saved) != _contents(using, fresh.attempt, fresh.result)
+    finally:
+        effects.delete(using.store, using.run, [(spare, saved)])
+
+
+def _contents(using: Resources, attempt: AttemptId, result: FullResult) -> list[bytes]:
+    store, run = using.store, using.run
+    return [
+        *(_hashed(blocks_of(store, attempt, piece)) for piece in result.pieces),
+        *(_hashed(folder_of(store, run, attempt, part).read_part(part)) for part in result.parts),
+    ]
+
+
+def _hashed(blocks: Iterable[bytes]) -> bytes:
+    hashed = hashlib.sha256()
+    for block in blocks:
+        hashed.update(block)
+    return hashed.digest()
+
+
+# Where a run has the data of an attempt ----------------------------------------------------------
+
+
+def blocks_of(store: Store, attempt: AttemptId, piece: Piece) -> Iterator[bytes]:
+    """Raises `FileNotFoundError` if one is missing."""
+    yield from piece.attached
+    for key in store_keys.block_keys(attempt.task.job, piece):
+        if (block := store.get(key).value) is None:
+            raise FileNotFoundError(f"the output of {attempt} is lost")
+        yield block
+
+
+def folder_of(store: Store, run: Run, attempt: AttemptId, part: Part) -> Output:
+    step = run.subjobs[attempt.task.job].step
+    path = run.folder(step) if outputs.is_main(part.name) else run.spec.output
+    return run.open_output(store, path)

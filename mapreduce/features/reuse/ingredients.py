@@ -1,0 +1,260 @@
+"""What fingerprints consist of. Equal fingerprints mean equal results; "" means: never reuse.
+
+    whole subjob   code, options, the user's files, the fingerprints of the subjobs that it needs
+    map task       its code, options, the versions of its slices
+    reduce task    its code, options, its number, the fingerprints of all maps in order
+
+That of a whole subjob is known before anything runs. That of a map task does not depend on the
+task's number if that can't show in its result, so it stays when a file is added before its split.
+The number of the step counts with the code, in the seed of random numbers.
+"""
+
+import hashlib
+import itertools
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+from msgspec.structs import asdict, astuple, replace
+
+from mapreduce.data.formats.by_ending import format_of
+from mapreduce.data.inputs import InputSpec, Slice, Split
+from mapreduce.data.locations import KEYS
+from mapreduce.engine.plan import options
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.runs.subjob import Layout, Subjob
+from mapreduce.features.environments import variables
+from mapreduce.features.outcomes import CodePrint, FullResult, StepPrints
+from mapreduce.features.reuse.versions import FileVersion
+
+HARMLESS = {
+    *("max_attempts", "time_limit_s", "memory_limit_bytes", "priority", "max_running"),
+    *("slow_start", "backups", "profile", "cpus", "memory", "concurrency"),
+    *("reuse", "reuse_despite_changes", "reuse_check", "output", "owner", "arguments"),
+    *("series", "submission", "overwrite", "overwrite_partitions", "append", "labels"),
+    *("is_attached", "accepts_inline_output"),
+    "skip_bad_records",  # see `is_allowed`
+}
+"""The fields of a job and its steps that can't change a result. All others count."""
+IN_CODE = {"name", "code", "files", "modules", "python"}
+IN_CODE.update(options.names(options.StepOptions, is_code=True))
+"""The fingerprints of code cover these, as far as a task can reach them."""
+OF_SPLITS = {"split_bytes", "least_split_bytes", "task_per_file", "combine_files"}
+"""These reach a task only through its split."""
+_APART = {
+    *("inputs", "steps", "reads", "params", "env", "memory_bytes", "depends_on"),
+    *("output_format", "merged", "partition_by"),
+}
+
+
+def digest(*values: object) -> str:
+    """Of plain values, whose `repr` is the same in every process."""
+    return hashlib.sha256(ascii(values).encode()).hexdigest()
+
+
+class Recipe(msgspec.Struct, frozen=True):
+    """All that a subjob's results follow from, under names for people."""
+
+    code: StepPrints
+    of_maps: CodePrint
+    of_reduces: CodePrint
+    """The options that matter to these tasks."""
+    of_splits: CodePrint
+    """What is read, and how it is divided."""
+    files: dict[str, str]
+    """The name and the version of each of the user's files."""
+    needs: tuple[str, ...]
+    """The fingerprints of the subjobs that it needs."""
+
+    @property
+    def all_code(self) -> tuple[CodePrint, ...]:
+        return self.code.all
+
+    @property
+    def fingerprint(self) -> str:
+        """That of the whole subjob."""
+        code = self.all_code
+        if any(one.never for one in code) or not all((*self.files.values(), *self.needs)):
+            return ""
+        prints = *code, self.of_maps, self.of_reduces, self.of_splits
+        return digest("whole", [one.digest for one in prints], self.files, self.needs)
+
+
+def recipe(
+    run: Run,
+    subjob: Subjob,
+    code: StepPrints,
+    files: Mapping[str, FileVersion],
+    earlier: Mapping[Subjob, Recipe],
+) -> Recipe:
+    """`earlier` has the recipes of the subjobs before this one."""
+    spec, step = run.spec, subjob.step
+    fields = asdict(spec) | asdict(spec.steps[step])
+    common, output = _common(run, subjob, fields), _output(run, step)
+    of_writers = common | output | _first_file(run, step, files)
+    # Maps before a reducer may write named outputs, and note column types for a Parquet output.
+    maps_see_output = spec.outputs or _writes_parquet(run, step)
+    of_maps = common | output if maps_see_output else common
+    read = zip(run.inputs(step), run.plan.input_steps(step))
+    of_splits = {f"the option {name}": fields[name] for name in sorted(OF_SPLITS)}
+    of_splits["the list of inputs"] = [_of_input(one, writer) for one, writer in read]
+    versions: dict[str, list[str]] = {}
+    for file in files.values():
+        versions.setdefault(file.name, []).append(file.version)
+    return Recipe(
+        _with_earlier_code(run, step, code, earlier),
+        _print(of_maps if spec.steps[step].reducers else of_writers),
+        _print(of_writers),
+        _print(of_splits),
+        {file: digest(own)[:32] if all(own) else "" for file, own in versions.items()},
+        tuple(earlier[need].fingerprint for need in subjob.needs),
+    )
+
+
+def _of_input(given: InputSpec, writer: int | None) -> tuple[object, ...]:
+    """All fields count, except a path that was made for this run."""
+    is_temporary = writer is not None or given.is_copy
+    return writer, *astuple(replace(given, path="") if is_temporary else given)
+
+
+def _with_earlier_code(
+    run: Run, step: int, code: StepPrints, earlier: Mapping[Subjob, Recipe]
+) -> StepPrints:
+    """A mapper depends on the code of the steps that it reads: equal bytes from them may be objects
+    of a class whose methods have changed."""
+    maps = dict(code.maps)
+    read = zip(run.inputs(step), run.plan.input_steps(step))
+    writers = [(one.mapper, writer) for one, writer in read if writer is not None]
+    writers += itertools.product(maps, run.spec.steps[step].broadcast)
+    for mapper, writer in writers:
+        own, theirs = maps[mapper], earlier[run.of_step(writer)].all_code
+        added = {f"the code of step {writer + 1}": digest([one.digest for one in theirs])[:32]}
+        never = f"step {writer + 1} can't be reused" if any(one.never for one in theirs) else ""
+        maps[mapper] = replace(own, ingredients=own.ingredients | added, never=own.never or never)
+    return replace(code, maps=maps)
+
+
+def _common(run: Run, subjob: Subjob, fields: Mapping[str, Any]) -> dict[str, Any]:
+    counted = sorted(fields.keys() - HARMLESS - IN_CODE - OF_SPLITS - _APART)
+    if subjob.sampling or fields["combiner"] is not None:
+        counted.append("memory_bytes")  # it limits a sample, and decides when a combiner runs
+    return {
+        **{f"the option {name}": fields[name] for name in counted},
+        **{f"the parameter {name}": value for name, value in run.spec.params.items()},
+        **{f"{one.name} of depends_on": one.version for one in run.spec.depends_on},
+        "the environment": variables.fingerprint(run.spec.env),
+        "the sampling": subjob.sampling,
+        "the runner": run.can_skip_tasks,
+    }
+
+
+def _output(run: Run, step: int) -> dict[str, Any]:
+    spec = run.spec
+    output: dict[str, Any] = {"the option merged": spec.merged}  # also for named outputs
+    if step == run.last.step:
+        keys = spec.output if spec.output.startswith(KEYS) else ""
+        output["the output format"] = spec.output_format, keys
+        output["the option partition_by"] = spec.partition_by
+    return output
+
+
+def _first_file(run: Run, step: int, files: Mapping[str, FileVersion]) -> dict[str, Any]:
+    """A Parquet output may take its column types from there
+    (`mapreduce.engine.tasks.output_types`)."""
+    if step or not files or not _writes_parquet(run, step):
+        return {}
+    path, file = next(iter(files.items()))
+    names = [one.format for one in run.inputs(step)]
+    may_be_parquet = any(name.startswith("parquet") for name in (*names, format_of(path)))
+    return {"the first input file": (file.version, names)} if may_be_parquet else {}
+
+
+def _writes_parquet(run: Run, step: int) -> bool:
+    return run.plan.output_format(step).startswith("parquet")
+
+
+def _print(values: Mapping[str, Any]) -> CodePrint:
+    encoded = {name: msgspec.json.encode(value, order="sorted") for name, value in values.items()}
+    return CodePrint({name: digest(value)[:32] for name, value in encoded.items()})
+
+
+def is_allowed(result: FullResult, run: Run) -> bool:
+    """False if the task has skipped more records than this run lets it."""
+    return result.counters.get("skipped_records", 0) <= run.spec.skip_bad_records
+
+
+class TaskPrints:
+    """Computes the fingerprints of the tasks of a planned subjob.
+
+    `files` are the user's files. `split_points` are those of the step's total order, or b"".
+    """
+
+    def __init__(
+        self,
+        run: Run,
+        subjob: Subjob,
+        layout: Layout,
+        recipe: Recipe,
+        files: Mapping[str, FileVersion],
+        split_points: bytes,
+    ) -> None:
+        self._run, self._layout, self._recipe, self._files = run, layout, recipe, files
+        self._inputs = run.inputs(subjob.step)
+        self._writers = run.plan.input_steps(subjob.step)
+        self._between = {step: run.part_versions(step) for step in run.plan.needs(subjob.step)}
+        broadcast = run.spec.steps[subjob.step].broadcast
+        read_whole = [self._between[step] for step in broadcast]
+        self._shared = digest(layout.partitions, split_points, read_whole)
+        self._is_sampling = subjob.sampling
+        self._reads_some = subjob.sampling or run.spec.steps[subjob.step].max_splits > 0
+
+    def matches_files(self) -> bool:
+        """True if the splits were planned from the same files that the recipe names."""
+        slices = (part for split in self._layout.splits for part in split.slices)
+        own = {part.path: part.version for part in slices if self._writers[part.input] is None}
+        listed = {path: file.planned for path, file in self._files.items()}
+        return own.items() <= listed.items() if self._reads_some else own == listed
+
+    def maps(self, code: StepPrints) -> list[str]:
+        common = digest("map", self._recipe.of_maps.digest, self._shared)
+        digests = {mapper: "" if one.never else one.digest for mapper, one in code.maps.items()}
+        prints = []
+        for index, split in enumerate(self._layout.splits):
+            given = self._inputs[split.slices[0].input if split.slices else 0]
+            versions = [self._version(part) for part in split.slices]
+            place = self._place(index, split, code.maps[given.mapper])
+            read = given.format, versions, list(map(_extent, split.slices))
+            is_known = digests[given.mapper] and all(versions)
+            prints.append(digest(common, digests[given.mapper], place, read) if is_known else "")
+        return prints
+
+    def reduces(self, code: StepPrints, maps: Sequence[str]) -> list[str]:
+        count = len(self._layout.reduce_nodes)
+        if code.reduce.never or not all(maps):
+            return [""] * count
+        common = digest("reduce", self._recipe.of_reduces.digest, code.reduce.digest, maps)
+        return [digest(common, index) for index in range(count)]
+
+    def _place(self, index: int, split: Split, code: CodePrint) -> tuple[object, ...]:
+        """What a map task knows of its place among the others."""
+        number = index if code.sees_task or self._is_sampling or not split.name else None
+        spec = self._run.spec
+        writes = not self._layout.reduce_nodes or spec.outputs
+        writes_header = bool(spec.merged and writes and index == 0)
+        return split.name, number, split.share, writes_header
+
+    def _version(self, part: Slice) -> str:
+        if (writer := self._writers[part.input]) is not None:
+            name = part.path.rpartition("/")[2]
+            version = self._between[writer].get(name, "")
+            return version and f"{writer} {name} {version}"
+        file = self._files.get(part.path)
+        if file is None or file.planned != part.version:
+            return ""
+        return file.blocks.get(part.start, file.version)
+
+
+def _extent(part: Slice) -> tuple[object, ...]:
+    """All of a slice but its file, and where that is stored."""
+    unnamed = replace(part, path="", version="", nodes=(), input=0, in_ranges=False)
+    return astuple(unnamed)

@@ -1,0 +1,46 @@
+"""A version for each block of `Items`, so that a change to a list affects only its own tasks."""
+
+import contextlib
+import hashlib
+import itertools
+from functools import partial
+from pathlib import Path
+
+from dynamo import files
+from dynamo.store import Store
+from mapreduce.api.items import OFFSET_BYTES
+from mapreduce.data.inputs import numbers, seekable
+from mapreduce.data.inputs.sources import BLOCK_BYTES
+from mapreduce.engine.plan.specs import ITEMS_FILE
+from mapreduce.engine.runs.run import Run
+
+
+def of_blocks(store: Store, run: Run, path: str) -> dict[int, str]:
+    """By the index of their first items; none if the side file is not the one that was sent."""
+    count, each, digest = numbers.parsed(path)
+    side = next(one.path for one in run.spec.files if one.name == ITEMS_FILE + digest)
+    starts = range(0, count, each)
+    with contextlib.ExitStack() as stack:
+        if run.files == "local":
+            file = seekable.of_file(stack.enter_context(Path(side).open("rb")))
+        else:
+            manifest = files.stat(store, side)
+            file = seekable.SeekableFile(
+                partial(files.read_range, store, manifest), manifest.size_bytes
+            )
+        whole, blocks = _digests(file, len(starts))
+    return dict(zip(starts, blocks)) if whole.startswith(digest) else {}
+
+
+def _digests(file: seekable.SeekableFile, count: int) -> tuple[str, list[str]]:
+    """Of the whole file and of its `count` blocks, in one pass."""
+    offsets = [file.read(OFFSET_BYTES) for _ in range(count)]
+    whole, blocks = hashlib.sha256(b"".join(offsets)), []
+    for start, stop in itertools.pairwise([*map(int.from_bytes, offsets), file.size_bytes]):
+        block = hashlib.sha256()
+        while start < stop and (data := file.read(min(BLOCK_BYTES, stop - start))):
+            start += len(data)
+            block.update(data)
+            whole.update(data)
+        blocks.append(block.hexdigest())
+    return whole.hexdigest(), blocks

@@ -1,0 +1,298 @@
+"""Finds what a run can reuse: first whole subjobs, later the tasks of each other subjob.
+
+A task has an entry in the cache. A subjob that has finished also has a record, which lists its
+tasks with their counters. So it can be reused although its pieces, or the parts that nothing will
+read, are gone. A job has a record of its last run, which tells why something runs again.
+
+All methods block, and change nothing of the run.
+"""
+
+import math
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from mapreduce.data.outputs import is_main
+from mapreduce.engine.runs import effects as run_effects
+from mapreduce.engine.runs.listings import Listed
+from mapreduce.engine.runs.procedures import Steps
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.runs.subjob import Layout, Subjob, WholeSubjob
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
+from mapreduce.features.outcomes import FullResult, Reads, StepPrints
+from mapreduce.features.reuse import effects, ingredients, reasons, versions
+from mapreduce.features.reuse.contract import Wanted
+from mapreduce.features.reuse.ingredients import Recipe, TaskPrints, digest
+from mapreduce.features.reuse.reads import Checker
+from mapreduce.features.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
+from mapreduce.features.reuse.rewritten import Rewritten
+
+CHECKED_SHARE = 0.05
+CHECKED_LIMIT = 20
+"""`reuse_check` runs this share of a stage's cached tasks again: at least one, at most so many."""
+
+
+class LastRun(msgspec.Struct, frozen=True):
+    """The record of a job's last run that has finished a task. Subjobs are given by `label`."""
+
+    recipes: dict[str, Recipe] = {}
+    accepted: dict[str, tuple[StepPrints, ...]] = {}
+    """Older code, whose tasks that run has kept despite changes."""
+    paths: tuple[str, ...] = ()
+    """The files that its tasks have read, for a run that keeps these tasks with other code."""
+
+
+def label(run: Run, subjob: Subjob) -> str:
+    """The same in each run of a job."""
+    return subjob.name.removeprefix(run.id)
+
+
+class Found(NamedTuple):
+    """What the cache has for the tasks of one planned subjob."""
+
+    fingerprints: dict[TaskId, str]
+    """Under these the tasks that run are saved."""
+    results: dict[TaskId, FullResult]
+    """Those that need not run."""
+    checked: set[TaskId]
+    """Those that run only to be compared with their entries."""
+    accepted: tuple[StepPrints, ...]
+    """The older code that some results are from."""
+    matches_recipe: bool
+    """True if the results will be those that the fingerprint of the whole subjob stands for."""
+
+
+class Record(msgspec.Struct, frozen=True):
+    """Of a subjob that has finished."""
+
+    results: WholeSubjob[FullResult]
+    reads: Reads
+    """Of its tasks, and of the subjobs that it needs."""
+
+
+def prepared(*, takes: bool) -> Steps["Lookup"]:
+    """Take the fingerprints of the job's code and files. A run that `takes` nothing only saves."""
+    code = yield from FingerprintCode()
+    lookup = yield from UseCache(lambda using: Lookup(using, code))
+    if takes and (paths := lookup.paths_read()):
+        lookup.checker.versions = yield from LookAtFiles(paths)
+    return lookup
+
+
+class Lookup:
+    """The recipes of one run's subjobs, and those of the job's last run."""
+
+    def __init__(self, using: Resources, code: Sequence[StepPrints]) -> None:
+        self._using = using
+        self._run = run = using.run
+        self._listed: Listed = {}
+        """A step that runs may list its inputs again; one that is reused has read these."""
+        files = [
+            versions.of_step(using.store, run, step, using.began_ns, self._listed)
+            for step in range(len(code))
+        ]
+        self._rewritten = Rewritten(using)
+        self._files = [self._rewritten.with_first_versions(*one) for one in enumerate(files)]
+        self.checker = Checker(using, code)
+        self.whole_reads: dict[Subjob, Reads] = {}
+        """Those of the records that were found or written."""
+        self._refusals: dict[Subjob, dict[str, None]] = {one: {} for one in run.subjobs.values()}
+        self.recipes: dict[Subjob, Recipe] = {}
+        self.fingerprints: dict[Subjob, str] = {}
+        for subjob in run.subjobs.values():
+            step = subjob.step
+            named = self.checker.with_named_files(step)
+            own = ingredients.recipe(run, subjob, named, self._files[step], self.recipes)
+            self.recipes[subjob], self.fingerprints[subjob] = own, own.fingerprint
+        self.job_key = digest("last run", run.spec.series or run.spec.name)
+        self.last_run = effects.read_record(using, self.job_key, LastRun) or LastRun()
+
+    def why_it_runs(self, subjob: Subjob) -> str:
+        name, last = label(self._run, subjob), self.last_run
+        old, refusals = last.recipes.get(name), self._refusals[subjob]
+        return reasons.of(self.recipes[subjob], old, name in last.accepted, refusals)
+
+    def paths_read(self) -> tuple[str, ...]:
+        """The files whose versions the `checker` needs."""
+        older = self.last_run.paths if self._run.spec.reuse_despite_changes else ()
+        return tuple(sorted(self.checker.paths.union(older)))
+
+    def _holds(self, subjob: str, reads: Reads) -> bool:
+        changes = dict.fromkeys(self.checker.changes(reads))
+        self._refusals[self._run.subjobs[subjob]] |= changes
+        return not changes
+
+    def _restore(self, wanted: Sequence[Wanted]) -> list[FullResult | None]:
+        """Another run may have replaced an entry by one that has read other files."""
+        results = effects.restore(self._using, wanted)
+        for index, (one, result) in enumerate(zip(wanted, results)):
+            if result and not self._holds(one.attempt.task.job, result.reads):
+                run_effects.delete(self._using.store, self._run, [(one.attempt, result)])
+                results[index] = None
+        return results
+
+    # Whole subjobs -------------------------------------------------------------------------------
+
+    def whole(self, number: int | None) -> dict[Subjob, WholeSubjob[FullResult]]:
+        """The subjobs of which no task has to run. Their results are restored as the attempts with
+        this number; with None nothing is changed."""
+        run, whole, read = self._run, {}, {self._run.last}
+        if number is not None:
+            self.checker.renew()
+            self._rewritten.save()
+        for subjob in () if run.spec.reuse_check else reversed(run.subjobs.values()):
+            if found := self._whole(subjob, number, is_read=subjob in read):
+                whole[subjob] = found
+                run.listings.keep(subjob.step, self._listed)
+            else:
+                read.update(subjob.needs, map(run.of_step, run.plan.needs(subjob.step)))
+        return whole
+
+    def _whole(
+        self, subjob: Subjob, number: int | None, is_read: bool
+    ) -> WholeSubjob[FullResult] | None:
+        using, key = self._using, self.fingerprints[subjob]
+        stored = effects.read_record(using, key, Record) if key else None
+        if stored is None or not self._holds(subjob.name, stored.reads):
+            return None
+        record, self.whole_reads[subjob] = stored.results, stored.reads
+        saved = record.by_task(subjob.name)
+        if not all(ingredients.is_allowed(result, self._run) for result in saved.values()):
+            return None
+        # All entries are asked for, so that they don't expire while the job stays the same.
+        wanted = [
+            Wanted(result.reused_as, AttemptId(task, number or 0), False, is_read)
+            for task, result in saved.items()
+        ]
+        needed = {task for task, result in saved.items() if _has_data(task, result, is_read)}
+        there = using.cache.find(saved[task].reused_as for task in needed)
+        if not all(saved[task].reused_as in there for task in needed):
+            return None
+        if number is None:
+            return record
+        restored = dict(zip(saved, self._restore(wanted)))
+        if not all(restored[task] for task in needed):
+            unused = [(AttemptId(task, number), one) for task, one in restored.items() if one]
+            run_effects.delete(using.store, self._run, unused)
+            return None
+        effects.write_record(using, key, stored, None)
+        results = [
+            restored[task] or effects.as_reused(replace(result, parts=()), one)
+            for (task, result), one in zip(saved.items(), wanted)
+        ]
+        maps = len(record.maps)
+        return record._replace(maps=tuple(results[:maps]), reduces=tuple(results[maps:]))
+
+    # Single tasks --------------------------------------------------------------------------------
+
+    def own(self, subjob: Subjob, layout: Layout, done: Mapping[TaskId, FullResult]) -> Found:
+        """Only the fingerprints, for a subjob that has begun with the tasks `done`."""
+        prints, code = self._task_prints(subjob, layout), self.recipes[subjob].code
+        maps = _by_task(subjob, "map", prints.maps(code))
+        used = [(task in done and done[task].reused_as) or own for task, own in maps.items()]
+        reduces = _by_task(subjob, "reduce", prints.reduces(code, used))
+        is_mixed = any(result.despite_changes for result in done.values())
+        accepted = self._older_code(subjob) if is_mixed else ()
+        return Found(maps | reduces, {}, set(), accepted, prints.matches_files() and not is_mixed)
+
+    def tasks(self, subjob: Subjob, layout: Layout, number: int | None, salt: object) -> Found:
+        """The tasks that need not run; `number` is as for `whole`. `salt` decides which of them are
+        checked."""
+        prints = self._task_prints(subjob, layout)
+        codes = self.recipes[subjob].code, *self._older_code(subjob)
+        found = Found({}, {}, set(), (), True)
+        choices = [_by_task(subjob, "map", prints.maps(code)) for code in codes]
+        self._take(found, choices, number, salt)
+        used = [
+            found.results[task].reused_as if task in found.results else own
+            for task, own in choices[0].items()
+        ]
+        choices = [_by_task(subjob, "reduce", prints.reduces(code, used)) for code in codes]
+        self._take(found, choices, number, salt)
+        is_mixed = any(result.despite_changes for result in found.results.values())
+        return found._replace(
+            accepted=codes[1:] if is_mixed else (),
+            matches_recipe=prints.matches_files() and not is_mixed,
+        )
+
+    def _take(
+        self,
+        found: Found,
+        choices: Sequence[Mapping[TaskId, str]],
+        number: int | None,
+        salt: object,
+    ) -> None:
+        """Add one stage to `found`. `choices` has fingerprints for each code, own ones first."""
+        using, own = self._using, choices[0]
+        found.fingerprints.update(own)
+        for prints in choices:
+            left = {task: key for task, key in prints.items() if key and task not in found.results}
+            there = using.cache.find(left.values())
+            hits = [
+                task
+                for task, key in left.items()
+                if key in there
+                and ingredients.is_allowed(there[key], self._run)
+                and task not in found.checked
+                and self._holds(task.job, there[key].reads)
+            ]
+            if prints is own and self._run.spec.reuse_check:
+                found.checked.update(_sample(hits, salt))
+            taken = [
+                task for task in hits if self._run.can_skip_tasks and task not in found.checked
+            ]
+            wanted = [Wanted(left[task], AttemptId(task, number or 0)) for task in taken]
+            results: Sequence[FullResult | None] = (
+                [effects.as_reused(there[one.fingerprint], one) for one in wanted]
+                if number is None
+                else self._restore(wanted)
+            )
+            for task, result in zip(taken, results):
+                if result:
+                    found.results[task] = replace(result, despite_changes=left[task] != own[task])
+
+    def _older_code(self, subjob: Subjob) -> tuple[StepPrints, ...]:
+        """The code whose tasks are kept despite changes, the latest first."""
+        name = label(self._run, subjob)
+        last, own = self.last_run.recipes.get(name), self.recipes[subjob].code
+        if last is None or not self._run.spec.reuse_despite_changes:
+            return ()
+        older = last.code, *self.last_run.accepted.get(name, ())
+        return tuple(code for code in older if code != own and code.maps.keys() == own.maps.keys())
+
+    def _task_prints(self, subjob: Subjob, layout: Layout) -> TaskPrints:
+        is_ordered = any(need.sampling for need in subjob.needs)
+        points = effects.split_points(self._using, subjob.step) if is_ordered else b""
+        files = self._files[subjob.step]
+        return TaskPrints(self._run, subjob, layout, self.recipes[subjob], files, points)
+
+    def is_code_unchanged(self) -> bool:
+        """False if a local file of the job was edited during the run: then nobody knows which
+        version a task has used."""
+        began_ns = self._using.began_ns
+        prints = (code for recipe in self.recipes.values() for code in recipe.all_code)
+        paths: set[str] = set()
+        for code in prints:
+            named = code.named.keys() - self.checker.written
+            paths.update(code.files, (path for path in named if Path(path).is_file()))
+        return began_ns is None or all(versions.change_stamp(path, began_ns) for path in paths)
+
+
+def _has_data(task: TaskId, result: FullResult, is_read: bool) -> bool:
+    """True if the run needs more of a task than its counters."""
+    is_output = is_read and (task.kind == "reduce" or bool(result.parts))
+    return is_output or not all(is_main(part.name) for part in result.parts)
+
+
+def _by_task(
+    subjob: Subjob, kind: Literal["map", "reduce"], prints: Sequence[str]
+) -> dict[TaskId, str]:
+    return {TaskId(subjob.name, kind, index): one for index, one in enumerate(prints)}
+
+
+def _sample(tasks: Sequence[TaskId], salt: object) -> list[TaskId]:
+    count = min(CHECKED_LIMIT, math.ceil(CHECKED_SHARE * len(tasks)))
+    return sorted(tasks, key=lambda task: digest(salt, task.index))[:count]

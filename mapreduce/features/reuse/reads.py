@@ -1,0 +1,156 @@
+"""What tasks have read besides their input, and whether that is still the same.
+
+It is known only when a task has run, so it is not in the task's fingerprint, but in its result. A
+result is reused only if all its reads would give the same now. That of a reduce task also has the
+reads of the maps, and the record of a whole subjob those of the subjobs that it needs.
+
+The files are where tasks run. So each code has a record of the paths that its tasks have used, and
+one task looks at all of these before anything is looked up.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from mapreduce.engine.runs.run import Run
+from mapreduce.features.outcomes import CodePrint, Reads, StepPrints
+from mapreduce.features.reuse import effects
+from mapreduce.features.reuse.code.messages import COPIED, MOST_READ, TOO_MANY
+from mapreduce.features.reuse.ingredients import digest
+from mapreduce.features.reuse.requests import Resources
+from mapreduce.features.skipping.selection import LIMITS, limits_of
+
+MOST_PATHS = 100_000
+"""Of one code's record. Tasks that have read other files run again."""
+
+
+class Paths(msgspec.Struct, frozen=True):
+    """The record of the files that the tasks of one code have used."""
+
+    read: tuple[str, ...] = ()
+    written: dict[str, str] = {}
+    """A path -> its entry in `CodePrint.named` before a task first wrote it, or "". That stays its
+    version, so that a log which the code names never counts as changed."""
+
+
+class Total:
+    """The reads of several tasks together."""
+
+    def __init__(self, reads: Iterable[Reads] = ()) -> None:
+        self._files: dict[str, str] = {}
+        self._written: set[str] = set()
+        self._context: dict[str, str] = {}
+        self._never = ""
+        for one in reads:
+            self.add(one)
+
+    def add(self, reads: Reads) -> None:
+        for path, version in reads.files.items():
+            # No file is the same as two different ones.
+            self._files[path] = version if self._files.get(path, version) == version else ""
+        self._written.update(reads.written)
+        self._context |= reads.context
+        self._never = self._never or reads.never
+
+    def paths(self) -> Paths:
+        return Paths(tuple(self._files), dict.fromkeys(sorted(self._written), ""))
+
+    def reads(self) -> Reads:
+        if len(self._files) > MOST_READ:
+            return Reads(never=TOO_MANY)
+        return Reads(dict(self._files), context=dict(self._context), never=self._never)
+
+
+class Checker:
+    """Tells one run whether reads still hold. `code` is that of its steps."""
+
+    def __init__(self, using: Resources, code: Sequence[StepPrints]) -> None:
+        self._using = using
+        self._code = code
+        self._records: dict[str, Paths] = {}
+        self._keys = [[self._load(one) for one in step.all] for step in code]
+        self._modules = {path for step in code for one in step.all for path in one.files}
+        self.versions: Mapping[str, str] = {}
+        """What `LookAtFiles` has returned for the `paths`."""
+
+    def _load(self, code: CodePrint) -> str:
+        key = digest("paths", code.digest, sorted(self._using.run.spec.params.items()))
+        if key not in self._records:
+            self._records[key] = effects.read_record(self._using, key, Paths) or Paths()
+        return key
+
+    @property
+    def paths(self) -> set[str]:
+        """The files that earlier tasks of this code have read."""
+        return {path for record in self._records.values() for path in record.read}
+
+    @property
+    def written(self) -> set[str]:
+        return {path for record in self._records.values() for path in record.written}
+
+    def with_named_files(self, step: int) -> StepPrints:
+        """The code of a step, with the files that it names among its ingredients."""
+
+        def completed(code: CodePrint) -> CodePrint:
+            named = code.named | self._records[self._load(code)].written
+            there = {path: version for path, version in named.items() if version}
+            return replace(code, ingredients=code.ingredients | there)
+
+        code = self._code[step]
+        maps = {mapper: completed(one) for mapper, one in code.maps.items()}
+        return StepPrints(maps, completed(code.reduce) if code.reduce.ingredients else code.reduce)
+
+    def settled(self, step: int, reads: Reads) -> Reads:
+        """The reads of a task as they are saved. Modules that count as code are left out. What
+        another process has read of the context is not known, so all counts that the code names."""
+        run, context = self._using.run, dict(reads.context)
+        if context.pop(COPIED, None) is not None:
+            names = (name for code in self._code[step].all for name in code.may_read)
+            context |= {name: _context(run)[name] for name in names}
+        never, maps = reads.never, self._code[step].maps.values()
+        if context.pop("task", None) and not all(code.sees_task for code in maps):
+            never = "the code reads `context.task` by a computed name"
+        files = {path: one for path, one in reads.files.items() if path not in self._modules}
+        return Reads(files, context=context, never=never)
+
+    def note(self, step: int, used: Paths, ttl_s: float | None) -> None:
+        """Add the paths that the tasks of a step have used to the records of its code."""
+        for key, code in zip(self._keys[step], self._code[step].all):
+            old = self._records[key]
+            read = tuple(dict.fromkeys([*used.read, *old.read]))[:MOST_PATHS]
+            added = [path for path in used.written if path not in old.written]
+            room = max(0, MOST_READ - len(old.written))
+            new = Paths(read, old.written | {one: code.named.get(one, "") for one in added[:room]})
+            if code.ingredients and (set(read) != set(old.read) or new.written != old.written):
+                effects.write_record(self._using, key, new, ttl_s)
+                self._records[key] = new
+
+    def renew(self) -> None:
+        """Keep the records for as long as the entries that need them."""
+        for key, record in self._records.items():
+            if record != Paths():
+                effects.write_record(self._using, key, record, None)
+
+    def changes(self, reads: Reads) -> Iterator[str]:
+        """Why a result with these reads can't be reused, for people."""
+        if reads.never:
+            yield reads.never
+        now = _context(self._using.run)
+        for name, value in reads.context.items():
+            if now[name] != value:
+                yield _OF_CONTEXT[name]
+        for path, version in reads.files.items():
+            if version not in self.versions.get(path, "").split():
+                yield f"{path} changed"
+
+
+_OF_CONTEXT = {
+    "job": "the job's name changed",
+    "run": "the code reads `context.run`, which names another run",
+    LIMITS: "records were skipped, and a limit changed",
+}
+
+
+def _context(run: Run) -> dict[str, str]:
+    return {"job": run.spec.name, "run": run.id, LIMITS: limits_of(run.spec)}

@@ -1,0 +1,49 @@
+"""Why tasks run again: the differences between the recipes of two runs, for people."""
+
+from collections.abc import Iterable
+
+from mapreduce.features.outcomes import CodePrint
+from mapreduce.features.reuse.ingredients import Recipe
+
+SHOWN = 3
+
+
+def of(new: Recipe, old: Recipe | None, had_older_code: bool, of_reads: Iterable[str] = ()) -> str:
+    """Why not all tasks of a subjob are in the cache. The next two arguments describe the job's
+    last run. `of_reads` says why entries were refused."""
+    changes = dict.fromkeys([*(_changes(new, old) if old else []), *of_reads])
+    if reasons := _never(new) or list(changes):
+        more = f", and {len(reasons) - SHOWN:,} more" if len(reasons) > SHOWN else ""
+        return ", ".join(reasons[:SHOWN]) + more
+    if old is None:
+        return "the cache knows no earlier run of this step"
+    if had_older_code:
+        return "the last run kept results of older code despite changes"
+    if new.needs != old.needs or not all(new.needs):
+        return "its input comes from a step that has changed"
+    return "the last run did not finish them, or the cache no longer has them"
+
+
+def _never(recipe: Recipe) -> list[str]:
+    unknown = (name for name, version in recipe.files.items() if not version)
+    return [
+        *dict.fromkeys(one.never for one in recipe.all_code if one.never),
+        *(f"a change of {name} would not be noticed" for name in unknown),
+    ]
+
+
+def _changes(new: Recipe, old: Recipe) -> list[str]:
+    pairs = [
+        *((code, old.code.maps.get(mapper, CodePrint())) for mapper, code in new.code.maps.items()),
+        (new.code.reduce, old.code.reduce),
+        (new.of_maps, old.of_maps),
+        (new.of_reduces, old.of_reduces),
+        (CodePrint(new.files), CodePrint(old.files)),
+    ]
+    changes = [change for own, other in pairs for change in own.changes(other)]
+    if new.files.keys() != old.files.keys() and any(
+        one.sees_task for one in new.code.maps.values()
+    ):
+        changes.append("later tasks have new numbers, which code with the word `task` may read")
+    # The list of inputs also changes with the files of an upload, which say more.
+    return list(dict.fromkeys(changes)) or new.of_splits.changes(old.of_splits)

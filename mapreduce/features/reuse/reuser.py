@@ -1,0 +1,310 @@
+"""The hooks (`mapreduce.engine.runs.hooks`) with which a run takes and saves finished work.
+
+A run that reuses saves its tasks while it goes on. Any other run only remembers them, and saves
+them if it fails after much work. A cache that fails never fails a run.
+"""
+
+import contextlib
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from msgspec.structs import replace
+
+from mapreduce.data.outputs import is_main
+from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.runs.hooks import Hooks, as_won
+from mapreduce.engine.runs.procedures import Procedure, Steps
+from mapreduce.engine.runs.run import End, Run
+from mapreduce.engine.runs.subjob import Layout, Subjob, WholeSubjob
+from mapreduce.engine.scheduling.events import AttemptId, AttemptWon, JobState, OutputLost, TaskId
+from mapreduce.errors import JobError
+from mapreduce.features.outcomes import FullResult, Reads
+from mapreduce.features.reuse import effects, report
+from mapreduce.features.reuse.contract import KEPT_S, Finished
+from mapreduce.features.reuse.lookup import Found, LastRun, Lookup, Record, label, prepared
+from mapreduce.features.reuse.reads import Paths, Total
+from mapreduce.features.reuse.requests import Resources, UseCache
+
+WORTH_KEEPING_S = 60.0
+BATCH_S = 1.0
+"""Tasks are saved once they have taken so long together."""
+
+
+@dataclass
+class _Work:
+    """What a subjob has done under this leader. It stays when the subjob has finished."""
+
+    layout: Layout
+    spare_number: int
+    """No attempt that runs has this number."""
+    found: Found | None = None
+    winners: dict[TaskId, AttemptWon] = field(default_factory=dict)
+    unsaved: dict[TaskId, AttemptWon] = field(default_factory=dict)
+    is_published: bool = False
+    reads: Total = field(default_factory=Total)
+    """Of all attempts that have won."""
+    of_maps: Total = field(default_factory=Total)
+
+
+class Reuser(Hooks):
+    """Reuse in one run."""
+
+    def __init__(self, run: Run) -> None:
+        self._run = run
+        self.supplies = run.spec.reuses
+        self._reports = {subjob: report.Report() for subjob in run.subjobs.values()}
+        for subjob in self._reports if self.supplies else ():
+            subjob.hook_notes = self._reports[subjob].notes
+        self._lookup: Lookup | None = None
+        self._work: dict[Subjob, _Work] = {}
+        self._exact: set[Subjob] = set()
+        """The finished subjobs whose results are those that their fingerprints stand for."""
+        self._unsaved_s = self._saved_s = 0.0
+        self._difference = ""
+        """What `reuse_check` has found."""
+        self._ttl_s = None if run.spec.reuses else KEPT_S
+        self._recorded: tuple[set[str], tuple[str, ...]] | None = None
+        """The keys of `LastRun.accepted` and its paths, once the job's record is of this run."""
+        self._is_busy = False
+        """True while it waits for the fingerprints of code, or saves."""
+
+    # Taking --------------------------------------------------------------------------------------
+
+    def _prepare(self) -> Procedure:
+        """Take the fingerprints of the job's code and files."""
+        self._is_busy = True
+        try:
+            self._lookup = yield from prepared(takes=self._run.spec.reuses)
+        except Exception as error:
+            self._warn("nothing is reused or saved, as the job has no fingerprint", error)
+        self._is_busy = False
+
+    def run_begins(
+        self, spare: int, *, is_settled: bool
+    ) -> Steps[dict[str, WholeSubjob[FullResult]]]:
+        yield from self._prepare()
+        whole: dict[Subjob, WholeSubjob[FullResult]] = {}
+        if (lookup := self._lookup) and not (is_settled or self._run.ending):
+            try:
+                whole = yield from UseCache(lambda _: lookup.whole(spare))
+            except Exception as error:
+                self._warn("the cache could not be read", error)
+        self._exact.update(whole)
+        return {subjob.name: results for subjob, results in whole.items()}
+
+    def subjob_begins(self, subjob: Subjob, spare: int, now: float) -> Steps[Sequence[AttemptWon]]:
+        found, layout = None, subjob.layout
+        if self._run.spec.reuses:
+            yield lambda: not self._is_busy
+        if (lookup := self._lookup) and not self._run.ending:
+            try:
+                found = yield from UseCache(lambda _: lookup.tasks(subjob, layout, spare, now))
+            except Exception as error:
+                self._warn("the cache could not be read", error)
+            else:
+                self._reports[subjob].checked = len(found.checked)
+                if len(found.results) + len(found.checked) < len(found.fingerprints):
+                    self._reports[subjob].why = lookup.why_it_runs(subjob)
+        done = as_won(found.results, spare) if found else ()
+        self._work[subjob] = _Work(layout, spare, found)
+        for won in done:
+            self._won(won)
+        return done
+
+    # Following the run ---------------------------------------------------------------------------
+
+    def subjob_continues(self, subjob: Subjob, spare: int, done: Sequence[AttemptWon]) -> None:
+        self._work[subjob] = _Work(subjob.layout, spare)
+        for won in done:
+            self._won(won)
+
+    def task_changed(self, change: AttemptWon | OutputLost) -> None:
+        if isinstance(change, AttemptWon):
+            self._won(change)
+        else:
+            self._lost(change.task)
+
+    def _won(self, won: AttemptWon) -> None:
+        task = won.attempt.task
+        if work := self._work.get(self._run.subjobs[task.job]):
+            work.winners[task] = won
+            work.reads.add(won.result.reads)
+            if task.kind == "map":
+                work.of_maps.add(won.result.reads)
+            if not won.result.reused_as:
+                work.unsaved[task] = won
+                self._unsaved_s += won.result.busy_seconds
+
+    def _lost(self, task: TaskId) -> None:
+        if work := self._work.get(self._run.subjobs[task.job]):
+            work.winners.pop(task, None)
+            work.unsaved.pop(task, None)
+
+    def subjob_is_published(self, subjob: Subjob) -> None:
+        if work := self._work.get(subjob):
+            work.is_published = True
+
+    # Saving --------------------------------------------------------------------------------------
+
+    def background(self) -> Procedure | None:
+        is_due = self._run.spec.reuses and not self._is_busy and self._unsaved_s >= BATCH_S
+        return self._save_all() if is_due else None
+
+    def run_fails(self, end: End) -> Steps[str]:
+        run = self._run
+        is_unwanted = end.state is JobState.KILLED and not (run.is_interrupted or run.spec.reuses)
+        if is_unwanted or not self.is_worth_keeping:
+            return ""
+        yield lambda: not self._is_busy
+        return (yield from self.keep())
+
+    @property
+    def is_worth_keeping(self) -> bool:
+        """True if a run that does not succeed should `keep` its work."""
+        return self._run.spec.reuses or self._unsaved_s > WORTH_KEEPING_S
+
+    def _save_all(self) -> Procedure:
+        """Save all tasks that have won so far. Call it only if it is not busy."""
+        self._is_busy, self._unsaved_s = True, 0.0
+        for subjob, work in list(self._work.items()):
+            if self._lookup and (work.unsaved or not work.found):
+                try:
+                    yield from self._save(self._lookup, subjob, work)
+                except Exception as error:
+                    self._warn("finished tasks could not be saved", error)
+                    work.unsaved.clear()
+        self._is_busy = False
+
+    def subjob_is_done(self, subjob: Subjob) -> Procedure:
+        """Save the rest of a subjob whose tasks are all done. Raises `JobError` if a check has
+        found a difference."""
+        if self._run.spec.reuses and subjob in self._work:
+            yield lambda: not self._is_busy
+            yield from self._save_all()
+            if self._difference:
+                raise JobError(self._difference)
+            yield from self._record_whole(subjob)
+        if self._run.spec.reuses and subjob is self._run.last:
+            yield from self._record_run()
+
+    def keep(self) -> Steps[str]:
+        """Save what a run has finished, which will not succeed. Returns how to continue, or ""."""
+        if not self._run.spec.reuses:
+            yield from self._prepare()
+        yield from self._save_all()
+        for subjob, work in self._work.items():
+            if work.is_published and subjob not in self._exact:
+                yield from self._record_whole(subjob)
+        return report.kept(self._saved_s, self._run.spec.reuses) if self._saved_s else ""
+
+    def _save(self, lookup: Lookup, subjob: Subjob, work: _Work) -> Procedure:
+        if work.found is None:
+            done = {task: won.result for task, won in work.winners.items()}
+            work.found = yield from UseCache(lambda _: lookup.own(subjob, work.layout, done))
+        found, batch = work.found, dict(work.unsaved)
+        of_maps = work.of_maps.reads()
+
+        def settled(won: AttemptWon) -> FullResult:
+            result: FullResult = won.result
+            reads = result.reads
+            if won.attempt.task.kind == "reduce":
+                reads = Total([of_maps, reads]).reads()
+            return replace(result, reads=lookup.checker.settled(subjob.step, reads))
+
+        if (used := work.reads.paths()) != Paths():
+            yield from UseCache(lambda _: lookup.checker.note(subjob.step, used, self._ttl_s))
+        finished = [
+            Finished(found.fingerprints[task], won.attempt, settled(won), work.is_published)
+            for task, won in batch.items()
+            if found.fingerprints[task] and _has_data(subjob, won.result)
+        ]
+        # The next run skips the others with their whole step.
+        deleted = (won.result for won in batch.values() if not _has_data(subjob, won.result))
+        self._saved_s += sum(result.busy_seconds for result in deleted)
+        for one in finished:
+            if one.attempt.task in found.checked:
+                yield from self._check(subjob, one, work.spare_number)
+        if finished and not self._difference:
+            count = yield from UseCache(partial(_saved, lookup, finished, self._ttl_s))
+            if count < len(finished):
+                self._warn("some tasks were not saved", "the cache has no room for them")
+            self._saved_s += (
+                sum(one.result.busy_seconds for one in finished) * count / len(finished)
+            )
+            yield from self._record_run()
+        work.unsaved = {
+            task: won for task, won in work.unsaved.items() if batch.get(task) is not won
+        }
+
+    def _check(self, subjob: Subjob, fresh: Finished, spare_number: int) -> Procedure:
+        spare = AttemptId(fresh.attempt.task, spare_number)
+        if (yield from UseCache(lambda using: effects.differs(using, fresh, spare))):
+            self._difference = report.difference(fresh.attempt.task, subjob.step)
+
+    def _record_whole(self, subjob: Subjob) -> Procedure:
+        work, lookup = self._work[subjob], self._lookup
+        found = work.found
+        if not (lookup and found and found.matches_recipe and lookup.fingerprints[subjob]):
+            return
+        if not self._exact.issuperset(subjob.needs) or not all(found.fingerprints.values()):
+            return
+        self._exact.add(subjob)
+        key, winners, ttl_s = lookup.fingerprints[subjob], dict(work.winners), self._ttl_s
+
+        own = lookup.checker.settled(subjob.step, work.reads.reads())
+        reads = Total([own, *(lookup.whole_reads[need] for need in subjob.needs)]).reads()
+        lookup.whole_reads[subjob] = reads
+
+        def write(using: Resources) -> None:
+            results = [
+                replace(winners[task].result, pieces=(), reads=Reads(), reused_as=fingerprint)
+                for task, fingerprint in found.fingerprints.items()
+            ]
+            maps, layout = len(work.layout.splits), work.layout
+            record = WholeSubjob(tuple(results[:maps]), tuple(results[maps:]), layout.partitions)
+            if lookup.is_code_unchanged():
+                effects.write_record(using, key, Record(record, reads), ttl_s)
+
+        with contextlib.suppress(Exception):  # its tasks are still found one by one
+            yield from UseCache(write)
+
+    def _record_run(self) -> Procedure:
+        """Make this run the job's last one. That waits until it has finished a task, so that a run
+        which is stopped at once does not hide the one before from `reuse_despite_changes`."""
+        run, lookup = self._run, self._lookup
+        accepted = {
+            label(run, subjob): work.found.accepted
+            for subjob, work in self._work.items()
+            if work.found and work.found.accepted
+        }
+        if lookup is None or self._recorded == (set(accepted), paths := lookup.paths_read()):
+            return
+        self._recorded = set(accepted), paths
+        recipes = {label(run, one): own for one, own in lookup.recipes.items()}
+        record = LastRun(recipes, accepted, paths)
+        with contextlib.suppress(Exception):
+            yield from UseCache(
+                lambda using: effects.write_record(using, lookup.job_key, record, self._ttl_s)
+            )
+
+    def _warn(self, what: str, reason: object) -> None:
+        if self._run.spec.reuses:
+            last_line = str(reason).strip().rpartition("\n")[2]
+            note = Note(topic="warning", text=f"{what}: {last_line}", subject=what)
+            if all(other.subject != what for other in self._run.driver_notes):
+                self._run.driver_notes.append(note)
+
+
+def _has_data(subjob: Subjob, result: FullResult) -> bool:
+    """False if the run has deleted some of what the task wrote, as no step needs it any more."""
+    has_file = any(is_main(part.name) for part in result.parts)
+    return (subjob.has_pieces or not result.pieces) and (subjob.has_files or not has_file)
+
+
+def _saved(
+    lookup: Lookup, finished: Sequence[Finished], ttl_s: float | None, using: Resources
+) -> int:
+    if not lookup.is_code_unchanged():
+        raise JobError("a module or side file of the job was changed while it ran")
+    return effects.save(using, finished, ttl_s)

@@ -1,0 +1,59 @@
+"""Lets a local file keep its version when a job writes it again with the same bytes.
+
+A job replaces all files of its output, even if it has reused every task. Without this, the jobs
+that read the output would always run again. The digest is taken from the file itself, so an edit by
+hand is noticed, and only after the file has changed, so a large table is not read by every run.
+"""
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from mapreduce.features.reuse import effects, versions
+from mapreduce.features.reuse.ingredients import digest
+from mapreduce.features.reuse.requests import Resources
+from mapreduce.features.reuse.versions import FileVersion
+
+
+class Seen(NamedTuple):
+    """The digest of a file, with the first and the last version that had these bytes."""
+
+    content: str = ""
+    first: str = ""
+    last: str = ""
+
+
+class Rewritten:
+    """Keeps a record for each list of inputs, with what was `Seen` at each path."""
+
+    def __init__(self, using: Resources) -> None:
+        self._using = using
+        self._records: dict[str, dict[str, Seen]] = {}
+
+    def with_first_versions(
+        self, step: int, files: Mapping[str, FileVersion]
+    ) -> dict[str, FileVersion]:
+        """The `files` of a step. Outputs of jobs get the first version that had their bytes."""
+        run, found = self._using.run, dict(files)
+        if outputs := {path: one for path, one in files.items() if one.is_output and one.version}:
+            key = digest("rewritten", [one.path for one in run.plan.files(step)])
+            old = effects.read_record(self._using, key, dict[str, Seen]) or {}
+            new = self._records.setdefault(key, {})
+            for path, file in outputs.items():
+                name = ascii(path)
+                new[name] = self._seen(path, file.version, new.get(name) or old.get(name, Seen()))
+                found[path] = file._replace(version=new[name].first)
+        return found
+
+    def _seen(self, path: str, version: str, old: Seen) -> Seen:
+        if old.last == version:
+            return old
+        if not self._using.run.spec.reuses:  # it has failed, and should end soon
+            return Seen(first=version)
+        content = versions.content_digest(path)
+        if not versions.change_stamp(path, self._using.began_ns):
+            return Seen()
+        return Seen(content, old.first if old.content == content else version, version)
+
+    def save(self) -> None:
+        for key, record in self._records.items():
+            effects.write_record(self._using, key, record, None)

@@ -1,0 +1,132 @@
+"""Skipping bad records: a binary search finds the records that make a task fail, and then the task
+runs without them.
+
+A probe runs the task on a range of its records and discards the output. A range that fails is
+halved until a single record fails. This takes about two probes for each halving and bad record, and
+it works for every kind of failure: an error, a crash, or a record that takes too long. (Hadoop's
+`SkipBadRecords` narrows the range with each failed attempt; here one attempt finds them all.)
+"""
+
+from collections.abc import Callable, Generator
+
+import msgspec
+
+from mapreduce.engine.plan.specs import JobSpec, TaskSpec, is_early
+from mapreduce.features.outcomes import Outcome
+from mapreduce.features.skipping.selection import SelectedTask
+
+Range = tuple[int, int]
+
+FAILURES = 2
+"""After this many failures a task searches for bad records. Most other causes are gone by then."""
+
+
+def is_due(spec: JobSpec, task: TaskSpec) -> bool:
+    """True if an attempt should search: its task has failed twice, or has one attempt left."""
+    needed = min(FAILURES, spec.max_attempts - 1)
+    return spec.skip_bad_records > 0 and task.failures >= needed and not is_early(task)
+
+
+def search(count: int, limit: int) -> Generator[Range, bool, list[int]]:
+    """Find the bad ones among `count` records, or the first `limit` + 1 of them.
+
+    Yields ranges to try; the caller sends True for a range that had no failure. A bad record must
+    fail in every range.
+
+    >>> binary_search, tried = search(8, limit=10), []
+    >>> try:
+    ...     probe = next(binary_search)
+    ...     while True:
+    ...         tried.append(probe)
+    ...         probe = binary_search.send(5 not in range(*probe))
+    ... except StopIteration as end:
+    ...     tried, end.value
+    ([(0, 8), (0, 4), (4, 6), (4, 5), (5, 6), (6, 8)], [5])
+    """
+    bad: list[int] = []
+    if not (yield 0, count):
+        yield from _search_failed(0, count, bad, limit)
+    return bad
+
+
+def _search_failed(
+    start: int, stop: int, bad: list[int], limit: int
+) -> Generator[Range, bool, None]:
+    """Search a range that has failed, or that must fail because the other half did not."""
+    if stop - start <= 1:
+        bad.append(start)
+        return
+    middle = (start + stop) // 2
+    left_is_good = yield start, middle
+    if not left_is_good:
+        yield from _search_failed(start, middle, bad, limit)
+    if len(bad) > limit:
+        return
+    # If the range fails and its first half does not, the second half must fail, and needs no probe.
+    # A single record is probed all the same: records may fail only together, and then none is bad.
+    alone = stop - middle == 1
+    if (left_is_good and not alone) or not (yield middle, stop):
+        yield from _search_failed(middle, stop, bad, limit)
+
+
+def skip_bad_records(
+    task_spec: TaskSpec, limit: int, attempt: Callable[[SelectedTask], Outcome]
+) -> Outcome:
+    """Find the records that make a task fail, at most `limit`, and run the task without them.
+    `attempt` runs a task once."""
+    without_any = attempt(_make_probe(task_spec, (0, 0)))
+    if without_any.result is None:
+        return without_any  # it fails without any record
+    errors: dict[int, str] = {}
+    binary_search = search(without_any.result.records, limit)
+    try:
+        probe = next(binary_search)
+        while True:
+            outcome = attempt(_make_probe(task_spec, probe))
+            if outcome.lost or outcome.is_input_changed or outcome.is_returned:
+                return outcome
+            if outcome.result is None and probe[1] - probe[0] == 1:
+                errors[probe[0]] = outcome.error
+            probe = binary_search.send(outcome.result is not None)
+    except StopIteration as end:
+        bad: list[int] = end.value
+    if len(bad) > limit:
+        return Outcome(attempt=task_spec.attempt, error=_describe_too_many(limit, errors[bad[-1]]))
+    without_bad = SelectedTask(attempt=task_spec.attempt, task=task_spec, without=tuple(bad))
+    return _add_errors(attempt(without_bad), errors)
+
+
+def _make_probe(task_spec: TaskSpec, probe: Range) -> SelectedTask:
+    return SelectedTask(attempt=task_spec.attempt, task=task_spec, probe=probe)
+
+
+def _describe_too_many(limit: int, error: str) -> str:
+    return (
+        f"the task has more bad records than the {limit:,} that it may skip "
+        f"(skip_bad_records); the error of one of them:\n{error}"
+    )
+
+
+def _add_errors(outcome: Outcome, errors: dict[int, str]) -> Outcome:
+    """Add to each skipped record the error that it caused."""
+    if outcome.result is None:
+        return outcome
+    with_errors = tuple(
+        msgspec.structs.replace(skipped, error=summarize_error(errors.get(skipped.number, "")))
+        for skipped in outcome.result.skipped
+    )
+    return msgspec.structs.replace(
+        outcome, result=msgspec.structs.replace(outcome.result, skipped=with_errors)
+    )
+
+
+def summarize_error(error: str) -> str:
+    """Return the most informative line of an error: its type and message.
+
+    >>> summarize_error("Traceback (most recent call last):\\n  File ...\\nValueError: no\\nin map")
+    'ValueError: no'
+    """
+    lines = [
+        line for line in error.splitlines() if line and not line.startswith((" ", "Traceback"))
+    ]
+    return lines[0] if lines else error

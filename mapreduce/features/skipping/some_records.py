@@ -1,0 +1,102 @@
+"""Lets an attempt process a range of its records, or all but the bad ones."""
+
+import reprlib
+from collections.abc import Iterator
+from typing import Any
+
+from msgspec.structs import replace
+
+from mapreduce.data.formats import Batch
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.shuffle.pieces import Group
+from mapreduce.engine.tasks.attempt_context import ALL_RECORDS, Selection
+from mapreduce.features.outcomes import FullResult, Skipped
+from mapreduce.features.skipping.selection import LIMITS, SelectedTask, limits_of
+
+
+class _BeforeSearch(Selection):
+    """All records, in a job that skips bad ones."""
+
+    may_leave_out = True
+
+
+def all_records(spec: JobSpec) -> Selection:
+    """The selection of an ordinary attempt, which knows of no bad record."""
+    return _BeforeSearch() if spec.skip_bad_records else ALL_RECORDS
+
+
+class SomeRecords(Selection):
+    """Selects records of a map attempt, or groups of a reduce attempt, while they are read."""
+
+    is_whole = False
+    may_leave_out = True
+
+    def __init__(self, task: SelectedTask) -> None:
+        self.keeps_output = task.probe is None
+        self.records = 0
+        """How many have been read, skipped ones included."""
+        self.skipped: list[Skipped] = []
+        self._task = task
+        self._probe = task.probe
+        self._without = task.without
+
+    def completed(self, result: FullResult, spec: JobSpec) -> FullResult:
+        """The attempt's result with the skipped records. That of a probe has only their number."""
+        if not self.keeps_output:
+            return FullResult(records=self.records)
+        if not self.skipped:
+            return result
+        counters = result.counters | {"skipped_records": len(self.skipped)}
+        reads = replace(result.reads, context=result.reads.context | {LIMITS: limits_of(spec)})
+        return replace(result, counters=counters, reads=reads, skipped=tuple(self.skipped))
+
+    @property
+    def is_done(self) -> bool:
+        """True for a probe that has read its range. If that is empty, it counts all records."""
+        return self._probe is not None and 0 < self._probe[1] <= self.records
+
+    def select_records(self, batch: Batch, input: str) -> Iterator[Batch]:
+        first = self.records
+        self.records += batch.size
+        for number in self._without:
+            if first <= number < self.records:
+                [(key, _)] = batch.part(number - first, number - first + 1).pairs
+                self._skip(number, input, key)
+        for start, stop in chosen(first, self.records, self._probe, self._without):
+            yield batch.part(start - first, stop - first)
+
+    def select_groups(self, groups: Iterator[Group]) -> Iterator[Group]:
+        for number, group in enumerate(groups):
+            self.records = number + 1
+            if number in self._without:
+                self._skip(number, "", group[0])
+            elif self._probe is None or self._probe[0] <= number < self._probe[1]:
+                yield group
+            if self.is_done:
+                break
+
+    def restart(self) -> Selection:
+        return SomeRecords(self._task)
+
+    def _skip(self, number: int, input: str, key: Any) -> None:
+        skipped = Skipped(number=number, input=input, position=reprlib.repr(key))
+        self.skipped.append(skipped)
+
+
+def chosen(
+    start: int, stop: int, probe: tuple[int, int] | None, without: tuple[int, ...]
+) -> Iterator[tuple[int, int]]:
+    """The selected ranges of the records from `start` up to `stop`.
+
+    >>> list(chosen(10, 20, None, (3, 12, 19))), list(chosen(10, 20, (15, 30), ()))
+    ([(10, 12), (13, 19)], [(15, 20)])
+    """
+    if probe is not None:
+        start, stop = max(start, probe[0]), min(stop, probe[1])
+    for number in without:
+        if start <= number < stop:
+            if start < number:
+                yield start, number
+            start = number + 1
+    if start < stop:
+        yield start, stop

@@ -1,0 +1,251 @@
+"""Runs the tasks of a worker: executables on files, and sorting.
+
+An output file is written to a hidden folder next to the output folder, and renamed when it is
+complete. So partial files of a killed worker are never taken for output. Nor does a worker damage
+anything that was considered dead and continues later.
+
+A task is always reported as finished, even if something in it has failed: see `Executor._run`.
+"""
+
+import asyncio
+import contextlib
+import json
+import os
+import secrets
+import shutil
+import signal
+import subprocess
+import sys
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from pathlib import Path
+from typing import IO, Any, BinaryIO
+
+from dynamo import atomic
+from mapreduce.engine.processes import killing
+from mapreduce.engine.usercode.executables.piping import why_not
+from mapreduce.errors import ProgramFailed
+from mapreduce.runners.jsonwire.files import program
+from mapreduce.runners.jsonwire.messages import NewSortJob, Task
+from mapreduce.runners.jsonwire.sorting import names_for_sort, sort_command, sort_environment
+
+TRIES = 3
+"""How often a program is started if a signal kills it."""
+BLOCK_BYTES = 1 << 18
+
+
+_BOOT = """
+import sys
+leader = 0
+for line in sys.stdin:
+    leader = int(line)
+import json
+sys.path[:] = json.loads(sys.argv[1])
+from mapreduce.engine.processes import killing
+if leader:
+    killing.kill_leftovers(leader, sys.argv[2])
+else:
+    killing.kill_marked(sys.argv[2])
+"""
+
+
+class Guard:
+    """Kills the programs of this worker when it exits, even if it was killed itself.
+
+    It is a process that reads a pipe from the worker, and starts with the first program. The worker
+    writes the id of each program that it starts, one in a line, and 0 when none runs. The pipe
+    closes when the worker exits. Then the process kills the session of the last program, and all
+    processes with the worker's mark (`mapreduce.engine.processes.killing`). It imports almost
+    nothing before that.
+    """
+
+    def __init__(self) -> None:
+        self._mark = secrets.token_hex(8)
+        self._process: subprocess.Popen[bytes] | None = None
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """Variables that all programs must have in their environment."""
+        return {killing.MARK: self._mark}
+
+    def watch(self, leader: int) -> None:
+        """Kill this session leader when the worker exits, instead of an earlier one; 0: none."""
+        with contextlib.suppress(OSError):  # without a guard, programs run all the same
+            self._started().write(b"%d\n" % leader)
+
+    def close(self) -> None:
+        """Kill what programs have left running, and end the guard."""
+        if self._process and self._process.stdin:
+            killing.kill_marked(self._mark)
+            self._process.kill()
+            self._process.stdin.close()
+            self._process.wait()
+
+    def _started(self) -> IO[bytes]:
+        """Start the process if needed. Returns its standard input."""
+        if self._process is None:
+            path = json.dumps([*map(str, sys.path)])
+            self._process = subprocess.Popen(
+                [sys.executable, "-I", "-S", "-c", _BOOT, path, self._mark],
+                stdin=subprocess.PIPE,
+                bufsize=0,
+                start_new_session=True,  # so that Ctrl-C does not end it
+            )
+        assert self._process.stdin
+        return self._process.stdin
+
+
+class Executor:
+    """Runs tasks, and logs their errors."""
+
+    def __init__(self, log: Callable[[str], None], guard: Guard) -> None:
+        self._log = log
+        self._guard = guard
+
+    async def perform(self, task: Task) -> None:
+        if isinstance(task, NewSortJob):
+            await self._log_errors(self._sort(task), f"sorting into {task.output_file}")
+            return
+        for source, target in zip(task.input_files, task.outputs):
+            work = self._run(task.executable, Path(source), Path(target))
+            await self._log_errors(work, f"{task.executable} on {source}")
+
+    async def _log_errors(self, work: Awaitable[None], what: str) -> None:
+        try:
+            await work
+        except (OSError, ValueError, ProgramFailed) as error:
+            self._log(f"{what} failed: {error}")
+
+    async def _run(self, executable: str, source: Path, target: Path) -> None:
+        """Run a program with the file `source` as its standard input, and write its output to the
+        file `target`.
+
+        As in a shell pipeline, the exit status changes nothing: `grep` returns 1 if it finds
+        nothing. It is only logged. A program that was killed by a signal is started again, at most
+        `TRIES` times in total. If a program can't be started, its output is an empty file. Raises
+        OSError.
+        """
+        what = f"{executable} on {source}"
+        with scratch(target) as part:
+            for attempt in range(1, TRIES + 1):
+                try:
+                    status = await self._run_once(executable, source, part)
+                except ProgramFailed as error:
+                    self._log(f"{what} could not be run: {error}; {target} is empty")
+                    part.write_bytes(b"")
+                    return
+                if status >= 0:
+                    break
+                name = killing.signal_name(-status) or f"signal {-status}"
+                self._log(f"{what}: killed by {name}, try {attempt} of {TRIES}")
+            if status > 0:
+                self._log(f"{what}: exit status {status}; its output is kept")
+
+    async def _run_once(self, executable: str, source: Path, part: Path) -> int:
+        with opened(source) as stdin, part.open("wb") as file:
+            async with (
+                pipe() as (stdout, reader),
+                self._process(program(executable), stdin=stdin, stdout=stdout) as child,
+            ):
+                stdout.close()
+                # As in a pipeline, processes that it has started may write after it has exited.
+                while block := await reader.read(BLOCK_BYTES):
+                    file.write(block)
+                return await child.wait()
+
+    async def _sort(self, task: NewSortJob) -> None:
+        """Sort the lines of all files by their bytes into one file, with `sort`. Its memory is
+        limited; it writes temporary files next to the output. Raises OSError."""
+        present = [file for file in task.input_files if Path(file).is_file()]
+        for missing in sorted(set(task.input_files) - set(present)):
+            self._log(f"{missing} does not exist; it is sorted as an empty file")
+        with scratch(Path(task.output_file)) as part:
+            part.write_bytes(b"")
+            if not present:
+                return
+            options = [f"--temporary-directory={part.parent}", "--files0-from=-"]
+            command = [*sort_command(), *options, f"--output={part}"]
+            stdin, environment = asyncio.subprocess.PIPE, sort_environment()
+            async with self._process(*command, stdin=stdin, env=environment) as child:
+                await child.communicate(names_for_sort(present))
+            if child.returncode:
+                raise OSError(f"`sort` ended with exit status {child.returncode}")
+
+    @asynccontextmanager
+    async def _process(
+        self, *command: str, **options: Any
+    ) -> AsyncIterator[asyncio.subprocess.Process]:
+        """Start a child in its own session. The session is killed at the end of the `with`
+        block."""
+        environment = {**os.environ, **options.pop("env", {}), **self._guard.environment}
+        self._guard.watch(0)  # starts the guard before the first program
+        child = await started(*command, env=environment, **options)
+        try:
+            self._guard.watch(child.pid)
+            yield child
+        finally:
+            await end(child)
+            self._guard.watch(0)
+
+
+async def started(*command: str, **options: Any) -> asyncio.subprocess.Process:
+    """Start a child in its own session. If this is cancelled, the child is killed. Raises
+    `ProgramFailed`."""
+    starting = asyncio.ensure_future(
+        asyncio.create_subprocess_exec(*command, start_new_session=True, **options)
+    )
+    try:
+        return await asyncio.shield(starting)
+    except (OSError, ValueError) as error:
+        raise ProgramFailed(why_not(command[0], Path(), error)) from None
+    except asyncio.CancelledError:
+        with contextlib.suppress(OSError, ValueError):
+            await end(await starting)
+        raise
+
+
+async def end(child: asyncio.subprocess.Process) -> None:
+    """Kill the session that `child` leads, and wait for `child`."""
+    with contextlib.suppress(ProcessLookupError, PermissionError):
+        os.killpg(child.pid, signal.SIGKILL)
+    await child.wait()
+
+
+def opened(source: Path) -> BinaryIO:
+    """Open an input file. Raises `ProgramFailed` if it can't be read."""
+    try:
+        return source.open("rb")
+    except (OSError, ValueError) as error:
+        raise ProgramFailed(str(error)) from None
+
+
+@asynccontextmanager
+async def pipe() -> AsyncIterator[tuple[BinaryIO, asyncio.StreamReader]]:
+    """A pipe: the end that a child writes to, and a reader for the other end."""
+    reading_end, writing_end = os.pipe()
+    reader = asyncio.StreamReader(limit=BLOCK_BYTES)
+    transport, _ = await asyncio.get_running_loop().connect_read_pipe(
+        lambda: asyncio.StreamReaderProtocol(reader), os.fdopen(reading_end, "rb")
+    )
+    try:
+        with os.fdopen(writing_end, "wb") as stdout:
+            yield stdout, reader
+    finally:
+        transport.close()
+
+
+@contextmanager
+def scratch(target: Path) -> Iterator[Path]:
+    """A temporary path for a file. At the end of the `with` block the file is renamed to `target`;
+    after an error it is deleted."""
+    target.parent.mkdir(parents=True, exist_ok=True)
+    outer = target.parent.parent
+    same_disk = outer.stat().st_dev == target.parent.stat().st_dev
+    parent = outer if same_disk and os.access(outer, os.W_OK) else target.parent
+    folder = parent / f".worker-{os.getpid()}"
+    folder.mkdir(exist_ok=True)
+    try:
+        with atomic.replacing(target, folder / target.name) as part:
+            yield part
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)

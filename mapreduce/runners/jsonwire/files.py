@@ -1,0 +1,175 @@
+"""The master's work on files: it creates the folder `var`, lists input, groups keys and copies the
+output."""
+
+import os
+import shutil
+import subprocess
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from dynamo import atomic
+from mapreduce.errors import JobError
+from mapreduce.runners.jsonwire import actions
+from mapreduce.runners.jsonwire.sorting import names_for_sort, sort_command, sort_environment
+from mapreduce.runners.jsonwire.wire import Receiver
+
+VAR = Path("var")
+
+
+def make_var() -> None:
+    """Create an empty folder `var` in the current folder. Deletes an existing one."""
+    if VAR.absolute() == Path("/var"):
+        raise JobError("the master would delete the system folder /var: start it elsewhere")
+    if VAR.is_symlink() or VAR.is_file():
+        VAR.unlink()
+    elif VAR.exists():
+        shutil.rmtree(VAR)
+    VAR.mkdir()
+
+
+def work_on(
+    action: actions.ListInput | actions.Group | actions.CopyOutput, report: Receiver
+) -> None:
+    """Carry out an action, and pass the resulting event to `report`."""
+    try:
+        match action:
+            case actions.ListInput(job=job, folder=folder, executables=executables):
+                lacking = tuple(name for name in executables if not shutil.which(program(name)))
+                report(actions.InputListed(job, input_files(folder), lacking))
+            case actions.Group(job=job):
+                present, missing = _split_missing(action.sorted_files)
+                group(present, action.groups, action.scratch)
+                report(actions.FilesDone(job, missing))
+            case actions.CopyOutput(job=job):
+                present, missing = _split_missing(action.files)
+                copy(present, Path(action.folder))
+                report(actions.FilesDone(job, missing, older(action.files, Path(action.folder))))
+    except OSError as error:
+        text = f"{error.filename}: {error.strerror}" if error.filename else str(error)
+        report(actions.FilesFailed(action.job, text))
+    except ValueError as error:
+        report(actions.FilesFailed(action.job, str(error)))
+
+
+def input_files(folder: str) -> list[str]:
+    """The sorted paths of the files in a folder, without subfolders and hidden files, like the
+    shell's `folder/*`. Raises OSError, and `JobError` for a name that is not UTF-8, as JSON can't
+    contain it."""
+    names = [name for name in sorted(os.listdir(folder)) if not name.startswith(".")]  # noqa: PTH208
+    files = [file for name in names if Path(file := os.path.join(folder, name)).is_file()]  # noqa: PTH118
+    for file in files:
+        try:
+            file.encode()
+        except UnicodeEncodeError:
+            raise JobError(f"the name of {file!r} is not UTF-8: rename the file") from None
+    return files
+
+
+def program(executable: str) -> str:
+    """The absolute path of an executable in the current folder. Other names are searched in
+    PATH."""
+    return os.path.abspath(executable) if Path(executable).is_file() else executable  # noqa: PTH100
+
+
+def copy(files: list[str], folder: Path) -> None:
+    """Copy files into a folder, which is created if needed. No partial file is ever visible."""
+    folder.mkdir(parents=True, exist_ok=True)
+    for file in map(Path, files):
+        with atomic.replacing(folder / file.name) as partial:
+            shutil.copyfile(file, partial)
+
+
+def older(files: list[str], folder: Path) -> tuple[str, ...]:
+    """The output files of an earlier job, with more reducers, in the same output folder."""
+    own = {Path(file).name for file in files}
+    return tuple(sorted(path.name for path in folder.glob("input_*") if path.name not in own))
+
+
+def _split_missing(files: list[str]) -> tuple[list[str], tuple[str, ...]]:
+    present = [file for file in files if Path(file).is_file()]
+    return present, tuple(file for file in files if file not in set(present))
+
+
+# The group phase ---------------------------------------------------------------------------------
+BUFFER_BYTES = 4 * 1024 * 1024
+"""How much is buffered for all reducers together. The files are opened only to write a full buffer,
+as there may be more reducers than a process may have open files."""
+
+
+def group(sorted_files: list[str], groups: list[str], scratch: str) -> None:
+    """Merge sorted files and distribute their lines to the files `groups`, the reducers' input.
+
+    The key of a line is the part before its first TAB, or the whole line. Keys are distributed in
+    turn, in the order of their bytes. So all reducers get the same number of keys, give or take
+    one, and each run of a job gives the same groups. `sort` needs limited memory.
+
+    If a worker has not sorted a file by its bytes, but by a locale for example, the lines are
+    sorted again. Raises OSError.
+    """
+    for path in groups:
+        Path(path).write_bytes(b"")
+    if not sorted_files:
+        return
+    merge = ["--merge"] if all(map(is_sorted, sorted_files)) else []
+    command = [*sort_command(), *merge, f"--temporary-directory={scratch}", "--files0-from=-"]
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, stdin=pipe, stdout=pipe, env=sort_environment()) as sort:
+        assert sort.stdin and sort.stdout
+        sort.stdin.write(names_for_sort(sorted_files))
+        sort.stdin.close()
+        _write(distribute_keys(sort.stdout, len(groups)), groups)
+    if sort.returncode:
+        raise OSError(f"`{' '.join(command)}` ended with exit status {sort.returncode}")
+
+
+def is_sorted(path: str) -> bool:
+    """True if the lines of a file are sorted by their bytes."""
+    return not subprocess.run(["sort", "-C", path], env=sort_environment()).returncode
+
+
+def distribute_keys(lines: Iterable[bytes], count: int) -> Iterator[tuple[int, bytes]]:
+    """Assign each line of a sorted file to one of `count` groups, all lines of a key to the same
+    one. Yields pairs of group and line.
+
+    >>> list(distribute_keys([b"a\\t1\\n", b"a\\t2\\n", b"b\\t1\\n", b"c\\t1\\n"], 2))
+    [(0, b'a\\t1\\n'), (0, b'a\\t2\\n'), (1, b'b\\t1\\n'), (0, b'c\\t1\\n')]
+    """
+    group, keys = 0, 0
+    prefix: bytes | None = None
+    bare: list[tuple[bytes, int]] = []
+    # The lines of a key are adjacent, with one exception: between a line without a TAB, "a", and
+    # one with it, "a TAB 1", there may be keys like "a\x01". So a key of a line without a TAB is
+    # remembered while the following keys begin with it.
+    for line in lines:
+        if prefix is None or not line.startswith(prefix):
+            key, tab, _ = line.rstrip(b"\n").partition(b"\t")
+            prefix = key + tab if tab else None
+            while bare and not key.startswith(bare[-1][0]):
+                bare.pop()
+            if bare and bare[-1][0] == key:
+                group = bare[-1][1]
+            else:
+                group, keys = keys % count, keys + 1
+                if not tab:
+                    bare.append((key, group))
+        yield group, line
+
+
+def _write(grouped: Iterable[tuple[int, bytes]], groups: list[str]) -> None:
+    buffers: list[list[bytes]] = [[] for _ in groups]
+    size_bytes = 0
+    for index, line in grouped:
+        buffers[index].append(line)
+        size_bytes += len(line)
+        if size_bytes >= BUFFER_BYTES:
+            _append(buffers, groups)
+            size_bytes = 0
+    _append(buffers, groups)
+
+
+def _append(buffers: list[list[bytes]], groups: list[str]) -> None:
+    for lines, group in zip(buffers, groups):
+        if lines:
+            with open(group, "ab") as file:  # noqa: PTH123
+                file.writelines(lines)
+            lines.clear()

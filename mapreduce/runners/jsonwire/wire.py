@@ -1,0 +1,178 @@
+"""Sends and receives messages: each on its own TCP connection, heartbeats as UDP datagrams.
+
+`Inbox` receives, `Outbox` sends. A message ends when its JSON object is complete, or at the end of
+the stream. It may arrive in many segments. Invalid messages are reported and ignored. A silent
+connection does not block others.
+"""
+
+import asyncio
+import contextlib
+import math
+import socket
+from collections.abc import Callable
+from typing import Any
+
+from mapreduce.runners.jsonwire import messages
+from mapreduce.runners.jsonwire.actions import Event, Report, Send, Undelivered
+
+LIMIT_BYTES = 64 * 1024 * 1024
+SILENCE_S = 10.0
+"""A connection is closed if nothing arrives for this time and its message is incomplete."""
+ORDER_S = 0.5
+"""How long a message waits for those of earlier connections, to keep their order."""
+RETRY_S = 0.1
+"""The pause before a message is sent again."""
+CONNECT_S = 2.0
+"""How long a connection may take to be accepted, before a new one is tried."""
+BACKLOG = 1024
+
+Receiver = Callable[[messages.AnyMessage | Event | Report], None]
+"""Gets received messages, undelivered ones, and reports."""
+
+
+async def read_message(reader: asyncio.StreamReader) -> messages.AnyMessage:
+    """Read the message of a connection. Raises `NotAMessage`, and TimeoutError after
+    `SILENCE_S`."""
+    data = bytearray()
+    while True:
+        segment = await asyncio.wait_for(reader.read(1 << 18), SILENCE_S)
+        data += segment
+        if len(data) > LIMIT_BYTES:
+            raise messages.NotAMessage(f"more than {LIMIT_BYTES:,} bytes")
+        if not segment:
+            return messages.decode(data)
+        if data[-256:].rstrip().endswith((b"}", b"]")):  # else it can't be complete
+            with contextlib.suppress(messages.Incomplete):
+                return messages.decode(data)
+
+
+class Inbox:
+    """Receives messages at a port of this machine, and passes them to `receiver` in the order of
+    their connections."""
+
+    def __init__(self, receiver: Receiver) -> None:
+        self._receiver = receiver
+        self._last = asyncio.Event()
+        self._last.set()
+
+    async def listen(self, listener: socket.socket) -> asyncio.Server:
+        return await asyncio.start_server(self._serve, sock=listener, backlog=BACKLOG)
+
+    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        previous, current = self._last, asyncio.Event()
+        self._last = current
+        try:
+            message = await read_message(reader)
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(previous.wait(), ORDER_S)
+            self._receiver(message)
+        except (messages.NotAMessage, TimeoutError) as error:
+            reason = str(error) or f"{SILENCE_S:g} s of silence"
+            self._receiver(Report(f"ignored an invalid message: {reason}"))
+        except (OSError, asyncio.CancelledError):
+            pass  # the sender disconnected; or this process ends, and asyncio would log the error
+        finally:
+            current.set()
+            writer.close()
+
+
+class Heartbeats(asyncio.DatagramProtocol):
+    """Receives heartbeats at a UDP port. Other datagrams are ignored silently."""
+
+    def __init__(self, receiver: Receiver) -> None:
+        self._receiver = receiver
+
+    def datagram_received(self, data: bytes, address: Any) -> None:
+        with contextlib.suppress(messages.NotAMessage):
+            message = messages.decode(data)
+            if isinstance(message, messages.Heartbeat):
+                self._receiver(message)
+
+
+class Outbox:
+    """Sends each message on its own connection, and those to one address in order."""
+
+    def __init__(self, receiver: Receiver) -> None:
+        self._receiver = receiver
+        self._queues: dict[tuple[str, int], tuple[asyncio.Queue[Send], asyncio.Task[None]]] = {}
+        """The undelivered messages to each address, in order, and the task that sends them."""
+
+    def send(self, action: Send) -> None:
+        address = (action.host, action.port)
+        if address not in self._queues:
+            waiting = asyncio.Queue[Send]()
+            self._queues[address] = waiting, asyncio.create_task(self._send_all(waiting))
+        self._queues[address][0].put_nowait(action)
+
+    def drop(self, host: str, port: int) -> None:
+        """Discard the undelivered messages to an address."""
+        if queue := self._queues.pop((host, port), None):
+            queue[1].cancel()
+
+    async def flush(self, timeout_s: float) -> None:
+        """Wait until all messages are delivered or reported as undelivered, at most `timeout_s`."""
+        queues = [waiting.join() for waiting, _ in self._queues.values()]
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(asyncio.gather(*queues), timeout_s)
+
+    def close(self) -> None:
+        for address in list(self._queues):
+            self.drop(*address)
+
+    async def _send_all(self, waiting: asyncio.Queue[Send]) -> None:
+        while True:
+            await self._deliver(await waiting.get())
+            waiting.task_done()
+
+    async def _deliver(self, action: Send) -> None:
+        now = asyncio.get_running_loop().time
+        deadline, tried = now() + action.timeout_s, False
+        while True:
+            try:
+                await send_once(action)
+                return
+            except TimeoutError:  # the receiver is busy; missing heartbeats will show if it is dead
+                deadline = now() + action.timeout_s
+            except (OSError, ValueError) as error:  # ValueError: an invalid host name
+                if math.isinf(deadline) and not tried:
+                    self._receiver(Report(f"nothing listens at port {action.port} yet; retrying"))
+                tried = True
+                if now() >= deadline:
+                    reason = str(error) or "no answer"
+                    self._receiver(Undelivered(action.host, action.port, reason))
+                    return
+            await asyncio.sleep(RETRY_S)
+
+
+async def send_once(action: Send) -> None:
+    """Connect, write the whole message, and close. Raises TimeoutError if the connection is not
+    accepted, and OSError if nothing listens or the connection breaks.
+
+    After accepting, the receiver may take any time to read: it may run earlier tasks first.
+    """
+    connecting = asyncio.open_connection(action.host, action.port)
+    _, writer = await asyncio.wait_for(connecting, CONNECT_S)
+    try:
+        writer.write(messages.encode(action.message))
+        await writer.drain()
+        writer.close()
+        with contextlib.suppress(OSError):  # the receiver may close first, after the whole object
+            await writer.wait_closed()
+    except BaseException:
+        writer.transport.abort()  # the message is sent again, so the rest of it must not arrive
+        raise
+
+
+def bind(kind: socket.SocketKind, host: str, port: int) -> socket.socket:
+    """A socket that is bound to an address. Raises OSError, with the port, if that is taken."""
+    bound = socket.socket(socket.AF_INET, kind)
+    try:
+        if kind is socket.SOCK_STREAM:
+            bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        bound.bind((host, port))
+        bound.setblocking(False)
+    except OSError as error:
+        bound.close()
+        protocol = "TCP" if kind is socket.SOCK_STREAM else "UDP"
+        raise OSError(f"{error.strerror}: {protocol} port {port} of {host}") from None
+    return bound

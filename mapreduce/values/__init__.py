@@ -1,0 +1,1 @@
+"""Keys and values: when they are equal, and how they are hashed, copied and added up."""

@@ -1,0 +1,222 @@
+"""What the reducers and combiners with a name compute.
+
+"sum", "mean", "min" and "max" leave out nulls, and return None if nothing is left. NaN is a number
+that is greater than all others. Integers and decimals are added exactly.
+
+Each function reads its values once: those of a key may not fit into memory.
+"""
+
+import decimal
+import itertools
+import math
+import operator
+from collections.abc import Callable, Iterable, Iterator
+from decimal import Decimal
+from fractions import Fraction
+from typing import Any
+
+from mapreduce.values.canonical import NULL, ORDERED, canonical, comparable
+from mapreduce.values.partials import Partial, PartialTotal, exact_sums
+
+PLAIN_NUMBERS = frozenset([bool, int, float])
+"""For these types `add` is the operator +."""
+_FEW_FLOATS = 256
+"""Up to so many floats of a key are added in one call."""
+_are_floats = frozenset([float]).issuperset
+_EXACT = decimal.Context(decimal.MAX_PREC, Emin=decimal.MIN_EMIN, Emax=decimal.MAX_EMAX, traps=[])
+"""Never rounds a sum. Python's default context rounds to 28 digits."""
+
+
+def count(values: Iterable[Any]) -> int:
+    """The number of values, nulls included.
+
+    >>> count(["a", None, Partial(3)])
+    5
+    """
+    return sum(value.size if type(value) is Partial else 1 for value in values)
+
+
+# Sums --------------------------------------------------------------------------------------------
+
+
+def add(one: Any, other: Any) -> Any:
+    """The combiner "sum".
+
+    >>> add(None, 2), add(Decimal("1e30"), 1)
+    (2, Decimal('1000000000000000000000000000001'))
+    """
+    one, other = _summand(one), _summand(other)
+    if one is None or other is None:
+        return other if one is None else one
+    if isinstance(one, Decimal) or isinstance(other, Decimal):
+        return _EXACT.add(one, other)
+    return one + other
+
+
+def _summand(value: Any) -> Any:
+    """None for a null, and Python's number for one of numpy's, whose sums overflow."""
+    if type(value) in PLAIN_NUMBERS or isinstance(value, Decimal | complex):
+        return value
+    plain = canonical(value)
+    return plain if plain is None or type(plain) in PLAIN_NUMBERS else value
+
+
+def total(values: Iterable[Any]) -> Any:
+    """The sum. Floats are added in their order by Python's `sum`. Integers are added separately, so
+    it does not matter which of them a map task has added already.
+
+    >>> total([2, None, 0.5]), total([None])
+    (2.5, None)
+    """
+    rest, integers = itertools.chain(values), None  # it begins only one pass over them
+    for value in rest:
+        if type(value) is not int:
+            ahead = [value, *itertools.islice(rest, _FEW_FLOATS if type(value) is float else 0)]
+            if integers is None and len(ahead) <= _FEW_FLOATS and _are_floats(map(type, ahead)):
+                return sum(ahead)
+            return _mixed_total(itertools.chain(ahead, rest), integers)
+        integers = value if integers is None else integers + value
+    return integers
+
+
+def _mixed_total(values: Iterable[Any], start: int | None) -> Any:
+    exact: Any = start or 0
+    has_values = start is not None
+
+    def others() -> Iterator[Any]:
+        nonlocal exact, has_values
+        for value in values:
+            if type(value) is float:
+                yield value
+            elif type(value) is int and type(exact) is int:
+                exact += value
+            elif (value := _summand(value)) is None:
+                continue
+            elif isinstance(value, int | Decimal):
+                exact = add(exact, value)
+            else:
+                yield value
+            has_values = True
+
+    rest = sum(others())
+    if not has_values:
+        return None
+    return exact + rest if type(exact) is int else add(exact, rest)
+
+
+def partial_total(values: Iterable[Any]) -> PartialTotal:
+    """What stands for these values, or partial totals, in `exact_total`."""
+    floats, others = [], None
+    for value in values:
+        for term in value.terms if type(value) is PartialTotal else (_summand(value),):
+            if type(term) is float and math.isfinite(term):
+                floats.append(term)
+            else:
+                others = add(others, int(term) if type(term) is bool else term)
+    sums = exact_sums(floats) or (0.0,) if floats else ()
+    return PartialTotal(sums if others is None else (*sums, others))
+
+
+def exact_total(values: Iterable[Any]) -> Any:
+    """The sum, whatever the order of the values: floats are added as by `math.fsum`.
+
+    >>> exact_total([1e100, 0.5, None, partial_total([-1e100, 2])]), exact_total([])
+    (2.5, None)
+    """
+    terms = partial_total(values).terms
+    floats = [term for term in terms if type(term) is float]
+    rest = next((term for term in terms if type(term) is not float), None)
+    return add(math.fsum(floats), rest) if floats else rest
+
+
+# Means -------------------------------------------------------------------------------------------
+
+
+def mean(values: Iterable[Any]) -> float | None:
+    """The exact sum divided by the number of values. For floats that is `statistics.fmean`.
+
+    >>> mean([0.1] * 10), mean([Partial(2, (3.0,)), None, 6]), mean([math.inf, -math.inf])
+    (0.1, 3.0, nan)
+    """
+    terms = _Terms()
+    floats = math.fsum(terms.finite_floats(values))
+    if terms.not_finite:
+        return terms.not_finite
+    if terms.decimals:
+        return float((Fraction(terms.decimals) + Fraction(floats)) / terms.size)
+    return floats / terms.size if terms.size else None
+
+
+def partial_mean(values: Iterable[Any]) -> Partial:
+    """What stands for these values in `mean`."""
+    terms = _Terms()
+    floats = exact_sums(terms.finite_floats(values))
+    others: list[float | Decimal] = [terms.decimals, terms.not_finite]
+    return Partial(terms.size, (*floats, *(other for other in others if other)))
+
+
+class _Terms:
+    """Counts the values of a mean, and adds those that `math.fsum` would round or refuse."""
+
+    size = 0
+    decimals = Decimal()
+    not_finite = 0.0
+
+    def finite_floats(self, values: Iterable[Any]) -> Iterator[float]:
+        """The remaining values, for `math.fsum`."""
+        for value in values:
+            if type(value) in PLAIN_NUMBERS and math.isfinite(value):
+                self.size += 1
+                yield value
+            elif type(value) is Partial:
+                self.size += value.size - len(value.sums)  # the next line counts the sums
+                yield from self.finite_floats(value.sums)
+            elif (value := _summand(value)) is not None:
+                self.size += 1
+                if not math.isfinite(value):
+                    self.not_finite += float(value)
+                elif isinstance(value, Decimal):
+                    self.decimals = _EXACT.add(self.decimals, value)
+                else:
+                    yield value
+
+
+# Extremes ----------------------------------------------------------------------------------------
+
+
+def minimum(values: Iterable[Any]) -> Any:
+    """The least value; of equal ones the first.
+
+    >>> minimum([math.nan, None, 3]), maximum([1, math.nan, 9]), maximum([None])
+    (3, nan, None)
+    """
+    return _extreme(values, operator.lt)
+
+
+def maximum(values: Iterable[Any]) -> Any:
+    """The greatest value; of equal ones the first."""
+    return _extreme(values, operator.gt)
+
+
+def lesser(one: Any, other: Any) -> Any:
+    """The combiner "min"."""
+    if type(one) in PLAIN_NUMBERS and type(other) in PLAIN_NUMBERS and one <= other:
+        return one
+    return _extreme((one, other), operator.lt)
+
+
+def greater(one: Any, other: Any) -> Any:
+    """The combiner "max"."""
+    if type(one) in PLAIN_NUMBERS and type(other) in PLAIN_NUMBERS and one >= other:
+        return one
+    return _extreme((one, other), operator.gt)
+
+
+def _extreme(values: Iterable[Any], beats: Callable[[Any, Any], Any]) -> Any:
+    best, best_rank = None, NULL
+    for value in values:
+        is_own_rank = (type(value) is float and value == value) or type(value) in ORDERED
+        rank = value if is_own_rank else comparable(value)
+        if rank is not NULL and (best_rank is NULL or beats(rank, best_rank)):
+            best, best_rank = value, rank
+    return best

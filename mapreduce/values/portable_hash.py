@@ -1,0 +1,334 @@
+"""Partitions and an order of keys that are the same on every machine and in every process.
+
+Python's `hash` of a text differs between processes. This module serializes a key to a canonical
+form that equal keys share (1 == 1.0 == Decimal(1)), and hashes that form with CRC-32.
+
+A key is a hashable object that can be pickled and still equals itself afterwards. Its form contains
+- the value of None, numbers, texts, bytes, dates and times, UUIDs, tuples and frozensets;
+- for the scalars of numpy and pandas, the form of Python's equal object
+  (`mapreduce.values.canonical`);
+- the name of a class, and the name and value of a member of an Enum;
+- the compared fields of a dataclass, and of an object of attrs or pydantic;
+- the pickled state of any other object.
+Classes are identified by name, without their module. Equal objects must have equal state. If a
+class compares objects differently, the job needs its own partitioner.
+"""
+
+import math
+import numbers
+from collections.abc import Collection, Iterable
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from fractions import Fraction
+from operator import itemgetter, ne
+from typing import Any
+from uuid import UUID
+from zlib import crc32
+
+import msgspec
+
+from mapreduce.values.canonical import (
+    CANONICAL,
+    ExactTime,
+    canonical,
+    comparable,
+    compared_attributes,
+    compared_fields,
+    compares_fields,
+)
+
+Order = tuple[Any, ...]
+Shape = frozenset[type] | tuple[Any, ...]
+"""The types of some keys. For tuples of one length, the shape at each position."""
+
+MIXED: Shape = frozenset([object])
+NAN_KEY = "nan can't be a key: it does not equal itself; use None for a missing number"
+_BYTES = crc32(b"b")
+"""The checksum of the prefix that `written` puts before bytes."""
+_NUMBERS = frozenset([int, bool, float])
+_UNORDERED = vars(object)["__lt__"]
+_PLAIN = {frozenset([kind]) for kind in (str, bytes, Decimal, Fraction, date, timedelta, UUID)}
+
+
+# Partitions --------------------------------------------------------------------------------------
+
+
+def portable_hash(key: Any) -> int:
+    """A number from 0 to 2**32 - 1, the same for equal keys in every process.
+
+    Raises TypeError if the object can't be a key.
+
+    >>> portable_hash("whale"), portable_hash(1) == portable_hash(1.0) == portable_hash(True)
+    (3469149253, True)
+    """
+    return crc32(written(key))
+
+
+def partition_of(key: Any, partitions: int) -> int:
+    """The partition of `key`, from 0 to `partitions` - 1. This is the default partitioner. Unlike
+    Python's `hash`, it gives the same result in all processes and on all machines."""
+    return portable_hash(key) % partitions
+
+
+def partitions_of(keys: Collection[Any], partitions: int) -> list[int]:
+    """The partition of each key, as in `partition_of`; fast for texts and bytes."""
+    kinds = set(map(type, keys))
+    if kinds == {str}:
+        try:
+            return [checksum % partitions for checksum in map(crc32, map(str.encode, keys))]
+        except UnicodeEncodeError:  # a lone surrogate
+            return [crc32(written(key)) % partitions for key in keys]
+    if kinds == {bytes}:
+        return [crc32(key, _BYTES) % partitions for key in keys]
+    return [crc32(written(key)) % partitions for key in keys]
+
+
+def has_partition(key: Any) -> bool:
+    """True if the object can be a key."""
+    try:
+        written(key)
+    except TypeError:
+        return False
+    return True
+
+
+def written(key: Any) -> bytes:
+    """The canonical form of a key. Equal keys have the same form, and different keys rarely do.
+    Raises TypeError if the object can't be a key."""
+    if isinstance(key, str):
+        return key.encode("utf-8", "surrogatepass")
+    if isinstance(key, bytes):
+        return b"b" + key
+    if isinstance(key, int | float):
+        return _written_number(key)
+    if key is None:
+        return b"n"
+    if isinstance(key, tuple):
+        return b"t" + _joined(map(written, key))
+    if isinstance(key, frozenset):
+        return b"s" + _joined(sorted(map(written, key)))
+    key = canonical(key)
+    return written(key) if isinstance(key, int | float | None) else _written_other(key)
+
+
+def _written_number(key: int | float | Fraction) -> bytes:
+    if isinstance(key, float):
+        if math.isnan(key):
+            raise TypeError(NAN_KEY)
+        if math.isinf(key):
+            return b"f+" if key > 0 else b"f-"
+    top, bottom = key.as_integer_ratio()
+    if bottom == 1:
+        return b"i" + _written_int(top)
+    return b"q" + _joined((_written_int(top), _written_int(bottom)))
+
+
+def _written_int(number: int) -> bytes:
+    return number.to_bytes(number.bit_length() // 8 + 1, "big", signed=True)
+
+
+def _written_other(key: Any) -> bytes:
+    """The form of keys other than text, int, float and containers."""
+    kind = type(key)
+    if isinstance(key, numbers.Number):
+        return _written_other_number(key)
+    if isinstance(key, date | time | timedelta):
+        return b"d" + _time_of(key)
+    if isinstance(key, ExactTime):
+        return written(key.rounded)
+    if isinstance(key, UUID):
+        return b"U" + key.bytes
+    if isinstance(key, Enum):
+        return b"e" + _joined((kind.__qualname__.encode(), written(key.value)))
+    if isinstance(key, type):
+        return b"c" + key.__qualname__.encode()
+    if compares_fields(kind):
+        return b"o" + _joined(
+            (kind.__qualname__.encode(), *map(written, compared_fields(key).values()))
+        )
+    return _written_object(key)
+
+
+def _written_other_number(key: Any) -> bytes:
+    """Decimal, Fraction, complex, and the numbers of other libraries."""
+    if isinstance(key, complex):
+        return b"j" + _joined(map(written, (key.real, key.imag)))
+    if isinstance(key, numbers.Integral):
+        return _written_number(int(key))
+    exact = hasattr(key, "as_integer_ratio") and math.isfinite(key)
+    return _written_number(Fraction(*key.as_integer_ratio()) if exact else float(key))
+
+
+def _time_of(key: Any) -> bytes:
+    """One form for each moment: times with time zones are equal if they mean the same moment."""
+    if isinstance(key, date | timedelta) and not isinstance(key, datetime):
+        return repr(key).encode()
+    clock = timedelta(hours=key.hour, minutes=key.minute, seconds=key.second)
+    day = key.toordinal() if isinstance(key, datetime) else 0
+    offset = key.utcoffset()
+    moment = timedelta(day) + clock - (offset or timedelta())
+    kind = "datetime" if isinstance(key, datetime) else "time"
+    return f"{kind} {moment!r} {key.microsecond} {offset is None}".encode()
+
+
+def _written_object(key: Any) -> bytes:
+    """The form of an object of any class, from its pickled state."""
+    kind = type(key)
+    if kind.__hash__ is None:
+        raise TypeError(f"{shown(key)} can't be a key: a {kind.__qualname__} is not hashable")
+    if getattr(kind, "__eq__") is object.__eq__:  # noqa: B009
+        raise TypeError(
+            f"{shown(key)} of the class {kind.__qualname__} can't be a key: it equals nothing but "
+            "itself, not even its copy in another process; give the class __eq__ and __hash__ "
+            "(a frozen dataclass has both)"
+        )
+    try:
+        return b"o" + _joined((kind.__qualname__.encode(), *map(_written_part, _state(key))))
+    except (TypeError, ValueError, AttributeError, StopIteration) as error:
+        raise TypeError(
+            f"{shown(key)} of the class {kind.__qualname__} has no form that is the same in every "
+            f"process ({error}): give the job its own partitioner and a sort_key"
+        ) from None
+
+
+def _state(key: Any) -> tuple[Any, ...]:
+    """What equal objects share. The pickles of attrs and pydantic have more, such as cached values
+    and the names of the fields that were given."""
+    kind = type(key)
+    if hasattr(kind, "__attrs_attrs__"):
+        return tuple(compared_attributes(key).values())
+    if hasattr(kind, "__pydantic_fields_set__"):
+        values = (getattr(key, name) for name in kind.model_fields)
+        return *values, key.__pydantic_extra__ or {}, key.__pydantic_private__ or {}
+    _, arguments, *state = key.__reduce_ex__(4)[:3]
+    return arguments, state
+
+
+def _written_part(part: Any) -> bytes:
+    """The form of a part of an object's state, which may have types that can't be keys."""
+    if isinstance(part, list | tuple):
+        return b"l" + _joined(map(_written_part, part))
+    if isinstance(part, dict):
+        entries = ((_written_part(name), _written_part(value)) for name, value in part.items())
+        return b"m" + _joined(sorted(map(_joined, entries)))
+    if isinstance(part, set):
+        return b"s" + _joined(sorted(map(_written_part, part)))
+    return written(part)
+
+
+def _joined(parts: Iterable[bytes]) -> bytes:
+    """The parts, each after its length, so that ("ab", "c") and ("a", "bc") differ."""
+    return b"".join(len(part).to_bytes(4, "big") + part for part in parts)
+
+
+def shown(key: Any) -> str:
+    """The beginning of a key's `repr`, for messages."""
+    return repr(key)[:60]
+
+
+# Order -------------------------------------------------------------------------------------------
+
+
+def shape_of(keys: Collection[Any]) -> Shape:
+    """The shape of some keys. Numbers with a NaN among them are `MIXED`.
+
+    >>> shape_of([("a", 1), ("b", 2)]) == (frozenset([str]), frozenset([int]))
+    True
+    """
+    types = set(map(type, keys))
+    may_have_nan = types == {Decimal} or (float in types and types <= _NUMBERS)
+    if may_have_nan and any(map(ne, keys, keys)):
+        return MIXED
+    if types != {tuple}:
+        return frozenset(types)
+    lengths = set(map(len, keys))
+    if len(lengths) > 1:
+        return MIXED
+    return tuple(shape_of(list(map(itemgetter(place), keys))) for place in range(lengths.pop()))
+
+
+def common_shape(shape: Shape, other: Shape) -> Shape:
+    """The shape of a collection with keys of both shapes."""
+    if isinstance(shape, frozenset) and isinstance(other, frozenset):
+        return shape | other
+    if isinstance(shape, tuple) and isinstance(other, tuple) and len(shape) == len(other):
+        return tuple(map(common_shape, shape, other))
+    return MIXED
+
+
+def is_plain(shape: Shape) -> bool:
+    """True if Python's own order of keys with this shape is that of `order`."""
+    if isinstance(shape, tuple):
+        return all(map(is_plain, shape))
+    return shape <= _NUMBERS or shape in _PLAIN
+
+
+def is_canonical(shape: Shape) -> bool:
+    """True if `canonical` returns all keys with this shape unchanged."""
+    return all(map(is_canonical, shape)) if isinstance(shape, tuple) else shape <= CANONICAL
+
+
+def order(key: Any) -> Order:
+    """The rank by which keys of any types are sorted. Only equal keys have equal ranks.
+
+    Raises TypeError if the key has no order. Any two ranks can be compared, unless they belong to
+    objects of one class whose `<` fails.
+    """
+    if isinstance(key, str):
+        return 2, key
+    if isinstance(key, bytes):
+        return 3, key
+    if type(key) in _NUMBERS:
+        return 1, comparable(key)
+    if isinstance(key, tuple):
+        return 4, tuple(map(order, key))
+    if isinstance(key, frozenset):
+        return 5, tuple(sorted(map(order, key)))
+    if compares_fields(type(key)):
+        return _order_of_object(key)
+    key = canonical(key)
+    if key is None:
+        return (0,)
+    if isinstance(key, Decimal):
+        key = Fraction(key) if key.is_finite() else float(key)
+    if isinstance(key, numbers.Real):
+        return 1, comparable(key)
+    return _order_of_object(key)
+
+
+def _order_of_object(key: Any) -> Order:
+    """Objects are sorted by class name, and within a class by its own order or their state."""
+    rounded = key.rounded if isinstance(key, ExactTime) else key
+    kind = type(rounded)
+    name = kind.__qualname__
+    if isinstance(rounded, datetime | time) and rounded.utcoffset() is not None:
+        return 6, f"{name} with time zone", key
+    if _has_order(kind):
+        rank = comparable(key)
+        # A dataclass with its own `<` is its own rank, whose `==` may overlook a difference.
+        return 6, name, rank, canonical(rank)
+    if isinstance(key, Enum):
+        return 6, name, order(key.value)
+    if compares_fields(kind):
+        return 6, name, tuple(map(order, compared_fields(key).values()))
+    if kind.__module__ == "builtins":
+        raise TypeError(f"objects of the class {name}, such as {shown(key)}, have no order")
+    written(key)  # it refuses objects that their state does not identify
+    return 6, name, _order_of_part(_state(key))
+
+
+def _has_order(kind: type) -> bool:
+    if (config := getattr(kind, "__struct_config__", None)) and not config.order:
+        return kind.__lt__ is not msgspec.Struct.__lt__  # type: ignore[operator]  # which refuses
+    return getattr(kind, "__lt__", None) is not _UNORDERED
+
+
+def _order_of_part(part: Any) -> Order:
+    """The rank of a part of an object's state, like `_written_part`."""
+    if type(part) in (list, tuple):
+        return 4, tuple(map(_order_of_part, part))
+    if isinstance(part, dict | set):
+        entries = part.items() if isinstance(part, dict) else part
+        return 5, tuple(sorted(map(_order_of_part, entries)))
+    return (7, part.__qualname__) if isinstance(part, type) else order(part)

@@ -1,0 +1,50 @@
+"""Scratch folders of killed processes are deleted by later ones, and no others."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+from mapreduce.engine.processes import scratch
+from tests.mapreduce.bench import Bench
+from tests.waiting import wait_until
+
+KILLED = """
+import os, signal, sys
+from mapreduce.engine.processes import scratch
+print(scratch.create(sys.argv[1])[0], flush=True)
+os.kill(os.getpid(), signal.SIGKILL)
+"""
+
+
+def left_by_a_killed_process(root: Path) -> Path:
+    done = subprocess.run([sys.executable, "-c", KILLED, root], capture_output=True, text=True)
+    return Path(done.stdout.strip())
+
+
+def make_old(folder: Path) -> None:
+    os.utime(folder, (0, 0))
+
+
+def test_folders_in_use_and_new_ones_stay(tmp_path: Path) -> None:
+    used, lock = scratch.create(str(tmp_path))
+    abandoned, new = left_by_a_killed_process(tmp_path), left_by_a_killed_process(tmp_path)
+    (abandoned / "folder").mkdir()
+    for folder in (Path(used), abandoned):
+        make_old(folder)
+    scratch.remove_abandoned(str(tmp_path))
+    assert set(tmp_path.iterdir()) == {Path(used), new}
+    os.close(lock)
+    scratch.remove_abandoned(str(tmp_path))
+    assert set(tmp_path.iterdir()) == {new}
+
+
+def test_who_runs_tasks_deletes_abandoned_folders(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    abandoned = left_by_a_killed_process(tmp_path)
+    make_old(abandoned)
+    bench = Bench(tmp_path)
+    try:
+        wait_until(lambda: not abandoned.exists(), "the folder to go")
+    finally:
+        bench.executor.close()

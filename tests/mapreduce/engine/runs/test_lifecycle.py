@@ -1,0 +1,85 @@
+"""The life of a run, as lists of actions. `tests/simulation/test_cut_runs.py` adds the faults."""
+
+from mapreduce.data.inputs import Split
+from mapreduce.engine.plan.specs import StepSpec
+from mapreduce.engine.runs import journal_entries, lifecycle, tracker
+from mapreduce.engine.runs.run import End, Run
+from mapreduce.engine.runs.subjob import Layout
+from mapreduce.engine.runs.tracker import RunEvent, Tracker
+from mapreduce.engine.scheduling import events
+from mapreduce.engine.scheduling.events import AttemptId, JobState, Locality, TaskId
+from mapreduce.engine.scheduling.scheduler import Scheduler
+from mapreduce.features.outcomes import FullResult
+from tests.mapreduce.specs import job_spec
+
+ONE_TASK = Layout([Split(())])
+
+
+def transcript(steps: int, **errors: Exception) -> tuple[list[str], Run]:
+    """The actions of a run whose tasks succeed. Requests that are named in `errors` fail."""
+    scheduler = Scheduler()
+    spec = job_spec(steps=(StepSpec(reducers=0),) * steps)
+    run, machine, lines = Run("wc-1", spec, scheduler, "store", "/work"), Tracker(scheduler), []
+    run.ready()[0].layout = ONE_TASK
+    waiting = [events.WorkerReported("w1", "", 1), RunEvent(run, lifecycle.Begin())]
+    while waiting:
+        for action in machine.handle(waiting.pop(0), now=0.0):
+            lines.append(type(getattr(action, "request", action)).__name__)
+            if isinstance(action, tracker.Assign):
+                waiting.append(events.AttemptSucceeded(action.task.attempt, "w1", FullResult()))
+            elif isinstance(action, tracker.Ask):
+                request = action.request
+                result = getattr(request, "proposal", ONE_TASK)
+                answer = lifecycle.Answer(request, result, errors.get(lines[-1]))
+                waiting.append(RunEvent(run, answer))
+    return lines, run
+
+
+STEP = ["Assign", "AttemptWon", "LastEntries", "Decide", "Publish"]
+CLOSE = ["SaveHistory", "Sweep", "SaveEnd", "FlushJournal", "Forget"]
+
+
+def test_users_hear_of_a_success_before_the_cleanup():
+    lines, run = transcript(1)
+    assert lines == [*STEP, "RunEnded", "DeletePieces", *CLOSE]
+    assert run.end == End(JobState.SUCCEEDED)
+
+
+def test_a_later_step_starts_when_every_leader_would_find_it():
+    lines, _ = transcript(2)
+    between = ["SaveResult", "DeletePieces", "PlanSplits", "SaveLayout", "ConfirmTerm"]
+    assert lines == [*STEP, *between, *STEP, "RunEnded", *CLOSE, "Wait", "SweepAgain"]
+
+
+def test_the_files_of_a_step_go_when_the_result_of_their_reader_is_stored():
+    lines, _ = transcript(3, DeletePieces=OSError("no quorum"))
+    order = [line for line in lines if line.startswith(("SaveR", "Delete", "RunE"))]
+    finish = ["SaveResult", "DeletePieces"]
+    assert order == [*finish, *finish, "DeleteFiles", "RunEnded"]
+
+
+def test_the_parts_of_a_failed_commit_are_deleted_after_the_retraction_and_the_decision():
+    lines, run = transcript(1, Publish=OSError("the disk is full"))
+    order = [line for line in lines if line.startswith(("Decide", "Retract", "Delete", "RunE"))]
+    assert order == ["Decide", "DecideRetraction", "Retract", "Decide", "RunEnded", "Delete"]
+    assert run.end == End(JobState.FAILED, "the output could not be committed: the disk is full")
+
+
+def test_a_step_that_can_not_be_planned_fails_the_run():
+    _, run = transcript(2, PlanSplits=OSError("no such file"))
+    assert run.end == End(JobState.FAILED, "step 2 could not be planned: no such file")
+
+
+def test_a_run_is_closed_even_if_its_cleanup_keeps_failing():
+    lines, run = transcript(1, Sweep=OSError("no permission"))
+    assert lines.count("Sweep") == lifecycle.CLEANUP_TRIES
+    assert "SaveEnd" not in lines
+    assert run.is_closed
+
+
+def test_a_late_entry_of_an_earlier_leader_undoes_no_task_of_a_decided_commit():
+    task = TaskId("wc-1.1", "map", 0)
+    won = events.AttemptWon(AttemptId(task, 1), "w1", Locality.ANY, FullResult())
+    entries = [won, events.OutputLost(task)]
+    assert journal_entries.replay(entries).done == ()
+    assert journal_entries.replay(entries, decided=()).done == (won,)

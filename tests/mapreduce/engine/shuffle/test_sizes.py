@@ -1,0 +1,44 @@
+"""Objects count with the memory that Python can't see."""
+
+import datetime
+import pickle
+import threading
+from types import SimpleNamespace
+
+import numpy
+import polars
+import pytest
+
+from mapreduce import Job
+from mapreduce.engine.shuffle.sizes import deep_size
+
+VECTOR = numpy.arange(10_000.0)
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        VECTOR,
+        VECTOR.reshape(100, 100).T,
+        {"row": [VECTOR]},
+        SimpleNamespace(vector=VECTOR),
+        polars.DataFrame({"x": VECTOR}),
+    ],
+)
+def test_an_object_counts_the_bytes_of_its_pickle(value):
+    assert 1 <= deep_size(pickle.loads(pickle.dumps(value, protocol=5))) / VECTOR.nbytes < 1.1
+
+
+def test_an_object_without_a_pickle_counts_its_attributes():
+    assert deep_size(SimpleNamespace(lock=threading.Lock(), text="x" * 5000)) > 5000
+
+
+def test_a_reduce_spills_arrays():
+    job = Job(
+        "vectors",
+        mapper=lambda key, value: [(datetime.date.min, VECTOR + value)],
+        reducer=lambda key, values: [(key, sum(one[0] for one in values))],
+        memory_bytes=1 << 20,
+    )
+    result = job.run("range:40:each=4", runner="inline")
+    assert result[0][1] == sum(range(40)) and result.counters["spills"] >= 2

@@ -1,0 +1,247 @@
+"""Tasks that run one after the other in a process know nothing of each other."""
+
+import contextlib
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from mapreduce.engine.plan.specs import SubjobSpec, Task
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
+from mapreduce.engine.usercode.isolation import randomness
+from mapreduce.engine.usercode.isolation.taskcode import LoadedOnce, TaskCode
+from mapreduce.engine.usercode.shipping import loading
+from tests.mapreduce.bench import Bench
+from tests.mapreduce.specs import job_spec
+from tests.mapreduce.task_specs import map_order
+from tests.waiting import DEADLINE_S
+
+Run = Callable[..., Any]
+
+
+@contextlib.contextmanager
+def tasks(source: str, **params: str) -> Iterator[Run]:
+    """Gives what runs a task: it calls `task`, a function of the source file."""
+    spec = job_spec(mapper="task", params=params)
+    code = TaskCode(spec, lambda: loading.load(spec, source.encode(), "taskcode"))
+
+    def run(index: int = 0, attempt: int = 1) -> Any:
+        phase = SubjobSpec(name="job", spec=spec, run="taskcode")
+        order = Task(attempt=AttemptId(TaskId("job", "map", index), attempt))
+        with code.task(phase, order) as program:
+            [task] = program.mappers
+            assert task is not None
+            return task()
+
+    with randomness.kept(), contextlib.closing(code):
+        yield run
+
+
+# The code ----------------------------------------------------------------------------------------
+
+LOADED = """
+import pathlib
+with pathlib.Path({path!r}).open("a") as file:
+    file.write("x")
+table = {{n: [n] for n in range(1000)}}
+count = 0
+"""
+
+
+def test_costly_code_is_loaded_once_whatever_tasks_change(tmp_path: Path) -> None:
+    source = LOADED.format(path=str(tmp_path / "loads")) + (
+        "def task():\n"
+        "    global count\n"
+        "    count += 1\n"
+        "    table[7].append(count)\n"
+        "    del table[8]\n"
+        "    return count, table[7], 8 in table\n"
+    )
+    with tasks(source) as run:
+        assert [run() for _ in range(3)] == [(1, [7, 1], False)] * 3
+    assert (tmp_path / "loads").read_text() == "x"
+
+
+@pytest.mark.slow
+def test_what_can_not_be_pickled_is_made_anew_for_each_task(tmp_path: Path) -> None:
+    source = LOADED.format(path=str(tmp_path / "loads")) + (
+        "lines = (number for number in range(10))\ndef task(): return next(lines)\n"
+    )
+    with tasks(source) as run:
+        assert [run() for _ in range(3)] == [0, 0, 0]
+    assert (tmp_path / "loads").read_text() == "xxx"
+
+
+def test_what_is_a_thread_s_own_is_new_and_locks_are_no_reason_to_load_again(
+    tmp_path: Path,
+) -> None:
+    source = LOADED.format(path=str(tmp_path / "loads")) + (
+        "import threading\n"
+        "held, lock = threading.local(), threading.Lock()\n"
+        "def task():\n"
+        "    with lock:\n"
+        "        held.count = getattr(held, 'count', 0) + 1\n"
+        "        return held.count\n"
+    )
+    with tasks(source) as run:
+        assert [run() for _ in range(3)] == [1, 1, 1]
+    assert (tmp_path / "loads").read_text() == "x"
+
+
+PROXY = """
+class Proxy:
+    @property
+    def __class__(self):
+        raise RuntimeError("outside of a request")
+    def __reduce_ex__(self, protocol):
+        raise RuntimeError("outside of a request")
+request, chain = Proxy(), ()
+for _ in range(5000):
+    chain = (chain,)
+def task():
+    request, chain
+    return True
+"""
+
+
+@pytest.mark.slow
+def test_objects_that_can_not_be_looked_at_are_no_error() -> None:
+    with tasks(PROXY) as run:
+        assert [run(), run()] == [True, True]
+
+
+def test_what_a_package_holds_is_no_other_for_the_job() -> None:
+    source = (
+        "import mimetypes\n"
+        "from mimetypes import types_map as known\n"
+        "held = []\n"
+        "def task():\n"
+        "    held.append(known)\n"
+        "    return known is mimetypes.types_map, len(held)\n"
+    )
+    with tasks(source) as run:
+        assert [run() for _ in range(3)] == [(True, 1)] * 3
+
+
+def test_what_a_task_puts_in_place_of_it_is_gone_too() -> None:
+    source = (
+        "held = []\n"
+        "def task():\n"
+        "    found = len(held)\n"
+        "    held.append(number for number in range(10))\n"
+        "    return found\n"
+    )
+    with tasks(source) as run:
+        assert [run() for _ in range(3)] == [0, 0, 0]
+
+
+def test_a_module_that_only_a_task_imports_is_new_for_the_next(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "seldom.py").write_text("seen = []\n")
+    (tmp_path / "always.py").write_text("seen = []\nfrom collections import Counter\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    source = (
+        "import always\n"
+        "def task():\n"
+        "    import seldom\n"
+        "    seldom.seen.append(1)\n"
+        "    always.seen.append(1)\n"
+        "    always.more = getattr(always, 'more', 0) + 1\n"
+        "    return len(seldom.seen), len(always.seen), always.more\n"
+    )
+    with tasks(source) as run:
+        assert [run() for _ in range(3)] == [(1, 1, 1)] * 3
+
+
+ONCE = """
+import sys
+if hasattr(sys, "loaded"):
+    raise RuntimeError("context has already been set")
+sys.loaded = True
+lines = (number for number in range(10))
+"""
+
+
+@pytest.mark.slow
+def test_code_that_can_not_be_loaded_twice_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sys.loaded", True, raising=False)
+    monkeypatch.delattr("sys.loaded")
+    with tasks(ONCE + "def task(): return next(lines)\n") as run:
+        assert run() == 0
+        with pytest.raises(LoadedOnce, match=r"because lines may .* setup.* already been set"):
+            run()
+
+
+# Processes ---------------------------------------------------------------------------------------
+
+
+@pytest.mark.slow
+def test_code_that_can_not_be_loaded_twice_gets_a_process_for_each_task(bench: Bench) -> None:
+    source = ONCE + (
+        "class MyMapper:\n"
+        "    def setup(self): print('line', next(lines))\n"
+        "    def map(self, key, value): ...\n"
+        "    def cleanup(self): ...\n"
+        "class MyReducer: ...\n"
+    )
+    for index in range(3):
+        bench.executor.start(*map_order(bench.store, source, index=index))
+        outcome = bench.done.get(timeout=DEADLINE_S)
+        assert (outcome.output, outcome.error) == ("line 0\n", "")
+
+
+@pytest.mark.slow
+def test_a_thread_that_goes_on_ends_with_its_task(bench: Bench) -> None:
+    setup = (
+        "import threading\n"
+        "def tick():\n"
+        "    while True: time.sleep(0.01)\n"
+        "threading.Thread(target=tick, daemon=True).start()\n"
+        "print(os.getpid(), sum(one.name.endswith('(tick)') for one in threading.enumerate()))"
+    )
+    told = [bench.run(setup, index=index).output.split()[:2] for index in range(2)]
+    assert [count for _, count in told] == ["1", "1"]
+    assert told[0] != told[1]
+
+
+@pytest.mark.slow
+def test_threads_that_wait_for_work_are_no_reason_for_another_process(bench: Bench) -> None:
+    setup = (
+        "from concurrent.futures import ThreadPoolExecutor\n"
+        "self.pool = ThreadPoolExecutor(2)\n"
+        "list(self.pool.map(abs, range(9)))\n"
+        "print(os.getpid())"
+    )
+    assert bench.run(setup).output == bench.run(setup, index=1).output
+
+
+# Random numbers ----------------------------------------------------------------------------------
+
+DRAWS = """
+import random
+def task():
+    import numpy
+    return random.random(), numpy.random.random()
+"""
+
+
+def drawn(source: str = DRAWS, **params: str) -> list[Any]:
+    with tasks(source, **params) as run:
+        return [run(index, attempt) for index, attempt in [(0, 1), (1, 1), (0, 2), (2, 1)]]
+
+
+def test_random_numbers_are_those_of_the_task_in_each_attempt_and_process() -> None:
+    first, second, again, third = drawn()
+    assert first == again
+    assert len({*first, *second, *third}) == 6
+    assert drawn() == [first, second, again, third]
+
+
+def test_another_parameter_or_seed_gives_others() -> None:
+    seeded = DRAWS + "import numpy\nrandom.seed({0})\nnumpy.random.seed({0})\n"
+    sources = [DRAWS, seeded.format(1), seeded.format(2)]
+    found = [number for source in sources for pair in drawn(source)[:2] for number in pair]
+    found += [number for pair in drawn(run="2")[:2] for number in pair]
+    assert len(set(found)) == len(found) == 16

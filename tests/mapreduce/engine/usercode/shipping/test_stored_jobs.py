@@ -1,0 +1,48 @@
+"""Jobs that released versions have stored give the output that they gave there. `stored/record.py`
+has their code."""
+
+import base64
+import importlib.util
+import json
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from mapreduce.cluster import records
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.usercode.shipping import loading
+from mapreduce.runners.local import runner
+
+VERSIONS = {
+    path.stem: json.loads(path.read_text())
+    for path in sorted((Path(__file__).parent / "stored").glob("*.json"))
+}
+QUICK = ("steps", "hadoop with a partitioner")
+
+
+@pytest.mark.parametrize("module", sorted(set(loading._MOVED.values())))
+def test_each_module_that_has_moved_is_where_the_table_says(module):
+    assert importlib.util.find_spec(module).origin.endswith(f"{module.rpartition('.')[2]}.py")
+
+
+@pytest.mark.parametrize(
+    ("version", "name"),
+    [
+        pytest.param(version, name, marks=() if name in QUICK else pytest.mark.slow)
+        for version, stored in VERSIONS.items()
+        for name in stored["jobs"]
+    ],
+)
+def test_a_stored_job_gives_the_same_output(version, name, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for file, text in VERSIONS[version]["inputs"].items():
+        Path(file).write_text(text)
+    job = VERSIONS[version]["jobs"][name]
+    spec = msgspec.msgpack.decode(base64.b64decode(job["spec"]), type=JobSpec)
+    code = base64.b64decode(job["code"])
+    if spec.code.kind == "pickle" and spec.python != loading.PYTHON:
+        pytest.skip(f"only Python {spec.python} can load its pickles")
+    # Not inline: loading sets names in `__main__`.
+    runner.run(records.complete(spec, code), code, processes=1)
+    assert {path.name: path.read_text() for path in Path("out").glob("[!_]*")} == job["output"]

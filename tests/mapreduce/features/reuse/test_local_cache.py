@@ -1,0 +1,169 @@
+"""The local cache under damage, limits, a full disk and other runs."""
+
+import errno
+import os
+import shutil
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import pytest
+from click.testing import CliRunner
+
+from dynamo.cli.mapreduce import main
+from mapreduce import Job
+from mapreduce.features.reuse.local.cache_folder import CacheFolder, Limits
+from tests.mapreduce.features.reuse.here import Here
+from tests.mapreduce.features.reuse.rows import ALL, CLASSES, NONE, Failed, Project
+
+
+@pytest.fixture
+def project(tmp_path: Path) -> Project:
+    return Project(tmp_path, Here("--runner", "inline"), CLASSES)
+
+
+DAMAGES = {
+    "removed": Path.unlink,
+    "emptied": lambda file: file.write_bytes(b""),
+    "zeroed": lambda file: file.write_bytes(bytes(file.stat().st_size)),
+    "cut": lambda file: file.write_bytes(file.read_bytes()[:-3]),
+    "flipped": lambda file: file.write_bytes(
+        (old := file.read_bytes())[:-1] + bytes([old[-1] ^ 1])
+    ),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("damage", DAMAGES)
+def test_damaged_entries_run_again_and_are_replaced(
+    project: Project, cache: Path, damage: str
+) -> None:
+    project.run()
+    for file in cache.iterdir():
+        status = file.stat()
+        DAMAGES[damage](file)
+        if file.exists():
+            os.utime(file, ns=(status.st_atime_ns, status.st_mtime_ns))
+    assert project.run().tasks == ALL
+    assert project.run().tasks == NONE
+
+
+@pytest.mark.slow
+def test_an_unchanged_job_needs_only_the_entries_of_its_output(
+    project: Project, cache: Path, tmp_path: Path
+) -> None:
+    project.run()
+    saved = shutil.copytree(cache, tmp_path / "saved")
+    runs = []
+    for file in sorted(saved.iterdir()):
+        shutil.copytree(saved, cache, dirs_exist_ok=True)
+        (cache / file.name).unlink()
+        runs.append(project.run().tasks)
+    assert sorted(runs) == [*[NONE] * (len(runs) - 1), [0, 0, 0, 1]]
+
+
+def test_an_entry_under_another_name_is_not_believed(cache: Path) -> None:
+    CacheFolder(cache, Limits()).write("a", "job", [b"data"], 4, None)
+    shutil.copy2(cache / "a", cache / "b")
+    with pytest.raises(OSError, match="damaged"):
+        CacheFolder(cache, Limits()).read("b")
+
+
+def test_the_size_is_limited_and_what_a_run_uses_stays(cache: Path) -> None:
+    def written(folder: CacheFolder, name: str) -> bool:
+        return folder.write(name, "job", [bytes(1000)], 1000, None)
+
+    limits = Limits(size_bytes=3500)
+    assert all(written(CacheFolder(cache, limits), name) for name in "abc")
+    folder = CacheFolder(cache, limits)
+    folder.touch("a")
+    assert [written(folder, name) for name in "def"] == [True, True, False]
+    assert sorted(file.name for file in cache.iterdir()) == ["a", "d", "e"]
+
+
+def test_files_expire(cache: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    folder, now = CacheFolder(cache, Limits(age_s=1000)), time.time()
+    for name, ttl_s in (("kept", 100), ("restored", 100), ("saved", None)):
+        folder.write(name, name, [b"data"], 4, ttl_s)
+    folder.touch("restored")
+    for later_s, left in ((50, 3), (500, 2), (5000, 0)):
+        monkeypatch.setattr(time, "time", lambda later_s=later_s: now + later_s)
+        assert len(folder.usage()) == len(list(cache.iterdir())) == left
+
+
+def test_a_file_that_is_being_read_outlives_its_removal(cache: Path) -> None:
+    folder = CacheFolder(cache, Limits())
+    folder.write("a", "one", [bytes(1 << 20), b"end"], 1 << 20, None)
+    folder.write("b", "other", [b"data"], 4, None)
+    frames = folder.read("a")
+    assert folder.clear("one") > 1 << 20
+    assert list(frames)[-1] == b"end"
+    assert [usage.job for usage in folder.usage()] == ["other"]
+
+
+def test_a_run_succeeds_and_warns_if_the_cache_has_no_room(
+    project: Project, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("MAPREDUCE_CACHE_MIB", "0.001")
+    assert "the cache has no room" in project.run().notes
+
+
+@pytest.mark.slow
+def test_a_run_succeeds_and_warns_if_the_disk_is_full(
+    project: Project, cache: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def full(*_: Any) -> Any:
+        yield b"some bytes fit"
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr("mapreduce.features.reuse.local.cache.LocalCache._frames", full)
+    assert "could not be saved: [Errno 28] No space left" in project.run().notes
+    assert not list(cache.glob("writing-*"))
+    assert project.run().tasks == ALL
+
+
+def test_a_run_succeeds_and_warns_if_the_folder_cannot_be_made(
+    project: Project, cache: Path
+) -> None:
+    cache.parents[1].write_text("a file")
+    assert "could not be saved" in project.run().notes
+
+
+def test_an_invalid_limit_is_refused(project: Project, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("MAPREDUCE_CACHE_DAYS", "soon")
+    with pytest.raises(Failed, match=r"MAPREDUCE_CACHE_DAYS must be a number .* not 'soon'"):
+        project.run()
+
+
+@pytest.mark.slow
+def test_runs_at_the_same_time_share_the_cache_while_it_is_cleared(project: Project) -> None:
+    job = Job("copy", reducers=2, combine_files=False)
+    expected = list(job.run(project.inputs, runner="inline"))
+    with ThreadPoolExecutor(3) as threads:
+        runs = [threads.submit(job.run, project.inputs, processes=1, reuse=True) for _ in range(6)]
+        for run in runs:
+            assert list(run.result()) == expected
+            CacheFolder.default().clear()
+
+
+@pytest.mark.slow
+def test_a_dry_run_tells_what_would_run_and_changes_nothing(tmp_path: Path, cache: Path) -> None:
+    project = Project(tmp_path, Here("--processes", "1"), CLASSES)
+
+    def dry_run() -> list[str]:
+        arguments = "run", project.source, project.inputs, "-o", tmp_path / "dry", "--dry-run"
+        before = {file: file.stat().st_ctime_ns for file in cache.glob("*")}
+        result = CliRunner().invoke(main, [*map(str, arguments), "--no-combine-files"])
+        assert {file: file.stat().st_ctime_ns for file in cache.glob("*")} == before
+        assert not (tmp_path / "dry").exists()
+        return result.output.splitlines()
+
+    project.run()
+    project.edit('" ".join', '",".join')
+    first, second = dry_run()
+    assert first.startswith("step 1 (Words, Sum): no task would run: 8 are reused")
+    assert second.endswith("would run: `listed` in words.py changed")
+    project.book("a").write_text("new\n")
+    expected = f"1 of 7 map tasks and 2 of 2 reduce tasks would run: {project.book('a')} is new"
+    assert dry_run()[0].endswith(expected)

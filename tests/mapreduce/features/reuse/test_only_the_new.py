@@ -1,0 +1,78 @@
+"""Lists, outputs of earlier jobs and skipped records: just the tasks that a change affects run."""
+
+import os
+import resource
+from pathlib import Path
+
+import pytest
+
+from mapreduce import Cluster, Dataset
+from mapreduce.features.reuse import versions
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def written(items, output="out", **options):
+    """The lines, and how many map tasks of the first step have run."""
+    result = items.write(
+        output, **{"reuse": True, "overwrite": True, "runner": "inline", **options}
+    )
+    maps = result.summary["steps"][0]["map"]
+    return "".join(result), maps["tasks"] - maps["reused"]
+
+
+def check_list(output, **how):
+    for letters, tasks in ("abcd", 2), ("abcd", 0), ("abcde", 1), ("abxde", 1):
+        items = Dataset.from_items([one * 600_000 for one in letters], per_task=2)
+        assert written(items.map(min), output, **how) == (letters, tasks)
+
+
+def test_only_the_changed_blocks_of_a_list_run():
+    check_list("out", runner="local", processes=1)
+
+
+def test_the_same_on_a_cluster(common_cluster):
+    with Cluster(common_cluster.path) as cluster:
+        check_list("/out", runner="cluster", cluster=cluster)
+
+
+def test_an_output_that_is_written_again_counts_by_its_bytes(monkeypatch):
+    second = Dataset.read("first").map(str.upper)
+    for tasks in 1, 0:
+        written(Dataset.from_items(["a"]), "first")
+        assert written(second) == ("A", tasks)
+    status = (part := Path("first/part-00000")).stat()
+    part.write_text("b\n")
+    os.utime(part, ns=(status.st_atime_ns, status.st_mtime_ns))
+    assert written(second) == ("B", 1)
+    monkeypatch.delattr(versions, "content_digest")  # an untouched file is not read
+    assert written(second) == ("B", 0)
+
+
+def needing_memory(letter):
+    limits = (resource.getrlimit(kind)[0] for kind in (resource.RLIMIT_AS, resource.RLIMIT_DATA))
+    if letter == "b" and any(0 < limit < 64 << 30 for limit in limits):
+        raise MemoryError
+    return letter
+
+
+def test_a_raised_limit_brings_a_skipped_record_to_all_later_stages(capsys):
+    letters = Dataset.from_items(["a", "b"]).map(needing_memory).repartition(1).distinct()
+    how = {"runner": "local", "processes": 1, "skip_bad_records": 1, "max_attempts": 1}
+    for limit_gib, expected in (8, ("a", 2)), (8, ("a", 0)), (128, ("ab", 1)):
+        assert written(letters, memory_limit_bytes=limit_gib << 30, **how) == expected
+        assert ("skipped records: 1" in capsys.readouterr().err) == (limit_gib == 8)
+
+
+def test_the_note_says_why_a_new_file_runs_the_later_ones_again():
+    Path("in").mkdir()
+    for name in "ba":
+        Path("in", name).write_text(name)
+        lines = Dataset.read("in").map(lambda line: {"task": line})
+        result = lines.write("out", overwrite=True, reuse=True, task_per_file=True, runner="inline")
+    assert "2 tasks had to run: in/a is new, later tasks have new numbers" in str(result.notes)
