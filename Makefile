@@ -91,7 +91,7 @@ test: $(DEVELOPERS)  ## The quick tests, in two to five minutes (PROCESSES=n)
 test-python: $(DEVELOPERS)  ## The shuffle's tests and the battery of jobs in one process, without the compiled core (SHORT=1)
 	MAPREDUCE_CORE=python $(PYTEST) $(if $(SHORT),-m '$(QUICK)') \
 		-k 'not cluster and not test_local_' tests/mapreduce/engine/shuffle \
-		tests/mapreduce/engine/shuffle/test_ordering.py tests/mapreduce/engine/usercode/test_calling.py \
+		tests/mapreduce/engine/usercode/test_calling.py \
 		tests/mapreduce/runners/test_wrong_use.py tests/mapreduce/battery \
 		--ignore tests/mapreduce/battery/test_spark.py --ignore tests/mapreduce/battery/test_parquet_reference.py \
 		--ignore tests/mapreduce/engine/shuffle/test_core.py

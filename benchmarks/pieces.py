@@ -10,12 +10,14 @@ import os
 import sys
 import time
 
+# By their old names, because `releases` also runs this file on 0.2.0.
+from mapreduce.data.pieces import PIECE_TTL_S
+from mapreduce.jobs import store_keys
+from mapreduce.runs import piece_deletion
+
 from benchmarks.cluster import Running, cluster
 from benchmarks.growth import processor_s
 from mapreduce.cluster import records
-from mapreduce.engine.plan import store_keys
-from mapreduce.engine.runs import piece_deletion
-from mapreduce.engine.shuffle.pieces import PIECE_TTL_S
 
 MAPS, REDUCERS, PIECE_BYTES = 200, 512, 200
 RUN = "pieces-1a2b"

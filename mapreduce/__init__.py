@@ -8,6 +8,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from dynamo.release import VERSION as _VERSION
+from mapreduce import old_names as _old_names
 
 if TYPE_CHECKING:
     from mapreduce.api import (
@@ -32,6 +33,8 @@ if TYPE_CHECKING:
     from mapreduce.runners.cluster.local_cluster import LocalCluster
     from mapreduce.runners.result import RunResult
     from mapreduce.values.portable_hash import partition_of
+
+_old_names.install()
 
 __version__ = _VERSION
 """The version of this release, as a string."""

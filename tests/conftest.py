@@ -165,6 +165,10 @@ def no_second_requests(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture(autouse=True)
 def no_warning_is_used_up() -> None:
     """A process gives some warnings once, and an earlier test may have had them."""
-    for name in "environments.masking", "runners.cluster.connections", "data.remote.ssh_transport":
+    for name in (
+        "features.environments.masking",
+        "runners.cluster.connections",
+        "data.remote.ssh_transport",
+    ):
         if module := sys.modules.get(f"mapreduce.{name}"):
             module._warn_once.cache_clear()

@@ -1,6 +1,6 @@
 """The layers: imports go downward only, so the engine imports no feature.
 
-Everything is read from the source with `ast`; nothing is imported. ARCHITECTURE.md draws the same.
+Everything is read from the source with `ast`. ARCHITECTURE.md draws the same.
 """
 
 import ast
@@ -12,6 +12,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import pytest
+
+from mapreduce.old_names import current_name
 
 ROOT = Path(__file__).parents[1]
 
@@ -27,17 +29,17 @@ STORE = named(
     keyfiles inifile config values disk protocol options store update people files manifest fencing
     backup simulation net file_system s3""",
 )
-ENGINE = named(
-    "mapreduce",
-    """terminal durations errors snapshots partials canonical aggregates api data scheduling jobs
-    runs processes usercode tasks""",
+ENGINE = (
+    *named("mapreduce", "old_names terminal durations errors values api data engine"),
+    *named("mapreduce.engine", "shuffle scheduling plan runs processes usercode tasks"),
 )
-FEATURES = named(
-    "mapreduce",
-    "outcomes skipping environments diagnostics reuse.code reuse own_modules",
+FEATURES = (
+    "mapreduce.features",
+    *named("mapreduce.features", "outcomes skipping environments diagnostics reuse.code reuse"),
+    *named("mapreduce.features", "own_modules checks report"),
 )
-DRIVERS = named("mapreduce", "checks report executor cluster jsonwire runners")
-INTERFACES = named("mapreduce", "engine job dataset hadoop")
+DRIVERS = named("mapreduce", "executor cluster runners.jsonwire runners")
+INTERFACES = named("mapreduce", "job dataset hadoop")
 LAYERS = (*STORE, "dynamo", *ENGINE, *FEATURES, *DRIVERS, *INTERFACES, "mapreduce")
 COMMANDS = ("dynamo.cli", "mapreduce.__main__")
 """They are above everything and may import it all."""
@@ -51,7 +53,7 @@ STORE_INTERFACE = named(
     files fencing values.versions""",
 )
 """All that mapreduce sees of the store."""
-CONNECTS = named("mapreduce", "cluster reuse.cluster runners.cluster.connections")
+CONNECTS = named("mapreduce", "cluster features.reuse.cluster runners.cluster.connections")
 """Who may also open a connection to a cluster, and read where it is."""
 CONNECTION = named("dynamo", "net config addresses keyfiles disk.value_files")
 
@@ -69,7 +71,10 @@ USED_ONLY_IN = {
     "paramiko": ("mapreduce.data.remote.ssh_transport",),
     "cloudpickle": ("mapreduce.engine.usercode.shipping.pickling",),
     "lz4": ("dynamo.files.manifest", "mapreduce.data.codecs"),
-    "pyarrow": named("mapreduce.data", "columnar formats.arrow formats.parquet shuffle.tables"),
+    "pyarrow": (
+        *named("mapreduce.data", "columnar formats.arrow formats.parquet"),
+        "mapreduce.engine.shuffle.tables",
+    ),
     "pyinstrument": ("mapreduce.features.diagnostics.profiling",),
     "click": ("dynamo.cli",),
     "rich": ("dynamo.cli", "mapreduce.runners.bars"),
@@ -82,7 +87,7 @@ USED_ONLY_IN = {
 
 PURE = (
     *named("dynamo", "values protocol"),
-    *named("mapreduce", "scheduling diagnostics.stragglers"),
+    *named("mapreduce", "engine.scheduling features.diagnostics.stragglers"),
     *named(
         "mapreduce.engine.runs",
         "commit journal_entries lifecycle procedures requests run subjob tracker",
@@ -281,6 +286,25 @@ def test_every_module_is_in_a_layer() -> None:
     assert lost == []
 
 
+def test_nothing_imports_an_old_name() -> None:
+    targets = set().union(*import_graph().values())
+    assert [name for name in targets if current_name(name) != name] == []
+
+
+def test_the_diagram_has_the_folders_in_the_order_of_their_layers() -> None:
+    diagram = (ROOT / "ARCHITECTURE.md").read_text().partition("```\nmapreduce/\n")[2]
+    drawn, parent = [], ""
+    for indent, name in re.findall(r"^( +)(\w+)/", diagram.partition("```")[0], re.MULTILINE):
+        if len(indent) == 2:
+            parent = f"mapreduce.{name}"
+        drawn.append(parent if len(indent) == 2 else f"{parent}.{name}")
+    opened = ("mapreduce", "mapreduce/engine", "mapreduce/features")
+    packages = (file for folder in opened for file in (ROOT / folder).glob("*/__init__.py"))
+    assert sorted(drawn) == sorted(map(module_name, packages))
+    leaves = [name for name in drawn if name.replace(".", "/") not in opened]
+    assert leaves == sorted(leaves, key=LAYERS.index, reverse=True)
+
+
 def test_no_cycles() -> None:
     graphlib.TopologicalSorter(import_graph()).prepare()
 
@@ -344,7 +368,7 @@ BAD_SOURCES = {
         "from dynamo.net.client import Client",
     ),
     "the interface is the ground": ("mapreduce.api", "import mapreduce.data.formats"),
-    "data knows no engine": (
+    "the shuffle knows no plan": (
         "mapreduce.engine.shuffle",
         "from mapreduce.engine.plan import store_keys",
     ),

@@ -70,4 +70,4 @@ def test_what_the_path_leaves_out_has_the_stated_length() -> None:
     places = [ROOT / layer.replace(".", "/") for layer in ENGINE]
     engine = [file for place in places for file in place.rglob("*.py")]
     engine += [place.with_suffix(".py") for place in places if not place.is_dir()]
-    assert stated(PAGE, "engine has") == pytest.approx(lines_in(engine), rel=TOLERANCE)
+    assert stated(PAGE, "engine has") == pytest.approx(lines_in(set(engine)), rel=TOLERANCE)

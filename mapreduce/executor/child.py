@@ -46,7 +46,7 @@ from mapreduce.features.outcomes import FullResult, Outcome
 if TYPE_CHECKING:
     from mapreduce.executor.warm.resting import Resting
 
-_PACKAGE = str(Path(__file__).parents[1]) + os.sep, "mapreduce/engine/shuffle/"
+_PACKAGE = str(Path(__file__).parents[1]) + os.sep, "mapreduce/engine/shuffle/", "mapreduce/data/"
 """Tracebacks are shown from the first frame outside of this folder. Frames of the compiled core
 have the relative paths of its build."""
 _THREAD_LEFT = (

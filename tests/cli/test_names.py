@@ -18,7 +18,7 @@ def test_the_commands_do_not_load_under_the_name_of_their_folder(monkeypatch):
         ("dynamo.cli.local_cluster", "write_config"),
         ("dynamo.net.client", "Client"),
         ("mapreduce.cluster.records", "JobRecord"),
-        ("mapreduce.engine.usercode.fields", "FirstFields"),
+        ("mapreduce.usercode.fields", "FirstFields"),
     ],
 )
 def test_imports_that_the_manual_and_examples_have_taught_still_work(module, name):

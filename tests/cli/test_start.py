@@ -38,13 +38,19 @@ class MyReducer(Reducer):
 IN_NO_PROCESS = (
     *("asyncio", "cloudpickle", "fsspec", "gevent", "numpy", "pyarrow", "rich", "zerorpc", "zmq"),
     *named("dynamo", "config disk net protocol"),
-    *named("mapreduce", "cluster dataset hadoop job reuse.code.steps"),
+    *named("mapreduce", "cluster dataset hadoop job features.reuse.code.steps"),
     *named("mapreduce.data.formats", "delimited json.json_lines parquet"),
 )
-ONLY_IN_TASKS = named(
-    "mapreduce", "data.shuffle executor.handlers tasks.attempt_context usercode.executables.running"
+ONLY_IN_TASKS = (
+    "mapreduce.executor.handlers",
+    *named("mapreduce.engine", "tasks.attempt_context usercode.executables.running"),
+    *named("mapreduce.engine.shuffle", "blocks gathering lines pairs partitioning tables"),
 )
-ONLY_IN_THE_COMMAND = ("click", "dynamo.cli", *named("mapreduce", "report runs reuse.reuser"))
+ONLY_IN_THE_COMMAND = (
+    "click",
+    "dynamo.cli",
+    *named("mapreduce", "features.report engine.runs features.reuse.reuser"),
+)
 
 
 def modules_of(folder, *arguments):
@@ -76,7 +82,11 @@ def test_a_local_job_loads_no_cluster_and_no_other_format(tmp_path):
 
 def test_the_list_of_commands_loads_none_of_them(tmp_path):
     loaded = modules_of(tmp_path, "--help")
-    assert among(loaded, ["mapreduce"]) == ["mapreduce", "mapreduce.terminal"]
+    assert among(loaded, ["mapreduce"]) == [
+        "mapreduce",
+        "mapreduce.old_names",
+        "mapreduce.terminal",
+    ]
     assert among(loaded, IN_NO_PROCESS) == []
 
 

@@ -156,13 +156,15 @@ def _public(cls):
 
 IN_NO_PROTOCOL = {
     "they stay in one process": """
-        dynamo.disk.record.VersionView dynamo.options
-        dynamo.protocol.replica.acknowledgements dynamo.simulation.network dynamo.store
-        mapreduce.engine.plan.plan mapreduce.runners.jsonwire.actions mapreduce.runners.cluster.input_copies.Copy
+        dynamo.disk.record.VersionView dynamo.options dynamo.protocol.replica.acknowledgements
+        dynamo.simulation.network dynamo.store mapreduce.engine.plan.plan
+        mapreduce.runners.jsonwire.actions mapreduce.runners.cluster.input_copies.Copy
         mapreduce.runners.cluster.transfers.Upload mapreduce.engine.runs.subjob.Layout
         mapreduce.engine.scheduling.events mapreduce.engine.scheduling.policy
-        mapreduce.engine.scheduling.status.JobStatus mapreduce.engine.scheduling.status.RunningAttempt
-        mapreduce.engine.scheduling.status.TaskStatus mapreduce.engine.usercode.executables.fields""",
+        mapreduce.engine.scheduling.status.JobStatus
+        mapreduce.engine.scheduling.status.RunningAttempt
+        mapreduce.engine.scheduling.status.TaskStatus
+        mapreduce.engine.usercode.executables.fields""",
     "they travel between the processes of one installation": """
         mapreduce.executor.messages mapreduce.executor.templates.messages
         mapreduce.engine.processes.worker_limits""",

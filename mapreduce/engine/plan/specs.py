@@ -301,7 +301,7 @@ class ReduceTask(Task, frozen=True, kw_only=True):
 
 
 class RewriteTask(Task, frozen=True, kw_only=True):
-    """Write a part of the job's output again, with the `schema` of all (`runs.schemas`)."""
+    """Write a part of the job's output again, with the `schema` of all (`engine.runs.schemas`)."""
 
     part: Part
     schema: str

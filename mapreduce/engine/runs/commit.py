@@ -26,7 +26,7 @@ class Committer:
     `on_killed` is called if the user's kill has stopped a commit."""
 
     def __init__(
-        self, run: Run, summarize: Callable[[], dict[str, Any]], on_killed: Callable[[], None]
+        self, run: Run, summarize: Callable[[], Mapping[str, Any]], on_killed: Callable[[], None]
     ) -> None:
         self.decided: Mapping[str, Decision] = {}
         """What earlier leaders have decided, by subjob."""

@@ -26,7 +26,9 @@ CALLERS = _paths(
 """These call the user's functions, which may be those of a library, such as `numpy.load`."""
 PLUMBING = _paths("mapreduce/engine/usercode/shipping/", "mapreduce/engine/usercode/executables/")
 """The parts of `CALLERS` that open files of their own."""
-DATA_PATH = _paths("mapreduce/data/", "mapreduce/engine/tasks/", "mapreduce/executor/")
+DATA_PATH = _paths(
+    "mapreduce/data/", "mapreduce/engine/shuffle/", "mapreduce/engine/tasks/", "mapreduce/executor/"
+)
 """These read, shuffle and write records."""
 PER_PROCESS, AWAITING = _paths(
     "mapreduce/engine/usercode/isolation/per_process.py", "mapreduce/engine/usercode/awaiting.py"

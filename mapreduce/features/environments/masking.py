@@ -5,7 +5,7 @@ Text leaves a task in three ways, and each is masked in one place for all that r
     its result                  `result`, where the attempt ends (`mapreduce.executor.handlers`)
     its error                   `masked_error`, where it becomes text (`mapreduce.executor.child`)
     its status                  by the executor
-    what it prints              by the executor, or else by `mapreduce.features.environments.masked_output`
+    what it prints              by the executor, or else by the module `masked_output`
 
 A long value is hidden wherever it occurs. A short one, such as "1", also occurs by chance, so it is
 hidden only as a whole word, and only in text from user code: "line 1" and "task 1" stay readable.

@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from types import CodeType, ModuleType
 from typing import Any, NamedTuple
 
+from mapreduce import old_names
 from mapreduce.api import Input, Step
 from mapreduce.engine.plan import options
 from mapreduce.engine.plan.graph import mappers_of
@@ -205,30 +206,12 @@ def _unpickled(spec: JobSpec, data: bytes, unpickler: type[pickle.Unpickler]) ->
     return Program(*program)
 
 
-_MOVED = {
-    "mapreduce.engine.fields": "mapreduce.engine.usercode.executables.fields",
-    "mapreduce.engine.shipping": "mapreduce.engine.usercode.shipping.loading",
-    "mapreduce.engine.streaming": "mapreduce.engine.usercode.executables.streaming",
-    "mapreduce.hadoop.control": "mapreduce.hadoop.job",
-    "mapreduce.hadoop.tasks": "mapreduce.hadoop.mapper_reducer",
-    "mapreduce.runners.cluster": "mapreduce.runners.cluster.client",
-    "mapreduce.runners.local_cluster": "mapreduce.runners.cluster.local_cluster",
-    "mapreduce.engine.usercode.fields": "mapreduce.engine.usercode.executables.fields",
-    "mapreduce.engine.usercode.shipping": "mapreduce.engine.usercode.shipping.loading",
-    "mapreduce.engine.usercode.streaming": "mapreduce.engine.usercode.executables.streaming",
-}
-"""Our modules as the pickles of jobs that earlier versions have stored name them."""
-_RENAMED = {
-    ("mapreduce.hadoop.settings", "PlacedRank"): "PartitionedKeyRank",
-    ("mapreduce.hadoop.settings", "partition_of_placed"): "stored_partition",
-}
-"""The same for classes and functions. Objects in these pickles lack the fields that were added
-since, so a new field of `Step`, `Input` or `Executable` needs a default in its class."""
-
-
 class _Unpickler(pickle.Unpickler):
+    """Also loads the jobs that earlier releases have stored. Their objects lack the fields that
+    were added since, so a new field of `Step`, `Input` or `Executable` needs a default."""
+
     def find_class(self, module: str, name: str) -> Any:
-        return super().find_class(_MOVED.get(module, module), _RENAMED.get((module, name), name))
+        return super().find_class(*old_names.current_global(module, name))
 
 
 class _NewClasses(_Unpickler):

@@ -2,7 +2,6 @@
 has their code."""
 
 import base64
-import importlib.util
 import json
 from pathlib import Path
 
@@ -19,11 +18,6 @@ VERSIONS = {
     for path in sorted((Path(__file__).parent / "stored").glob("*.json"))
 }
 QUICK = ("steps", "hadoop with a partitioner")
-
-
-@pytest.mark.parametrize("module", sorted(set(loading._MOVED.values())))
-def test_each_module_that_has_moved_is_where_the_table_says(module):
-    assert importlib.util.find_spec(module).origin.endswith(f"{module.rpartition('.')[2]}.py")
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,129 @@
+"""The names that our modules had in earlier releases, which programs and stored pickles still use.
+
+An old name imports the same module object as the new one, and `python -m` runs it. Nothing is
+loaded until someone asks for an old name.
+"""
+
+import importlib
+import sys
+from importlib.machinery import ModuleSpec
+from types import CodeType, ModuleType
+from typing import Any
+
+_PACKAGE = "mapreduce."
+
+MOVED = {
+    # Until 0.2.0
+    "aggregates": "values.aggregates",
+    "canonical": "values.canonical",
+    "checks": "features.checks",
+    "data.borders": "engine.shuffle.borders",
+    "data.map_output": "engine.shuffle.map_output",
+    "data.ordering": "engine.shuffle.ordering",
+    "data.pieces": "engine.shuffle.pieces",
+    "data.portable_hash": "values.portable_hash",
+    "data.reservoir": "engine.shuffle.reservoir",
+    "data.sampling": "engine.shuffle.sampling",
+    "data.shuffle": "engine.shuffle",
+    "diagnostics": "features.diagnostics",
+    "environments": "features.environments",
+    "jobs": "engine.plan",
+    "jsonwire": "runners.jsonwire",
+    "outcomes": "features.outcomes",
+    "own_modules": "features.own_modules",
+    "partials": "values.partials",
+    "processes": "engine.processes",
+    "report": "features.report",
+    "reuse": "features.reuse",
+    "runs": "engine.runs",
+    "scheduling": "engine.scheduling",
+    "skipping": "features.skipping",
+    "snapshots": "values.snapshots",
+    "tasks": "engine.tasks",
+    "usercode": "engine.usercode",
+    # Until 0.1.0
+    "engine.events": "engine.scheduling.events",
+    "engine.fields": "engine.usercode.executables.fields",
+    "engine.scheduler": "engine.scheduling.scheduler",
+    "engine.shipping": "engine.usercode.shipping.loading",
+    "engine.streaming": "engine.usercode.executables.streaming",
+    "engine.usercode.fields": "engine.usercode.executables.fields",
+    "engine.usercode.streaming": "engine.usercode.executables.streaming",
+    "hadoop.control": "hadoop.job",
+    "hadoop.tasks": "hadoop.mapper_reducer",
+    "runners.local_cluster": "runners.cluster.local_cluster",
+}
+"""Old name -> new name. A package takes its modules along, and these may have moved again."""
+
+_NOW_PACKAGES = {
+    "mapreduce.engine.usercode.shipping": "mapreduce.engine.usercode.shipping.loading",
+    "mapreduce.runners.cluster": "mapreduce.runners.cluster.client",
+}
+"""Modules whose names now belong to packages, so only the loader of jobs can follow them."""
+_RENAMED = {
+    ("mapreduce.hadoop.settings", "PlacedRank"): "PartitionedKeyRank",
+    ("mapreduce.hadoop.settings", "partition_of_placed"): "stored_partition",
+}
+"""Classes and functions in the pickles of stored jobs."""
+
+
+def current_name(module: str) -> str:
+    """Today's name of a module.
+
+    >>> current_name("mapreduce.jobs.specs"), current_name("json")
+    ('mapreduce.engine.plan.specs', 'json')
+    """
+    if not module.startswith(_PACKAGE):
+        return module
+    name = ""
+    for part in module.split(".")[1:]:
+        name = f"{name}.{part}" if name else part
+        name = MOVED.get(name, name)
+    return _PACKAGE + name
+
+
+def current_global(module: str, name: str) -> tuple[str, str]:
+    """Today's module and name of a class or function that the pickle of a job refers to."""
+    module = current_name(module)
+    return _NOW_PACKAGES.get(module, module), _RENAMED.get((module, name), name)
+
+
+def install() -> None:
+    """Make the old names importable. The finder must be the first: Python's own would find the
+    files of a moved package through its old name, and load them a second time."""
+    sys.meta_path.insert(0, _OldNameFinder())
+
+
+class _OldNameFinder:
+    def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+        current = current_name(name)
+        if current == name:
+            return None
+        from importlib.util import find_spec
+
+        if (real := find_spec(current)) is None:
+            return None
+        loader: Any = _AliasLoader(real)  # importlib.abc, with its base class, loads slowly
+        alias = ModuleSpec(name, loader, origin=real.origin)
+        alias.submodule_search_locations = real.submodule_search_locations
+        return alias
+
+
+class _AliasLoader:
+    def __init__(self, real: ModuleSpec) -> None:
+        self._real = real
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        """Let Python make a placeholder. It would give the real module the alias's `__spec__`."""
+
+    def exec_module(self, placeholder: ModuleType) -> None:
+        """Replace the placeholder: an import returns what is in `sys.modules` at its end."""
+        real = importlib.import_module(self._real.name)
+        vars(placeholder)["__getattr__"] = real.__getattribute__  # a waiting thread may hold it
+        sys.modules[placeholder.__name__] = real
+
+    def get_code(self, name: str) -> CodeType | None:
+        """The code for `python -m`."""
+        loader: Any = self._real.loader
+        code: CodeType | None = loader.get_code(self._real.name)
+        return code

@@ -1,0 +1,101 @@
+"""The names that modules had in earlier releases still work."""
+
+import importlib
+import importlib.util
+import pickle
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from mapreduce import old_names
+from mapreduce.engine.shuffle import standalone
+from mapreduce.values.partials import Partial
+
+ROOT = Path(__file__).parents[2]
+
+
+def python(*arguments, **options):
+    return subprocess.check_output([sys.executable, *arguments], text=True, **options)
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        *old_names.MOVED.items(),
+        ("scheduling.scheduler", "engine.scheduling.scheduler"),
+        ("report.record", "features.report.record"),
+        ("data.shuffle.pairs.collector", "engine.shuffle.pairs.collector"),
+        ("usercode.fields", "engine.usercode.executables.fields"),
+    ],
+)
+def test_an_old_name_gives_the_same_module_and_leaves_it_unchanged(old, new):
+    module = importlib.import_module(f"mapreduce.{old}")
+    assert module is importlib.import_module(f"mapreduce.{new}")
+    assert module.__name__ == module.__spec__.name == f"mapreduce.{new}"
+
+
+def test_no_old_name_hides_a_module():
+    paths = [ROOT / "mapreduce" / old.replace(".", "/") for old in old_names.MOVED]
+    files = [file for path in paths for file in (path / "__init__.py", path.with_suffix(".py"))]
+    assert [file for file in files if file.exists()] == []
+
+
+@pytest.mark.slow
+@pytest.mark.spawns
+@pytest.mark.parametrize(
+    "program",
+    [
+        "from mapreduce.usercode.fields import FirstFields as found",
+        "from mapreduce.usercode import fields; found = fields.FirstFields",
+        "import mapreduce.usercode.fields; found = mapreduce.usercode.fields.FirstFields",
+        "import mapreduce.usercode.fields as fields; found = fields.FirstFields",
+        "from concurrent.futures import ThreadPoolExecutor\n"
+        "def load(_): from mapreduce.usercode.fields import FirstFields; return FirstFields\n"
+        "[found] = set(ThreadPoolExecutor(8).map(load, range(8)))",
+    ],
+)
+def test_each_form_of_import_works_as_the_first_of_a_process(program):
+    printed = python("-W", "error", "-c", f"{program}\nprint(found.__module__)")
+    assert printed == "mapreduce.engine.usercode.executables.fields\n"
+
+
+def test_a_module_that_never_existed_is_reported_by_the_name_given():
+    with pytest.raises(ModuleNotFoundError, match=r"'mapreduce\.scheduling\.nothing'"):
+        importlib.import_module("mapreduce.scheduling.nothing")
+
+
+@pytest.mark.spawns
+def test_python_runs_a_module_by_its_old_name():
+    assert "--temporary-directory" in python("-m", "mapreduce.jsonwire.sorting", "--help")
+
+
+def test_the_shuffle_has_the_names_that_the_first_manual_imports():
+    shuffle = importlib.import_module("mapreduce.data.shuffle")
+    assert all(getattr(shuffle, name) is getattr(standalone, name) for name in standalone.__all__)
+
+
+def test_plain_pickle_loads_the_values_in_old_pieces():
+    assert pickle.loads(b"cmapreduce.partials\nPartial\n(I3\ntR.") == Partial(3)
+
+
+@pytest.mark.spawns
+def test_the_table_loads_none_of_its_modules():
+    program = "import sys, mapreduce; print(*(name for name in sys.modules if 'mapreduce' in name))"
+    assert set(python("-c", program).split()) == {"mapreduce", "mapreduce.old_names"}
+
+
+def test_loggers_keep_the_names_that_users_configure():
+    names = set()
+    for path in (ROOT / "mapreduce").rglob("*.py"):
+        module = ".".join(path.relative_to(ROOT).with_suffix("").parts)
+        calls = re.findall(r'getLogger\((?:__name__|"(mapreduce.*?)")\)', path.read_text())
+        names |= {name or module for name in calls}
+    assert names == {
+        "mapreduce.hadoop.job",
+        "mapreduce.master",
+        "mapreduce.runners.cluster.local_inputs",
+        "mapreduce.sftp",
+    }
