@@ -21,7 +21,7 @@ from typing import Annotated
 
 import msgspec
 
-from dynamo import atomic
+from dynamo.atomic import replacing
 from dynamo.errors import UNDECODABLE, ConfigError
 
 SERVER_KEY = "server.key"
@@ -152,7 +152,7 @@ def replace(path: Path, key: KeyFile) -> None:
     """Replace the contents of a key file atomically. Running processes that use it notice within
     seconds."""
     before = path.stat()
-    with atomic.replacing(path) as new:
+    with replacing(path) as new:
         write(new, key)
         os.chown(new, before.st_uid, before.st_gid)
         new.chmod(before.st_mode & 0o777)

@@ -8,7 +8,8 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from dynamo.release import VERSION as _VERSION
-from mapreduce import old_names as _old_names
+from mapreduce.old_names import import_attribute as _import_old_attribute
+from mapreduce.old_names import install as _install_old_names
 
 if TYPE_CHECKING:
     from mapreduce.api import (
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
     from mapreduce.runners.result import RunResult
     from mapreduce.values.portable_hash import partition_of
 
-_old_names.install()
+_install_old_names()
 
 __version__ = _VERSION
 """The version of this release, as a string."""
@@ -89,6 +90,6 @@ _MODULES = {
 def __getattr__(name: str) -> Any:
     # Every command and every process of a cluster imports this package, and needs little of it.
     if name not in _MODULES:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return _import_old_attribute(__name__, name)
     value = globals()[name] = getattr(import_module(f"{__name__}.{_MODULES[name]}"), name)
     return value

@@ -88,10 +88,19 @@ def current_global(module: str, name: str) -> tuple[str, str]:
     return _NOW_PACKAGES.get(module, module), _RENAMED.get((module, name), name)
 
 
+def import_attribute(package: str, name: str) -> ModuleType:
+    """The `__getattr__` of a package out of which modules have moved. A task needs it for code such
+    as `mapreduce.usercode.fields.FirstFields`, because its pickle imports only today's names."""
+    if f"{package}.{name}".removeprefix(_PACKAGE) not in MOVED:
+        raise AttributeError(f"module {package!r} has no attribute {name!r}")
+    return importlib.import_module(f"{package}.{name}")
+
+
 def install() -> None:
     """Make the old names importable. The finder must be the first: Python's own would find the
     files of a moved package through its old name, and load them a second time."""
-    sys.meta_path.insert(0, _OldNameFinder())
+    if not any(isinstance(finder, _OldNameFinder) for finder in sys.meta_path):
+        sys.meta_path.insert(0, _OldNameFinder())
 
 
 class _OldNameFinder:

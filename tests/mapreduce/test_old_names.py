@@ -62,6 +62,24 @@ def test_each_form_of_import_works_as_the_first_of_a_process(program):
     assert printed == "mapreduce.engine.usercode.executables.fields\n"
 
 
+@pytest.mark.slow
+@pytest.mark.spawns
+def test_a_task_finds_old_names_that_only_its_program_has_imported(tmp_path):
+    program = """
+import mapreduce.data.ordering, mapreduce.engine.events, mapreduce.usercode.fields
+import mapreduce.scheduling.scheduler
+
+def names(_):
+    yield mapreduce.data.ordering.Ordering.__name__
+    yield mapreduce.engine.events.Tick.__name__
+    yield mapreduce.scheduling.scheduler.Scheduler.__name__
+    yield mapreduce.usercode.fields.FirstFields.__name__
+
+print(*mapreduce.Dataset.range(1).flat_map(names).collect())
+"""
+    assert python("-c", program, cwd=tmp_path) == "Ordering Tick Scheduler FirstFields\n"
+
+
 def test_a_module_that_never_existed_is_reported_by_the_name_given():
     with pytest.raises(ModuleNotFoundError, match=r"'mapreduce\.scheduling\.nothing'"):
         importlib.import_module("mapreduce.scheduling.nothing")

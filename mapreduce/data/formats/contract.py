@@ -272,21 +272,21 @@ class BlockEncoder:
         with in_full():
             data = self._write(check_pairs(pairs))
         self.next_pairs = fitting_pairs(len(pairs), len(data))
-        return self._compressed(self._with_head(data))
+        return self._compress(self._with_head(data))
 
     def add_lines(self, text: bytes) -> bytes:
         """Like `add`, for pairs that are already lines as described at `line_separator`."""
-        return self._compressed(self._with_head(text))
+        return self._compress(self._with_head(text))
 
     def finish(self) -> bytes:
-        last = self._compressed(self._with_head(b""))
+        last = self._compress(self._with_head(b""))
         return last + self._compressor.finish() if self._compressor else last
 
     def _with_head(self, data: bytes) -> bytes:
         head, self._head = self._head, b""
         return head + data if head else data
 
-    def _compressed(self, data: bytes) -> bytes:
+    def _compress(self, data: bytes) -> bytes:
         return self._compressor.add(data) if self._compressor else data
 
 

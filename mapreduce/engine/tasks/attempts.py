@@ -143,8 +143,8 @@ def make_context(
 
 @contextlib.contextmanager
 def enter_user_code(task: AttemptContext) -> Iterator[None]:
-    """Let user code run in the block. Adds the user's method and record to errors, and closes
-    the task's resources at the end."""
+    """Let user code run in the block. Adds the user's method and record to errors, for which it
+    may map the split again. Closes the task's resources at the end."""
     with (
         current.running(task.context, task.subjob.spec.outputs),
         task.context.ending,
@@ -207,18 +207,18 @@ def _count_output(
 
 
 def store_pairs(task: AttemptContext, pairs: Iterable[Pair]) -> tuple[Piece, ...]:
-    """Store the pairs of a map task, as pieces or as output."""
+    """Store the pairs of a map task, as pieces or as output. Taking them runs the mapper."""
     step, reducers = task.step, task.subjob.reducers
     if step.reducer is None:
         task.output.write(pairs, output_types.encoder_factory(task))
         return ()
     partitioner = shuffle_io.make_partitioner(step, reducers)
     if step.total_order and reducers > 1:
-        partitioner = totalorder.range_partitioner(task)
+        partitioner = totalorder.load_partitioner(task)
     combiner = step.combiner
     assert not isinstance(combiner, str)  # a `Step` replaces names by classes
     partitioning = Partitioning(reducers, partitioner, step.group_key)
-    pairs = output_types.noted(task, pairs)
+    pairs = output_types.record_types(task, pairs)
     return shuffle_io.store_map_output(task, pairs, partitioning, combiner)
 
 

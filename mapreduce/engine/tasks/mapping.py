@@ -71,7 +71,7 @@ def read_batches(
     untrusted = pickled_input.protect(task, split.slices, sources) if is_pickle else ()
     progress = ProgressReader(AnyReader(sources), read_split.size_bytes)
     task.context.measured = progress.progress
-    progress.prepare(split.slices)
+    progress.prepare(split.slices)  # fetches the manifests of the files
     reader: Reader = Fetched(progress, fetched) if fetched else progress
     last_name = ""
     for part in split.slices:

@@ -53,8 +53,8 @@ def for_reducers(task: AttemptContext) -> KnownTypes | None:
     return KnownTypes(context.returned_types, KnownTypes(context.input_types, change=_only_times))
 
 
-def noted(task: AttemptContext, pairs: Iterable[Pair]) -> Iterable[Pair]:
-    """The same pairs of a map task. The types of its tables become known while they are read."""
+def record_types(task: AttemptContext, pairs: Iterable[Pair]) -> Iterable[Pair]:
+    """Pass on the pairs of a map task, and record the types of its tables as they are read."""
     is_job = task.context.output_types is None
     if not (is_job and isinstance(pairs, Results) and _open_parquet(task)):
         return pairs

@@ -48,8 +48,8 @@ def store_map_output(
     writer = PieceWriter(attempt.task.index, attempt.number, sink.put)
     collector = _make_collector(task, pairs, writer, partitioning, combiner)
     stays_here = task.environment.files == "local" and not are_kept
-    in_a_hurry = blocks.for_one_machine(task.subjob.uncompressed_bytes)
-    with in_a_hurry if stays_here else contextlib.nullcontext():
+    quick_compression = blocks.for_one_machine(task.subjob.uncompressed_bytes)
+    with quick_compression if stays_here else contextlib.nullcontext():
         collector.collect(pairs)
         pieces = _add_types(collector.finish(), output_types.for_reducers(task), writer)
     pieces = sink.finish(pieces, task.subjob.attached_bytes)

@@ -146,8 +146,8 @@ def store_split_points(task: AttemptContext) -> None:
     task.heavy_keys = borders.heavy(keys, weights, partitions)
 
 
-def range_partitioner(task: AttemptContext) -> borders.RangePartitioner:
-    """A partitioner that uses the stored split points."""
+def load_partitioner(task: AttemptContext) -> borders.RangePartitioner:
+    """Read the split points from the store, and return a partitioner that uses them."""
     key = store_keys.split_points(task.subjob.run, task.subjob.step)
     stored = task.environment.pieces.get(key).value
     if stored is None:

@@ -1,1 +1,9 @@
 """The user's classes and executables: how they are sent, loaded, called and isolated."""
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from mapreduce.old_names import import_attribute
+
+if not TYPE_CHECKING:
+    __getattr__ = partial(import_attribute, __name__)

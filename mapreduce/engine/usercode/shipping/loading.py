@@ -12,7 +12,6 @@ from collections.abc import Callable, Mapping, Sequence
 from types import CodeType, ModuleType
 from typing import Any, NamedTuple
 
-from mapreduce import old_names
 from mapreduce.api import Input, Step
 from mapreduce.engine.plan import options
 from mapreduce.engine.plan.graph import mappers_of
@@ -21,6 +20,7 @@ from mapreduce.engine.usercode.executables import streaming
 from mapreduce.engine.usercode.shipping import log_levels, stored_code
 from mapreduce.engine.usercode.shipping.source_check import NAMED
 from mapreduce.errors import NO_MODULE, JobError, SourceError
+from mapreduce.old_names import current_global
 
 PYTHON = f"{sys.version_info.major}.{sys.version_info.minor}"
 """The version of Python. Only the version that has pickled code can load it."""
@@ -211,7 +211,7 @@ class _Unpickler(pickle.Unpickler):
     were added since, so a new field of `Step`, `Input` or `Executable` needs a default."""
 
     def find_class(self, module: str, name: str) -> Any:
-        return super().find_class(*old_names.current_global(module, name))
+        return super().find_class(*current_global(module, name))
 
 
 class _NewClasses(_Unpickler):
