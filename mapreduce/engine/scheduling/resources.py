@@ -59,7 +59,7 @@ class Claim(NamedTuple):
         return Claim(*(max(0, need - has) if need else 0 for need, has in zip(self, free)))
 
     def fits(self, free: "Claim") -> bool:
-        return all(need <= has for need, has in zip(self, free) if need)
+        return not any(self.lacks(free))
 
 
 NOTHING = Claim()
