@@ -72,6 +72,12 @@ def rates_mb_s(work: Work, machines: Machines) -> dict[str, float]:
     return {resource: machines.number * rate for resource, rate in of_one.items()}
 
 
+def local_mb_s(work: Work, machine: Machines) -> float:
+    """The rate of the local runner on one of the machines, which writes each byte only once."""
+    disk_mb = 1 + 2 * work.pieces_mb + work.output_mb
+    return min(machine.cores * 1000 / work.own_ms, machine.disk_mb_s / disk_mb)
+
+
 def main(arguments: Sequence[str] = ()) -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--machines", type=int, default=10)
@@ -93,7 +99,7 @@ def main(arguments: Sequence[str] = ()) -> None:
 
 
 def _cells(work: Work, clusters: Sequence[Machines]) -> list[str]:
-    cells = [f"{clusters[0].cores * 1000 / work.own_ms:,.0f}"]
+    cells = [f"{local_mb_s(work, clusters[0]):,.0f}"]
     for machines in clusters:
         rate, limit = min((rate, name) for name, rate in rates_mb_s(work, machines).items())
         cells.append(f"{rate:,.0f} ({limit})")

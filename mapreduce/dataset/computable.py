@@ -198,7 +198,8 @@ class Computable(Generic[T_co]):
         self, columns: Iterable[str] | None = None, *, runner: Runner | None = None, **options: Any
     ) -> Any:
         """The items as the rows of a DataFrame. `columns` names the fields of tuples, or selects
-        those of dicts. `options` are those of `collect`."""
+        those of dicts. Without it, an empty result has no columns. `options` are those of
+        `collect`."""
         import_pandas()
         result = actions.compute(
             self._node, {"runner": runner, **options}, None, actions.WITH_TABLES

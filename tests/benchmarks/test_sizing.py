@@ -18,6 +18,11 @@ def test_three_machines_read_locally_and_send_two_of_three_copies(monkeypatch):
     assert (rates["network"], rates["disks"]) == pytest.approx((3 * 117 / 2, 3 * 100 / 4))
 
 
+def test_a_slow_disk_limits_one_machine_too():
+    machine = sizing.Machines(number=3, cores=16, disk_mb_s=200, gbit_s=1, nodes=1)
+    assert sizing.local_mb_s(sizing.JOBS["light map"], machine) == 100
+
+
 @pytest.mark.parametrize(
     ("argument", "says"), [("--machines=2", "at least 3 machines"), ("--map-ms=0", "positive")]
 )
