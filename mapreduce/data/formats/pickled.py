@@ -164,7 +164,7 @@ class TypedEncoder(BlockEncoder):
         """The frames for a table of pairs, each with its number of pairs."""
         self._written = self._known.text
         for some in pairs.divide(TABLE_BYTES):
-            yield self._compressed(_framed(columnar.arrays.encode(some), self._written)), some.size
+            yield self._compress(_framed(columnar.arrays.encode(some), self._written)), some.size
 
     def finish(self) -> bytes:
         last = self.add([]) if self._known.text != self._written else b""
