@@ -188,6 +188,7 @@ def _run(
     rolling.check_hosts()
     if not check:
         rolling.check_started_by_up()
+        rolling.check_packages()
     steps = progress.steps = rolling.steps()
     if rolling.changes:
         say(

@@ -12,6 +12,7 @@ import msgspec
 
 from dynamo import release
 from dynamo.cli.cluster import remote_hosts
+from dynamo.cli.cluster.restart import packages
 from dynamo.cli.cluster.ssh import Ended
 from dynamo.cli.errors import CommandError
 from dynamo.config import ClusterConfig
@@ -27,12 +28,15 @@ class Inventory(msgspec.Struct, frozen=True):
     """With the workers of `mapreduce up --workers`, which only the host knows."""
     running: list[Server]
     """Those that `mapreduce up` has started."""
+    missing_packages: list[str] = []
+    """What these would need to start again."""
 
 
 def inventory_here(config: ClusterConfig, host: str) -> Inventory:
     wanted = [server for server in servers(config) if server.host == host]
     running = ClusterProcesses(config).settled()
-    return Inventory(release.VERSION, dict(release.PROTOCOLS), wanted, running)
+    missing = packages.missing(config, (server for server in wanted if server in running))
+    return Inventory(release.VERSION, dict(release.PROTOCOLS), wanted, running, missing)
 
 
 def restart_here(config: ClusterConfig, host: str, labels: Collection[str]) -> list[str]:

@@ -84,6 +84,15 @@ class RollingRestart:
                     f"{server} on {host} is not running; start it with `mapreduce up`"
                 )
 
+    def check_packages(self) -> None:
+        """Raise if a server could not start again in the installed environment."""
+        for host, inventory in self.installed.items():
+            if inventory.missing_packages:
+                raise CommandError(
+                    f"the servers on {host} need packages that their new environment lacks: "
+                    f"pip install {' '.join(inventory.missing_packages)}, or see {MANUAL}"
+                )
+
     def steps(self) -> list[Step]:
         """Wait until the cluster is healthy, and plan its restart."""
 

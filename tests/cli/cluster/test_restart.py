@@ -12,14 +12,16 @@ import pytest
 from click.testing import CliRunner, Result
 
 from dynamo import release
-from dynamo.cli.cluster.restart import hosts, plan
+from dynamo.cli.cluster.restart import hosts, packages, plan
 from dynamo.cli.cluster.restart.health import Health
 from dynamo.cli.cluster.restart.upgrade import check_protocols
 from dynamo.cli.errors import CommandError
 from dynamo.cli.mapreduce import main
-from dynamo.config import ClusterConfig
+from dynamo.config import ClusterConfig, load
+from dynamo.disk import engines
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server
+from mapreduce.cluster.launch.cluster_processes import servers as all_servers
 from mapreduce.cluster.launch.loopback import write_config
 from tests.cli.conftest import done, failed
 from tests.running import running
@@ -146,6 +148,24 @@ def test_a_pause_is_refused_unless_it_is_allowed(config: ClusterConfig) -> None:
     assert pids(config).keys() == before.keys()
     assert not pids(config).items() & before.items()
     assert not is_draining(config)
+
+
+@pytest.mark.slow
+def test_no_node_stops_if_its_storage_engine_is_not_installed(config, monkeypatch) -> None:
+    library = engines.LIBRARIES[engines.engine_of(config.node("n1").data)]
+    monkeypatch.setitem(sys.modules, library, None)
+    refused(config, f"pip install {library}", "--allow-pause")
+
+
+def test_only_servers_with_extras_need_their_packages(tmp_path, monkeypatch) -> None:
+    for package in "anycrc", "jinja2", "prometheus_client":
+        monkeypatch.setitem(sys.modules, package, None)
+    plain = write_config(tmp_path, nodes=1, workers=1, slots=1)
+    assert packages.missing(plain, all_servers(plain)) == []
+    gateway = "[s3 g1]\naddress = 127.0.0.1:7490\nmetrics = 127.0.0.1:7491\n"
+    plain.path.write_text(plain.path.read_text() + gateway)
+    config = load(plain.path)
+    assert packages.missing(config, all_servers(config)) == ["anycrc", "prometheus_client"]
 
 
 @pytest.mark.slow
