@@ -28,7 +28,9 @@ import json, operator, re, sys
 from collections import Counter
 from pathlib import Path
 from mapreduce.engine.shuffle.ordering import Ordering
-from mapreduce.engine.shuffle import Fold, Partitioning, PieceWriter, grouped
+from mapreduce.engine.shuffle import Fold, grouped
+from mapreduce.engine.shuffle.partitioning import Partitioning
+from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pairs.collector import Collector
 
 pairs, combine, ordering = eval(sys.argv[1])
