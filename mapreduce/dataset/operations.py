@@ -347,8 +347,9 @@ class Top(Operation):
 
     def apply(self, items: Items, context: Context) -> Items:
         ranked = KeyBy("top", self.key).apply(items, context)
-        largest = heapq.nlargest(self.count, ranked, key=lambda pair: comparable(pair[0]))
-        yield from (item for _, item in largest)
+        # Even for none it reads its input, whose column types an empty output keeps.
+        largest = heapq.nlargest(self.count or 1, ranked, key=lambda pair: comparable(pair[0]))
+        yield from (item for _, item in largest[: self.count])
 
     @property
     def keeps_tables(self) -> bool:
