@@ -169,7 +169,7 @@ def test_they_break_no_rule_among_other_trouble(seeds: range) -> None:
 WITHOUT_REMEDY = {
     "no attempt is kept": (retry, "kept_for", lambda *_: [], "is the last attempt"),
     "each put is repeated": (journal, "is_outage", lambda error: True, "never ended"),
-    "the job goes on": (Scheduler, "_journal_failed", lambda *_: None, "lacks an entry"),
+    "the job goes on": (Scheduler, "_on_journal_failed", lambda *_: None, "lacks an entry"),
 }
 
 

@@ -62,7 +62,8 @@ class Drops:
             return envelope.refuse(ErrorReason.READ_ONLY, f"{self._view.me} can't write its disk")
         # Hints come first, before they are delivered. Any partition may still have copies here.
         starts = [contract.hint_key(owner, request.prefix) for owner in self._hints.hint_counts]
-        starts += [contract.copy_key(one, request.prefix) for one in range(self._view.partitions)]
+        partitions = range(self._view.partitions)
+        starts += [contract.copy_key(partition, request.prefix) for partition in partitions]
         ranges = deque((start, start + b"\xff") for start in sorted(starts))
         self._sweeps.append(_Sweep(envelope, ranges))
         self.idle_until = now
@@ -73,6 +74,8 @@ class Drops:
 
     def tick(self, now: float) -> Iterable[Envelope]:
         """Sweep one slice, and tell the caller that the sweep goes on or has ended."""
+        if not self._sweeps:
+            return []
         sweep = self._sweeps.popleft()
         self._sweep_slice(sweep)
         id = sweep.request.message.id
