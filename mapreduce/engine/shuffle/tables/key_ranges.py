@@ -233,7 +233,10 @@ class _Run:
     def fill(self) -> bool:
         """Read on until a whole block is in memory, so that each range gets a good part of all
         runs. False if no pair is left."""
-        while self._pairs.size_bytes < self._block_bytes and (block := next(self._blocks, None)):
+        # An empty slice may still count bytes, as of a bitmap that it shares.
+        while not self._pairs.size or self._pairs.size_bytes < self._block_bytes:
+            if (block := next(self._blocks, None)) is None:
+                break
             self._pairs = columnar.arrays.concatenate([self._pairs, block])
         return self._pairs.size > 0
 

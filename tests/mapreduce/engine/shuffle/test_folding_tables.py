@@ -154,6 +154,12 @@ def test_tables_are_shuffled_like_pairs(
     assert outcome(tasks, step, limit_bytes, scratch, memory_bytes) == expected
 
 
+def test_a_sorted_run_goes_on_after_an_empty_slice_that_has_bytes(tmp_path: Path) -> None:
+    table = pyarrow.table({"k": ["a", "b"], "v": [False, True]})
+    pairs, _ = outcome([[table]], (None, Sum), 1, tmp_path, 100)
+    assert pairs == repr([[], [("a", 0), ("b", 1)]])
+
+
 def outcome(
     tasks: Sequence[Task], step: Any, limit_bytes: int | None, scratch: Path, memory_bytes: int
 ) -> Any:
