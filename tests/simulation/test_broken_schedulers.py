@@ -192,7 +192,7 @@ class NeverPreempts(Broken):
     """Reduces that wait for maps keep the slots that the maps need."""
 
     def _assign(self) -> None:
-        self._fill()
+        self._fill_slots()
 
 
 class IgnoresPeople(Broken):

@@ -16,7 +16,7 @@ from mapreduce.data.formats.parquet.writing import ParquetEncoder
 from mapreduce.dataset import chains, joins, operations
 from mapreduce.engine.shuffle import runs
 from mapreduce.engine.shuffle.tables import item_collector, key_ranges
-from mapreduce.errors import JobError, JobFailed
+from mapreduce.errors import BadPair, JobError, JobFailed
 from tests import lengths
 
 INLINE = {"runner": "inline", "max_attempts": 1}
@@ -169,7 +169,8 @@ def outcome(seed: int, folder: Path, output: str):
         return Drawing(seed, folder).outcome(folder / output)
     except (JobError, JobFailed, TypeError, pa.ArrowException) as error:
         print(output, error)  # shown if the test fails
-        return type(error).__name__, ["failed"]
+        # A column of mixed types fails a batch of rows, but tables only when they are written.
+        return "JobError" if isinstance(error, BadPair) else type(error).__name__, ["failed"]
 
 
 def make_memory_tiny(patch: pytest.MonkeyPatch) -> None:
