@@ -40,14 +40,15 @@ class NodesOnHosts(ProcessesOnHosts):
 def hosts() -> Iterator[Network]:
     if reason := why_not():
         pytest.skip(reason)
-    with Network([*NODES, "clients"]) as network, network.entered("clients"):
+    with Network([*NODES, "clients"]) as network:
         yield network
 
 
 @pytest.fixture
 def network(hosts: Network) -> Iterator[Network]:
     """Hosts that reach each other, and do so again behind the test."""
-    yield hosts
+    with hosts.entered("clients"):  # not between tests, when shared clusters must be reachable
+        yield hosts
     hosts.heal()
 
 
