@@ -96,11 +96,12 @@ test-python: $(DEVELOPERS)  ## The shuffle's tests and the battery of jobs in on
 		--ignore tests/mapreduce/battery/test_spark.py --ignore tests/mapreduce/battery/test_parquet_reference.py \
 		--ignore tests/mapreduce/engine/shuffle/test_core.py
 
+# Never with CI's --strict-skips: a test may need a newer library.
 test-lowest: $(DEVELOPERS)  ## The quick tests with the lowest versions that pyproject.toml allows
 	rm -rf build/lowest && $(BIN)/python -m venv build/lowest
 	$(BIN)/uv pip install --quiet --python build/lowest/bin/python --resolution lowest-direct \
 		--config-settings editable_mode=compat --editable '.[dev,ui]'
-	$(subst $(BIN),build/lowest/bin,$(PYTEST)) -m '$(QUICK)'
+	PYTEST_ADDOPTS= $(subst $(BIN),build/lowest/bin,$(PYTEST)) -m '$(QUICK)'
 
 test-rest: $(LARGE)  ## The tests that CI runs and `make test` leaves out (TESTS=folder)
 	$(PYTEST) -m '(slow or faults or systems) and not long' $(TESTS)
@@ -159,7 +160,7 @@ soak: $(CORE)  ## A cluster under load and faults that must not grow: memory, fi
 systems: $(DEVELOPERS)  ## What the systems we come from promise, at full length: their suites, ssh, sandboxes (some minutes)
 	$(PYTEST) -m systems
 
-bench: $(DEVELOPERS)  ## Every benchmark, side by side in one run (about ten minutes, with the extra bench installed twenty)
+bench: $(DEVELOPERS)  ## Every benchmark, side by side in one run (hours; python -m benchmarks NAME runs one)
 	$(BIN)/python -m benchmarks
 
 picture: $(DEVELOPERS)  ## The picture of the dashboard in README.md (needs chromium)
