@@ -35,6 +35,7 @@ settings.register_profile("short", settings.get_profile("repeatable"), max_examp
 settings.register_profile("thorough", settings.get_profile("repeatable"), max_examples=200)
 
 
+ID_CHARACTERS = 1000
 PARENTS = pytest.StashKey[forks.Parents]()
 
 
@@ -54,6 +55,13 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
     item.config.stash[PARENTS].are_used = not item.get_closest_marker("spawns")
     return (yield)
+
+
+def pytest_make_parametrize_id(val: object, argname: str) -> str | None:
+    """pytest would spell out a parameter of many megabytes, in the test's name and its reports."""
+    if isinstance(val, str | bytes) and len(val) > ID_CHARACTERS:
+        return f"{argname} of length {len(val)}"
+    return None
 
 
 def _is_quick(config: pytest.Config) -> bool:

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from itertools import combinations, product
+from itertools import combinations, pairwise, product
 
 import pytest
 from hypothesis import settings
@@ -20,10 +20,12 @@ def first(values: Iterable[object], *, in_ci: int, quick: int = 0) -> list[objec
     ]
 
 
-def seeds(*, in_ci: int, long: int, quick: int = 0) -> pytest.MarkDecorator:
+def seeds(*, in_ci: int, long: int, quick: int = 0, shares: int = 1) -> pytest.MarkDecorator:
     """The parameter `seeds`: a range. `make test` runs the seeds from 1 to `quick`, CI also those
-    up to `in_ci`, and `make test-long` all up to `long` together."""
-    ranges = (1, quick, ()), (quick + 1, in_ci, pytest.mark.slow), (1, long, pytest.mark.long)
+    up to `in_ci`, and `make test-long` all up to `long`: together, or in `shares` side by side."""
+    ranges = [(1, quick, ()), (quick + 1, in_ci, pytest.mark.slow)]
+    borders = [long * share // shares for share in range(shares + 1)]
+    ranges += [(before + 1, last, pytest.mark.long) for before, last in pairwise(borders)]
     rows = [
         pytest.param(range(start, last + 1), marks=marks, id=f"{start}-{last}")
         for start, last, marks in ranges

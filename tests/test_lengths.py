@@ -34,3 +34,8 @@ def test_longer_runs_have_more_seeds():
         (range(1, 10),): {"long"},
     }
     assert list(rows(lengths.seeds(in_ci=5, long=9))) == [(range(1, 6),), (range(1, 10),)]
+
+
+def test_shares_have_each_seed_once():
+    shares = [list(seeds) for (seeds,) in rows(lengths.seeds(in_ci=0, long=7, shares=3))]
+    assert shares == [[1, 2], [3, 4], [5, 6, 7]]

@@ -44,7 +44,7 @@ from tests import lengths
 KEY = "key1"
 
 
-@lengths.seeds(quick=2, in_ci=30, long=2000)
+@lengths.seeds(quick=2, in_ci=30, long=2000, shares=10)
 def test_histories_are_linearizable_under_faults(seeds, monkeypatch):
     for seed in seeds:
         monkeypatch.setattr(rounds, "WINNERS", (1, 2, 2, 64)[seed % 4])  # runs have few writes
