@@ -49,6 +49,7 @@ def wait_and_tell(
         if again and click.confirm(f"kill job {name}?", err=True):
             click.echo(what_killing_did(to.master.interrupt_job(name)))
         return
+    record = msgspec.structs.replace(record, inline_output=msgspec.UNSET)
     show.answer(as_json, msgspec.to_builtins(record), job_view.at_the_end(record, details))
     if record.state is not JobState.SUCCEEDED:
         raise CommandError(f"job {name} {record.state}{_how_to_continue(record)}")

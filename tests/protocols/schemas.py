@@ -157,6 +157,8 @@ def _text(value):
 def _plain(value):
     """Of a struct only the fields that differ from their defaults, so that it can get more."""
     match value:
+        case msgspec.UNSET | msgspec.NODEFAULT:  # `msgspec.inspect` gives the second for the first
+            return "left out"
         case msgspec.Struct():
             given = ((one, getattr(value, one.name)) for one in msgspec.structs.fields(value))
             return {one.encode_name: _plain(its) for one, its in given if its != _default(one)}

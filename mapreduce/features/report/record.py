@@ -134,8 +134,8 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     """True if the latest run is killed when no program waits for it any more."""
     has_inline_output: bool = False
     """True if the latest run has succeeded without a folder: `mapreduce.cluster.inline_output`."""
-    inline_output: bytes = b""
-    """Its parts. Only an answer to `await_job` may have them, never a stored record."""
+    inline_output: bytes | msgspec.UnsetType = msgspec.UNSET
+    """Its parts. Only an answer to `await_job` may have this key: no stored record, no `--json`."""
 
 
 def of_reply(reply: Mapping[str, Any]) -> JobRecord:

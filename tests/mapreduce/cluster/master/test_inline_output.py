@@ -2,11 +2,15 @@
 
 import base64
 import io
+import json
 import time
+from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from dynamo import files
+from dynamo.cli.jobs import waiting
 from mapreduce.cluster import inline_output, records
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.engine.plan import store_keys
@@ -127,12 +131,22 @@ def test_the_next_leader_gives_an_answer_that_was_lost(masters, store, dies_at):
     assert output(store) == {}
 
 
+def test_json_has_no_key_for_the_parts(masters, store, capsys):
+    action = Action(masters)
+    store.closed_for = store_keys.past_run("wc")
+    answer = msgspec.to_builtins(action.finish())
+    to = SimpleNamespace(store=store, master=SimpleNamespace(await_job=lambda *_: answer))
+    waiting.wait_and_tell(to, "wc", details=False, as_json=True)
+    (listed,) = msgspec.to_builtins(action.term.requests.jobs())
+    shown = json.loads(capsys.readouterr().out)
+    assert answer.keys() - shown.keys() == answer.keys() - listed.keys() == {"inline_output"}
+
+
 @pytest.mark.slow
 def test_nothing_is_left_of_a_result_after_a_day(masters, store):
     action = Action(masters)
     store.closed_for = store_keys.past_run("wc")
     forms = SMALL[0], base64.b64encode(action.finish().inline_output)
-    assert [job.inline_output for job in action.term.requests.jobs()] == [b""]
     store.open()
 
     def holders():
