@@ -49,6 +49,8 @@ class HintedHandoff(Requester):
         """Unacknowledged deliveries: request id -> owner, disk key and record of the hint."""
         self._retry_at: dict[str, float] = {}
         """Owner -> when to send its next batch; immediately if it has no entry."""
+        self._batch_starts: dict[str, bytes] = {}
+        """Owner -> the disk key of the first hint in its last batch."""
         self.handlers = {FetchHints: self._on_fetch}
 
     def store_hint(self, envelope: Envelope) -> Iterable[Envelope]:
@@ -158,13 +160,21 @@ class HintedHandoff(Requester):
         return any(self._read(hint_key(owner, key)) is not None for owner in self.hint_counts)
 
     def hints_for(self, owner: str) -> Iterator[tuple[bytes, bytes]]:
-        """The disk key and the record of each hint for `owner`."""
-        start = hint_key(owner, "")
-        return (
-            item
-            for item in until_corrupt(self._staging.disk.scan(start, start + b"\xff"))
-            if self._staging.get(item[0]) == item[1]  # False if this step has changed it
+        """The disk key and the record of each hint for `owner`, for a batch. The scan begins where
+        the last batch began, and wraps around: the database steps over deleted keys one by one, so
+        a scan from the start would take longer with each delivered hint."""
+        disk, start = self._staging.disk, hint_key(owner, "")
+        middle = self._batch_starts.get(owner, start)
+        hints = (
+            (disk_key, stored)
+            for low, high in ((middle, start + b"\xff"), (start, middle))
+            for disk_key, stored in until_corrupt(disk.scan(low, high))
+            if self._staging.get(disk_key) == stored  # False if this step has changed it
         )
+        if first := next(hints, None):
+            self._batch_starts[owner] = first[0]
+            yield first
+            yield from hints
 
     def _next_batch(self, owner: str) -> Iterable[Envelope]:
         batch_bytes = 0
@@ -193,6 +203,7 @@ class HintedHandoff(Requester):
         if not self.hint_counts[owner]:
             del self.hint_counts[owner]
             self.since.pop(owner, None)
+            self._batch_starts.pop(owner, None)
             self.refusals.pop(owner, None)
         if not self.hint_counts:
             self.idle_until = math.inf

@@ -171,16 +171,34 @@ def test_hints_survive_a_restart_of_the_node_that_keeps_them() -> None:
     assert stores([delivery]) == [("n2", "")]
 
 
-def test_deliveries_are_throttled_to_a_batch() -> None:
+def with_batches_of_two(hint_count: int) -> Bench:
     bench = Bench(SUBSTITUTE, RING, replace(SETTINGS, handoff_batch=2))
     bench.hears(RequestLost(99), sender="n2")
-    for number in range(5):
+    for number in range(hint_count):
         bench.hears(store_copies(number, ((f"key{number}", NEW),), hint_for="n2"), sender="n1")
+    return bench
+
+
+def acknowledge(bench: Bench, batch: list[Envelope]) -> list[Envelope]:
+    return bench.hears(*(StoreCopiesReply(one.message.id) for one in batch), sender="n2")
+
+
+def test_deliveries_are_throttled_to_a_batch() -> None:
+    bench = with_batches_of_two(5)
     batches = [bench.hears(Pong(1), sender="n2")]
     while batches[-1]:
-        done = [StoreCopiesReply(e.message.id) for e in batches[-1]]
-        batches.append(bench.hears(*done, sender="n2"))
+        batches.append(acknowledge(bench, batches[-1]))
     assert [len(batch) for batch in batches] == [2, 2, 1, 0]
+    assert hints(bench) == []
+
+
+def test_a_batch_continues_the_scan_and_earlier_keys_follow_at_its_end() -> None:
+    bench = with_batches_of_two(5)
+    batch, keys = bench.hears(Pong(1), sender="n2"), []
+    bench.hears(store_copies(9, (("early", NEW),), hint_for="n2"), sender="n1")
+    while batch := acknowledge(bench, batch):
+        keys.append([one.message.copies[0][0] for one in batch])
+    assert keys == [["key2", "key3"], ["key4", "early"]]
     assert hints(bench) == []
 
 
