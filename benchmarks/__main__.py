@@ -64,6 +64,8 @@ def main(names: list[str]) -> int:
         return 2
     # Otherwise each process compiles our modules again, which installed packages never need.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+    # Otherwise programs that print their results make a system call for each line.
+    os.environ.pop("PYTHONUNBUFFERED", None)
     signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(1))  # nothing is left running
     for name in names or BENCHMARKS:
         print(f"\n== {name}: {BENCHMARKS[name]}\n", flush=True)
