@@ -8,11 +8,12 @@ is told nothing of it. In the paper a sort on 1,746 workers took 44% longer with
 """
 
 import io
-import os
 import statistics
 import sys
 import time
 from typing import NamedTuple
+
+import psutil
 
 from benchmarks.cluster import Running, cluster
 from dynamo import files
@@ -33,21 +34,23 @@ OF_THE_PAPER = 0.44
 
 
 class Paced:
-    def take_time(self):
-        """The time of a record, or ten times as much where the task's parent is the slow worker."""
-        is_slow = self.context.params["slow"] == str(os.getppid())
-        time.sleep(float(self.context.params["record_s"]) * (SLOWER if is_slow else 1.0))
+    def setup(self):
+        """A task is slow if its process descends from the slow worker."""
+        ancestors = [str(one.pid) for one in psutil.Process().parents()]
+        is_slow = self.context.params["slow"] in ancestors
+        self.record_s = float(self.context.params["record_s"]) * (SLOWER if is_slow else 1.0)
+        self.context.count("slow_tasks", int(is_slow))
 
 
 class Lines(Paced, Mapper):
     def map(self, key, value):
-        self.take_time()
+        time.sleep(self.record_s)
         yield from (((reduce, value), 1) for reduce in range(self.context.reducers))
 
 
 class Counts(Paced, Reducer):
     def reduce(self, key, values):
-        self.take_time()
+        time.sleep(self.record_s)
         yield key, sum(values)
 
 
@@ -96,7 +99,7 @@ def rounds(
 
 
 def run(ours: Cluster, case: Case, reduces: int, task_s: float, slow: str) -> Took:
-    """One job; stops the benchmark if its output is not right."""
+    """One job; stops the benchmark if its output is wrong, or the slow worker was not slow."""
     job = Job(
         "straggler",
         mapper=Lines,
@@ -113,6 +116,8 @@ def run(ours: Cluster, case: Case, reduces: int, task_s: float, slow: str) -> To
     seconds = time.perf_counter() - began
     if len(counts) != reduces * RECORDS or len(set(counts.values())) != 1:
         raise SystemExit(f"the output is wrong: {counts}")
+    if case.slow and not case.backups and not handle.counters.get("slow_tasks"):
+        raise SystemExit("no task was slow")
     return Took(seconds, int(handle.record()["backups"]))
 
 

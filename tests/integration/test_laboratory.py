@@ -322,6 +322,7 @@ def test_exits_and_stalls_of_ten_seconds(
     calm: JobCluster, tmp_path: Path, seed: int, victim: str
 ) -> None:
     """Where it is the workers that end, they are started again every second, as in the suite."""
+    workers = [calm.process("worker", one.name) for one in calm.config.workers]
     job = Laboratory(calm, tmp_path, BOOKS).begin(
         LABORATORY / "crash.py",
         input_format="whole",
@@ -335,3 +336,4 @@ def test_exits_and_stalls_of_ten_seconds(
         time.sleep(1.0)
     assert lines_of(job) == without_trouble(BOOKS)
     assert fates(job)["map", "exit"] > 0
+    assert all(one.alive for one in workers) == (victim == "task")

@@ -7,11 +7,18 @@ tried; the marks in the folder tell of it.
 
 import os
 import random
-import signal
 import time
 from pathlib import Path
 
+import psutil
+
 from mapreduce import Mapper, Reducer
+
+
+def own_worker():
+    """The task's parent is only the template from which it was forked."""
+    ancestors = psutil.Process().parents()
+    return next(one for one in ancestors if {"dynamo.cli.mapreduce", "worker"} <= {*one.cmdline()})
 
 
 class Unsafe:
@@ -25,7 +32,7 @@ class Unsafe:
         if fate == "stall":
             time.sleep(dice.uniform(0.0, float(params["stall_s"])))
         elif fate == "exit" and params["victim"] == "worker":
-            os.kill(os.getppid(), signal.SIGKILL)
+            own_worker().kill()
         elif fate == "exit":
             os._exit(1)
 

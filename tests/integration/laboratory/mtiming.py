@@ -15,7 +15,7 @@ PATIENCE_S = 60.0
 class MyMapper(Mapper):
     def map(self, key, value):
         folder, deadline = Path(self.context.params["folder"]), time.monotonic() + PATIENCE_S
-        (folder / str(os.getppid())).touch()  # a task's parent is its worker
+        (folder / str(os.getppid())).touch()  # a task's parent is its worker's template
         while len(seen := list(folder.iterdir())) < 2 and time.monotonic() < deadline:
             time.sleep(0.01)
         yield f"worker-{os.getppid()}", len(seen)

@@ -26,7 +26,7 @@ def MyPartitioner(letter, partitions):  # noqa: N802
 class MyReducer(Reducer):
     def reduce(self, key, values):
         folder, deadline = Path(self.context.params["folder"]), time.monotonic() + PATIENCE_S
-        (folder / str(os.getppid())).touch()  # a task's parent is its worker
+        (folder / str(os.getppid())).touch()  # a task's parent is its worker's template
         while len(seen := list(folder.iterdir())) < 2 and time.monotonic() < deadline:
             time.sleep(0.01)
         yield key, len(seen)
