@@ -64,7 +64,8 @@ def test_a_lost_host_leaves_partitions_unknown_unless_replicas_are_spread(monkey
     monkeypatch.setattr(World, "can_lose", lambda self, names: True)
 
     def crowded(seed):
-        return replace(with_stale_replicas(seed), nodes=7, hosts=3, zones=0, changes=0)
+        plan = replace(with_stale_replicas(seed), lost_domains=1)  # or all hosts might be lost
+        return replace(plan, nodes=7, hosts=3, zones=0, changes=0)
 
     runs = (simulate(crowded(seed)) for seed in range(1, 20))
     assert any(violation.rule == "no answer" for run in runs for violation in run.violations)
