@@ -58,8 +58,8 @@ def save(store: Store, run: str, parts: Sequence[Part]) -> None:
 def read(store: Store, record: JobRecord) -> list[Part]:
     """The parts of a job that `has_inline_output`, in order of partition. Raises `JobError` if they
     have expired."""
-    sent = record.inline_output
-    data = store.get(store_keys.inline_output(record.run)).value if sent is msgspec.UNSET else sent
+    sent = record.inline_output if isinstance(record.inline_output, bytes) else b""
+    data = sent or store.get(store_keys.inline_output(record.run)).value
     if not data:
         raise JobError(
             f"the result of job {record.name!r} is gone: that of a small action is kept for "

@@ -131,6 +131,13 @@ def test_the_next_leader_gives_an_answer_that_was_lost(masters, store, dies_at):
     assert output(store) == {}
 
 
+def test_a_record_with_empty_parts_has_its_result_in_the_store(masters, store):
+    action = Action(masters)
+    answer = action.finish()
+    await_cleanup(action.term)
+    assert texts_in(store, msgspec.structs.replace(answer, inline_output=b"")) == SMALL
+
+
 def test_json_has_no_key_for_the_parts(masters, store, capsys):
     action = Action(masters)
     store.closed_for = store_keys.past_run("wc")
