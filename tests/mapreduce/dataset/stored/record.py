@@ -15,18 +15,22 @@ import operator
 import pickletools
 import sys
 import tempfile
+from importlib import metadata
 from pathlib import Path
 from unittest import mock
 
 import msgspec
 import pandas
+from packaging.version import Version
+from pyarrow.compute import field
 
 import mapreduce
 from mapreduce import Dataset
 from mapreduce.dataset.operations import Operation
 from mapreduce.runners.local import inline
 
-# Each group is for the releases that have this method. A line that is no action is collected.
+# Each group is for the releases that have this method, or this version or a later one.
+# A line that is no action is collected.
 ACTIONS = {
     "map": """
         lines.flat_map(str.split).filter(lambda word: word != "or").map(str.upper).count_by()
@@ -87,6 +91,14 @@ ACTIONS = {
         Dataset.read("json", format="jsonlines", columns=["cents"], on_error="reject")
         Dataset.read("by-shop", format="csv", partitions={"shop": "b"})
     """,
+    "0.3.0": """
+        table.filter(field("cents") > 4).select("shop")
+        rows.filter(field("shop") == "a")
+        table.sort("cents").drop("shop")
+        table.join(table.count_by("shop").map(shop_row), on="shop", broadcast=False)
+        table.join(table.rename({"cents": "other"}), on="shop").aggregate("shop", **folds("max"))
+        table.select("cents").write("amounts", format="parquet", **HERE)
+    """,
 }
 OF_EARLIER_RELEASES = {"Keys"}
 """Operations that remain only for stored jobs."""
@@ -122,6 +134,10 @@ async def later(item):
     return item
 
 
+def shop_row(pair):
+    return {"shop": pair[0], "sales": pair[1]}
+
+
 def union(datasets):
     return Dataset.union(*datasets)
 
@@ -143,6 +159,7 @@ def sources():
         "shops": Dataset.from_items([{"shop": "a", "town": "Oslo"}, {"shop": "c", "town": "Rome"}]),
         "table": Dataset.read("sales.parquet"),
         "operator": operator,
+        "field": field,
     }
 
 
@@ -201,10 +218,16 @@ def unrecorded(kind, names):
     return {kind.__name__} - names
 
 
+def is_met(need):
+    if need.isidentifier():
+        return hasattr(Dataset, need)
+    return Version(metadata.version("dynamo-mapreduce")) >= Version(need)
+
+
 if __name__ == "__main__":
     recorder, names = Recorder(), globals() | sources()
-    for method, actions in ACTIONS.items():
-        for action in actions.strip().splitlines() if hasattr(Dataset, method) else ():
+    for need, actions in ACTIONS.items():
+        for action in actions.strip().splitlines() if is_met(need) else ():
             recorder.record(action.strip(), names)
     if missing := unrecorded(Operation, recorder.names | OF_EARLIER_RELEASES):
         sys.exit(f"no pipeline has the operations {sorted(missing)}")
