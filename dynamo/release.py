@@ -49,7 +49,7 @@ from collections.abc import Iterable, Mapping
 VERSION = "0.3.0"
 """The only place that has it: pyproject.toml reads it from here."""
 
-PROTOCOLS = {"client": 14, "node": 14, "job": 15, "worker": 15}
+PROTOCOLS = {"client": 14, "node": 14, "job": 16, "worker": 16}
 """Before 0.2.0, one number up to 13 stood for all four."""
 
 # The protocols that each kind of connection needs.
