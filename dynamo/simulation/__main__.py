@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from dynamo.cpus import usable_cpus
 from dynamo.simulation import ladder
-from dynamo.simulation.operator import NAME as OPERATOR
+from dynamo.simulation.network import Passage
 from dynamo.simulation.plan import FAULTS
 from dynamo.simulation.run import Run, Verdict, command, simulate, verdicts
 
@@ -99,13 +99,10 @@ def _show(seed: int, simulate: Callable[[int], Run], with_ladder: bool) -> None:
 
 
 def _print_ladder(run: Run, key: str | None, gossip: bool = False) -> None:
-    plan = run.plan
-    participants = [
-        *plan.client_names,
-        *plan.machine_names,
-        *([OPERATOR] if plan.changes else []),
-        "reader",
-    ]
+    planned = [*run.plan.client_names, *run.plan.machine_names]
+    # Others, such as the operator, have a column only in the runs in which they send something.
+    senders = (event.envelope.sender for event in run.trace if isinstance(event, Passage))
+    participants = list(dict.fromkeys([*planned, *senders]))
     for line in ladder.draw(run.trace, participants, key, gossip=gossip):
         print(line)
 

@@ -101,3 +101,11 @@ def test_contexts_have_the_names_of_nodes_with_a_prime_for_later_actors() -> Non
 def test_many_seeds_print_their_progress(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["--seed", "3", "--seeds", "2"]) == 0
     assert "2 of 2 seeds, 0 with violations" in capsys.readouterr().out
+
+
+@pytest.mark.slow
+def test_an_operator_who_only_removes_lost_machines_has_a_column(capsys) -> None:
+    plans = map(Plan.of_seed, count(1))
+    seed = next(plan.seed for plan in plans if plan.lost_domains and not plan.changes)
+    assert main(["--seed", str(seed)]) == 0
+    assert "operator" in capsys.readouterr().out.partition("\n")[0].split()
