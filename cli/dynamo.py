@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from dynamo import atomic, ending, release
-from dynamo.cli.errors import CommandGroup, Later
+from dynamo.cli.errors import CommandGroup
 from dynamo.cli.options import (
     become_server,
     config_file_option,
@@ -42,18 +42,19 @@ def main() -> None:
     up`, or each with `dynamo serve`.
 
     \b
-    Try:
+    Try, in a checkout:
+      mapreduce up
       dynamo put colour green
       dynamo get colour
-      dynamo put -r books/ /books
-      dynamo ls -l /books
+      dynamo put -r docs/ /docs
+      dynamo ls -l /docs
 
     Exit codes: 0 success, 1 the cluster failed or Ctrl-C, 2 error in the command or its input, 128
     + N ended by another signal N. compare-and-set also has 3 and 4.
     """
 
 
-@main.command(short_help="Run a store node.")
+@click.command(short_help="Run a store node.")
 @click.argument("node")
 @config_file_option
 @ready_option
@@ -72,7 +73,7 @@ def serve(node: str, config: ClusterConfig, ready_fd: int | None) -> None:
     server.serve(config, node, say_ready(f"node {node} answers on {address}", ready_fd))
 
 
-@main.command(cls=DashedValues, short_help="Store a value, files or folders.")
+@click.command(cls=DashedValues, short_help="Store a value, files or folders.")
 @click.argument("arguments", nargs=-1, required=True, metavar="KEY VALUE | PATH... /NAME",
                 shell_complete=local_files)  # fmt: skip
 @click.option("-r", "--recursive", is_flag=True, help="Store folders and all files in them.")
@@ -111,7 +112,7 @@ def put(
         raise click.UsageError(f"{last!r} can't name files in the store: it must begin with /")
 
 
-@main.command(cls=DashedValues, short_help="Print a value, or download a file or folder.")
+@click.command(cls=DashedValues, short_help="Print a value, or download a file or folder.")
 @click.argument("key")
 @click.option(
     "-o",
@@ -169,7 +170,7 @@ def get(
             _get_value(store, key, output, all_siblings, request)
 
 
-@main.command(cls=DashedValues, short_help="Delete a key, a file or a folder.")
+@click.command(cls=DashedValues, short_help="Delete a key, a file or a folder.")
 @click.argument("key")
 @click.option("-r", "--recursive", is_flag=True, help="Delete a folder and all files in it.")
 @click.option("--purge", is_flag=True, help="Free the space now; keep no version for undelete.")
@@ -210,21 +211,7 @@ def delete(
             store.delete(key, **request)
 
 
-for command in (
-    ("get-current", "store.compare_and_set:get_current", "Print the version and value of a key."),
-    ("compare-and-set", "store.compare_and_set:compare_and_set", "Write a key if it is unchanged."),
-    ("undelete", "store.deletion:undelete", "Restore deleted or replaced files."),
-    ("ls", "store.listing:ls", "List keys and files."),
-    ("mv", "store.file_commands:mv", "Move or rename files and folders."),
-    ("cp", "store.file_commands:cp", "Copy files and folders within the store."),
-    ("du", "store.file_commands:du", "Show the sizes of files and folders."),
-    ("folder", "store.folder_rules:folder", "Show or set the owners and quotas of folders."),
-    ("check", "store.check:check", "Report damaged files, and unnamed chunks."),
-):
-    main.add_command(Later(*command))
-
-
-@main.command(cls=DashedValues, short_help="Show which nodes store a key or file.")
+@click.command(cls=DashedValues, short_help="Show which nodes store a key or file.")
 @click.argument("key")
 @request_options("n", "timeout_s")
 @json_option
@@ -243,12 +230,34 @@ def locate(key: str, as_json: bool, config: ClusterConfig, request: dict[str, An
     show.answer(as_json, places, [show.Table(("what", "nodes"), rows) if rows[1:] else rows[0][1]])
 
 
-for command in (
+main.add_section(
+    "Keys and files",
+    put,
+    get,
+    ("ls", "store.listing:ls", "List keys and files."),
+    delete,
+    ("get-current", "store.compare_and_set:get_current", "Print the version and value of a key."),
+    ("compare-and-set", "store.compare_and_set:compare_and_set", "Write a key if it is unchanged."),
+)
+main.add_section(
+    "Manage files",
+    ("mv", "store.file_commands:mv", "Move or rename files and folders."),
+    ("cp", "store.file_commands:cp", "Copy files and folders within the store."),
+    ("du", "store.file_commands:du", "Show the sizes of files and folders."),
+    ("undelete", "store.deletion:undelete", "Restore deleted or replaced files."),
+    ("folder", "store.folder_rules:folder", "Show or set the owners and quotas of folders."),
+    ("check", "store.check:check", "Report damaged files, and unnamed chunks."),
+)
+main.add_section(
+    "Inspect nodes and replicas",
     ("status", "store.stats:status", "Show the state of the nodes, with warnings."),
-    ("stats", "store.stats:stats", "Show request rates, latencies, commits and queues."),
-    ("ring", "store.ring:ring", "Show which member owns which partition."),
+    locate,
     ("explain", "store.ring:explain", "Show the replicas of a key, and why they differ."),
-    ("give-up", "store.give_up:give_up", "Accept the loss of a corrupt value, or of disks."),
+    ("ring", "store.ring:ring", "Show which member owns which partition."),
+    ("stats", "store.stats:stats", "Show request rates, latencies, commits and queues."),
+)
+main.add_section(
+    "Change the members",
     ("join", "store.membership:join", "Plan to add a node."),
     ("leave", "store.membership:leave", "Plan to take a member out."),
     ("replace", "store.membership:replace", "Plan to replace a member with another node."),
@@ -256,13 +265,20 @@ for command in (
     ("plan", "store.membership:plan", "Show the planned changes and which data they move."),
     ("commit", "store.membership:commit", "Start the planned changes."),
     ("transfers", "store.membership:transfers", "Show the progress of a membership change."),
-    ("convert", "store.convert:convert", "Copy a node's data to its other storage engine."),
+)
+main.add_section(
+    "Back up and recover",
     ("backup", "store.backup:backup", "Back up keys, files and jobs to a folder or a URL."),
     ("restore", "store.restore:restore", "Write a backup into the cluster."),
-    ("s3", "store.s3:s3", "Serve the files to S3 clients."),
+    ("give-up", "store.give_up:give_up", "Accept the loss of a corrupt value, or of disks."),
+    ("convert", "store.convert:convert", "Copy a node's data to its other storage engine."),
     ("detach", "store.detach:detach", "Make a copy of a cluster a cluster of its own."),
-):
-    main.add_command(Later(*command))
+)
+main.add_section(
+    "Single servers",
+    serve,
+    ("s3", "store.s3:s3", "Serve the files to S3 clients."),
+)
 
 
 # put ---------------------------------------------------------------------------------------------

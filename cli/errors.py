@@ -41,8 +41,26 @@ class Later(click.Command):
 class CommandGroup(click.Group):
     """Commands that report errors as one line instead of a traceback.
 
-    The help lists commands in the order in which they were added.
+    The help lists commands in the order in which they were added, under the titles of their
+    sections if there are any.
     """
+
+    def __init__(self, *arguments: Any, **settings: Any) -> None:
+        super().__init__(*arguments, **settings)
+        self._sections: dict[str, list[click.Command]] = {}
+
+    def add_section(self, title: str, *commands: click.Command | tuple[str, str, str]) -> None:
+        """Add commands under a title. A tuple has the arguments of `Later`."""
+        self._sections[title] = [Later(*one) if isinstance(one, tuple) else one for one in commands]
+        for command in self._sections[title]:
+            self.add_command(command)
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        if not self._sections:
+            super().format_commands(ctx, formatter)
+        for title, commands in self._sections.items():
+            with formatter.section(title):
+                formatter.write_dl([(str(one.name), one.get_short_help_str()) for one in commands])
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]

@@ -2,7 +2,7 @@
 
 import click
 
-from dynamo.cli.errors import CommandGroup, Later
+from dynamo.cli.errors import CommandGroup
 from dynamo.cli.plain_options import CONTEXT_SETTINGS
 from dynamo.cli.version import version_option
 
@@ -13,55 +13,64 @@ def main() -> None:
     """MapReduce on a replicated key-value store.
 
     \b
-    Try:
+    Try, in a checkout:
       mapreduce up
-      mapreduce submit examples/wordcount.py books/ -o /out/wc --reducers 4
+      mapreduce submit examples/wordcount.py docs/ -o /out/wc --reducers 4
       mapreduce output wordcount
       mapreduce down
 
     \b
     Without a cluster:
-      mapreduce run examples/wordcount.py book.txt -o out/
+      mapreduce run examples/wordcount.py README.md -o out/
 
     Exit codes: 0 success, 1 the cluster or the job failed or Ctrl-C, 2 error in the command or its
     input, 128 + N ended by another signal N.
     """
 
 
-for command in (
+main.add_section(
+    "Run jobs",
+    ("run", "jobs.run:run", "Run a job without our cluster: on this machine, or on Spark."),
+    ("submit", "jobs.submit:submit", "Upload inputs, run a job, and fetch its output."),
+    ("new_job", "jobs.submit:new_job", "Create a job: its code, inputs and output."),
+    ("run_job", "jobs.submit:run_job", "Start a job."),
+    ("status", "jobs.control:status", "Show the progress of a job, or the cluster's servers."),
+    ("output", "jobs.output:output", "Print the result of a job."),
+    ("kill_job", "jobs.control:kill_job", "Kill a job, or restart one of its tasks."),
+    ("examples", "jobs.examples:examples", "List the examples, or print one."),
+)
+main.add_section(
+    "Start and stop a cluster",
     ("init", "cluster.init:init", "Write a cluster.ini to begin with."),
     ("up", "cluster.up_down:up", "Start the servers in cluster.ini."),
     ("down", "cluster.up_down:down", "Stop the servers that `up` started."),
     ("restart", "cluster.restart.command:restart", "Restart the servers host by host."),
     ("keys", "cluster.keys:keys_group", "Decide who may use the cluster."),
-    ("master", "cluster.master:master", "Run a master."),
-    ("worker", "cluster.worker:worker", "Run a worker."),
-    ("submit", "jobs.submit:submit", "Upload inputs, run a job, and fetch its output."),
-    ("new_job", "jobs.submit:new_job", "Create a job: its code, inputs and output."),
-    ("run_job", "jobs.submit:run_job", "Start a job."),
-    ("status", "jobs.control:status", "Show the progress of a job, or the cluster's servers."),
+)
+main.add_section(
+    "Inspect and manage jobs",
     ("jobs", "jobs.control:jobs", "List jobs."),
-    ("scoreboard", "cluster.scoreboard:scoreboard", "Show the state of each worker and node."),
     ("logs", "jobs.control:logs", "Print the output of a job's tasks."),
-    ("output", "jobs.output:output", "Print the result of a job."),
-    ("kill_job", "jobs.control:kill_job", "Kill a job, or restart one of its tasks."),
+    ("history", "jobs.control:history", "Show past runs of a job, with the time of each task."),
+    ("ui", "ui.command:ui", "Show the cluster and its jobs in a browser."),
+    ("replay", "jobs.submit:replay", "Run a task of a job again here, to debug it."),
     ("pause", "jobs.control:pause", "Pause a job."),
     ("resume", "jobs.control:resume", "Continue a paused job."),
-    ("history", "jobs.control:history", "Show past runs of a job, with the time of each task."),
-    ("replay", "jobs.submit:replay", "Run a task of a job again here, to debug it."),
     ("rm", "jobs.control:rm", "Remove jobs and their logs and history."),
     ("cache", "jobs.cache:cache", "List or clear the finished work that is kept for reuse."),
+)
+main.add_section(
+    "Single servers",
+    ("scoreboard", "cluster.scoreboard:scoreboard", "Show the state of each worker and node."),
     ("drain", "jobs.control:drain", "Assign no further tasks to a worker."),
-    ("run", "jobs.run:run", "Run a job without our cluster: on this machine, or on Spark."),
-    ("examples", "jobs.examples:examples", "List the examples, or print one."),
+    ("master", "cluster.master:master", "Run a master."),
+    ("worker", "cluster.worker:worker", "Run a worker."),
     (
         "json",
         "jobs.json_commands:json_group",
         "A master and workers that exchange JSON over TCP and UDP: docs/origins/json-protocol.md.",
     ),
-    ("ui", "ui.command:ui", "Show the cluster and its jobs in a browser."),
-):
-    main.add_command(Later(*command))
+)
 
 
 if __name__ == "__main__":

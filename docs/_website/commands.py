@@ -54,7 +54,7 @@ def name_of(context: click.Context) -> str:
 def section(context: click.Context) -> str:
     """The help of one command, with a heading."""
     name = name_of(context)
-    formatter = _MarkdownFormatter(name)
+    formatter = _MarkdownFormatter(name, isinstance(context.command, click.Group))
     context.command.format_help(context, formatter)
     return f"{'#' * len(name.split())} {name}\n\n{formatter.getvalue()}"
 
@@ -62,9 +62,10 @@ def section(context: click.Context) -> str:
 class _MarkdownFormatter(click.HelpFormatter):
     """Receives the parts of a help text, and writes Markdown instead of wrapped lines."""
 
-    def __init__(self, command_name: str) -> None:
+    def __init__(self, command_name: str, is_group: bool) -> None:
         super().__init__(width=1000)  # click shortens the summaries of commands to the width
         self._command_name = command_name
+        self._is_group = is_group
         self._heading = ""
 
     def write_usage(self, prog: str, args: str = "", prefix: str | None = None) -> None:
@@ -84,7 +85,7 @@ class _MarkdownFormatter(click.HelpFormatter):
     def write_dl(
         self, rows: Iterable[tuple[str, str]], col_max: int = 30, col_spacing: int = 2
     ) -> None:
-        if self._heading == "Commands":
+        if self._is_group and self._heading != "Options":
             prefix = self._command_name.replace(" ", "-")
             lines = [f"| [`{name}`](#{prefix}-{name}) | {_prose(text)} |" for name, text in rows]
             self._write_block("\n".join(["| | |", "|---|---|", *lines]))

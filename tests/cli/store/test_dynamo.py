@@ -386,12 +386,6 @@ def test_every_command_teaches_by_example(dynamo: Dynamo, command: str) -> None:
     assert f"dynamo {command}" in text.split("Example")[1]
 
 
-def test_help_lists_the_commands_in_order_of_use(dynamo: Dynamo) -> None:
-    text = done(dynamo("--help")).stdout
-    listed = [line.split()[0] for line in text.partition("Commands:")[2].splitlines() if line]
-    assert listed == COMMANDS
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize("command", ["dynamo", "mapreduce"])
 def test_help_does_not_load_what_it_does_not_need(command: str) -> None:
