@@ -12,7 +12,22 @@ from typing import Any
 
 _PACKAGE = "mapreduce."
 
+_DATASET_FOLDERS = {
+    "base": "arguments batch_formats category_orders draws fields operations records remembered",
+    "verbs": "awaited batches chance conditions field_types groups instances rows writers",
+    "shuffles": "aggregation directions joins key_kinds positions spread table_joins",
+    "plan": "chains compiler explanation layout nodes row_joins sizes sources time_forms",
+    "running": "actions frames iteration results taking",
+}
+"""The modules that were directly in `dataset`."""
+
 MOVED = {
+    # Until 0.3.0
+    **{
+        f"dataset.{module}": f"dataset.{folder}.{module}"
+        for folder, modules in _DATASET_FOLDERS.items()
+        for module in modules.split()
+    },
     # Until 0.2.0
     "aggregates": "values.aggregates",
     "canonical": "values.canonical",

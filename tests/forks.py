@@ -50,8 +50,8 @@ TASKS: Modules = (
 PROGRAMS: Modules = (
     *TASKS,
     "cloudpickle",
-    "mapreduce.dataset.chains",
-    "mapreduce.dataset.joins",
+    "mapreduce.dataset.plan.chains",
+    "mapreduce.dataset.shuffles.joins",
     "mapreduce.executor.warm.resting",
 )
 TABLES: Modules = (

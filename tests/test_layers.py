@@ -39,7 +39,11 @@ FEATURES = (
     *named("mapreduce.features", "own_modules checks report"),
 )
 DRIVERS = named("mapreduce", "executor cluster runners.jsonwire runners")
-INTERFACES = named("mapreduce", "job dataset hadoop")
+INTERFACES = (
+    "mapreduce.job",
+    *named("mapreduce.dataset", "base verbs shuffles plan running"),
+    *named("mapreduce", "dataset hadoop"),
+)
 LAYERS = (*STORE, "dynamo", *ENGINE, *FEATURES, *DRIVERS, *INTERFACES, "mapreduce")
 COMMANDS = ("dynamo.cli", "mapreduce.__main__")
 """They are above everything and may import it all."""

@@ -1,10 +1,13 @@
 """`Dataset`: pipelines of functions, which compile to the steps of a `Job`.
 
-    dataset      what users call: it builds a graph of `nodes`
+    dataset      what users call: it builds a graph of nodes
     computable   its actions
-    compiler     from that graph to steps
-    actions      runs the job, and returns its items
-    chains       the mappers and reducers of these steps: chains of `operations`
+    running/     runs the job, and returns its items
+    plan/        from the graph to steps, whose mappers and reducers are chains of operations
+    shuffles/    operations that work together across tasks
+    verbs/       operations within a task
+    base/        what an operation is
 
-Task processes import only the chains and their operations, so this file imports nothing.
+Imports go downward only. Task processes import only the chains and their operations, so this file
+imports nothing.
 """

@@ -7,22 +7,14 @@ from typing import Any, Generic, Literal, TypeVar
 
 from dynamo.store import Store
 from mapreduce.data.formats.contract import check_pyarrow
-from mapreduce.dataset import (
-    actions,
-    aggregation,
-    batch_formats,
-    batches,
-    explanation,
-    frames,
-    iteration,
-    operations,
-    sizes,
-    sources,
-    taking,
-)
-from mapreduce.dataset.arguments import check_count, check_shard
-from mapreduce.dataset.fields import function_of
-from mapreduce.dataset.nodes import Apply, Node, Shuffle, Source
+from mapreduce.dataset.base import batch_formats, operations
+from mapreduce.dataset.base.arguments import check_count, check_shard
+from mapreduce.dataset.base.fields import function_of
+from mapreduce.dataset.plan import explanation, sizes, sources
+from mapreduce.dataset.plan.nodes import Apply, Node, Shuffle, Source
+from mapreduce.dataset.running import actions, frames, iteration, taking
+from mapreduce.dataset.shuffles import aggregation
+from mapreduce.dataset.verbs import batches
 from mapreduce.errors import JobError
 from mapreduce.job import Job, Runner
 from mapreduce.runners.result import RunResult, import_pandas, report, warn

@@ -20,38 +20,31 @@ from typing import Any, Literal, TypeVar, get_args, overload
 from mapreduce.api import JOB_INPUTS, Items, Result
 from mapreduce.data import formats
 from mapreduce.data.formats import hive
-from mapreduce.dataset import (
-    actions,
-    aggregation,
-    batch_formats,
-    batches,
-    chance,
-    conditions,
-    directions,
-    field_types,
-    frames,
-    groups,
-    instances,
-    joins,
-    layout,
-    operations,
-    positions,
-    row_joins,
-    rows,
-    sources,
-)
-from mapreduce.dataset.arguments import (
+from mapreduce.dataset.base import batch_formats, operations
+from mapreduce.dataset.base.arguments import (
     bounds_of,
     check_choice,
     check_count,
     check_reducers,
     checked_needs,
 )
-from mapreduce.dataset.awaited import Awaited
+from mapreduce.dataset.base.fields import function_of, names_in
+from mapreduce.dataset.base.operations import Call, ExpectPairs, Operation, label_of
 from mapreduce.dataset.computable import Computable, On, T_co
-from mapreduce.dataset.fields import function_of, names_in
-from mapreduce.dataset.nodes import Apply, Join, Node, Placed, Shuffle, Source, Union
-from mapreduce.dataset.operations import Call, ExpectPairs, Operation, label_of
+from mapreduce.dataset.plan import layout, row_joins, sources
+from mapreduce.dataset.plan.nodes import Apply, Join, Node, Placed, Shuffle, Source, Union
+from mapreduce.dataset.running import actions, frames
+from mapreduce.dataset.shuffles import aggregation, directions, joins, positions
+from mapreduce.dataset.verbs import (
+    batches,
+    chance,
+    conditions,
+    field_types,
+    groups,
+    instances,
+    rows,
+)
+from mapreduce.dataset.verbs.awaited import Awaited
 from mapreduce.engine.plan.options import CONCURRENCY, check_range
 from mapreduce.engine.usercode.awaiting import is_async
 from mapreduce.errors import JobError

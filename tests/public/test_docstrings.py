@@ -5,7 +5,7 @@ import re
 from functools import cached_property
 
 from mapreduce import Dataset, Job, Step
-from mapreduce.dataset import actions
+from mapreduce.dataset.running import actions
 from tests.public import names
 
 

@@ -1,4 +1,4 @@
-"""Joins tables of pairs, in the order of `mapreduce.dataset.joins`.
+"""Joins tables of pairs, in the order of `mapreduce.dataset.shuffles.joins`.
 
 Only the codes of keys and the places of rows are joined; then the values are taken. So values may
 have any type, and a result that is far larger than its sides comes in portions.

@@ -16,8 +16,8 @@ _FOR_PROGRAMS = frozenset(
         "cloudpickle",
         "mapreduce.data.formats.by_ending",
         "mapreduce.data.inputs.numbers",
-        "mapreduce.dataset.chains",
-        "mapreduce.dataset.joins",
+        "mapreduce.dataset.plan.chains",
+        "mapreduce.dataset.shuffles.joins",
         "mapreduce.executor.warm.resting",
     }
 )

@@ -15,7 +15,7 @@ from dynamo.cli.mapreduce import main
 from dynamo.cli.options import open_store
 from dynamo.config import ClusterConfig
 from mapreduce import Dataset
-from mapreduce.dataset import sizes
+from mapreduce.dataset.plan import sizes
 from mapreduce.runners.local import inline
 from tests.cli.conftest import TEXT, Call
 

@@ -19,7 +19,8 @@ from mapreduce.data.batching import BATCH_BYTES, STRIDE, Batcher, batches, size_
 from mapreduce.data.formats.contract import blocks_for
 from mapreduce.data.formats.parquet import writing
 from mapreduce.data.formats.ranges import BlocksReader, whole_file
-from mapreduce.dataset import iteration, joins
+from mapreduce.dataset.running import iteration
+from mapreduce.dataset.shuffles import joins
 from mapreduce.errors import BadRecord
 
 INLINE = {"runner": "inline"}

@@ -11,7 +11,7 @@ import pandas
 import pytest
 
 from mapreduce import Dataset
-from mapreduce.dataset import aggregation
+from mapreduce.dataset.shuffles import aggregation
 
 pytestmark = pytest.mark.slow
 

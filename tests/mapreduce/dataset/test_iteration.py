@@ -9,7 +9,7 @@ import pytest
 
 from mapreduce import Dataset
 from mapreduce.data.formats.arrow import row_tables
-from mapreduce.dataset import iteration
+from mapreduce.dataset.running import iteration
 
 INLINE = {"runner": "inline"}
 
@@ -21,7 +21,7 @@ def numbers_in(batch):
 def test_a_loop_gets_the_items(monkeypatch):
     assert list(Dataset.range(5).map(str)) == list("01234")
     persisted = Dataset.from_items([("a", 1), 2]).persist(**INLINE)
-    monkeypatch.setattr("mapreduce.dataset.actions.compute", None)
+    monkeypatch.setattr("mapreduce.dataset.running.actions.compute", None)
     assert list(persisted) == [("a", 1), 2]
     assert list(persisted.iter_batches(1)) == [[("a", 1)], [2]]
 

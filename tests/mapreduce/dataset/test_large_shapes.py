@@ -8,7 +8,8 @@ import pyarrow.parquet as pq
 import pytest
 
 from mapreduce import Dataset
-from mapreduce.dataset import joins, sizes
+from mapreduce.dataset.plan import sizes
+from mapreduce.dataset.shuffles import joins
 from mapreduce.engine.tasks import broadcast
 from mapreduce.engine.usercode.isolation.codestate import CodeState
 

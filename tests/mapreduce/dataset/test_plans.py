@@ -12,7 +12,8 @@ from unittest.mock import Mock
 import pytest
 
 from mapreduce import Dataset
-from mapreduce.dataset import joins, sizes
+from mapreduce.dataset.plan import sizes
+from mapreduce.dataset.shuffles import joins
 
 pytestmark = pytest.mark.slow
 

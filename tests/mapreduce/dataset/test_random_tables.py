@@ -13,7 +13,9 @@ import pytest
 
 from mapreduce import Dataset
 from mapreduce.data.formats.parquet.writing import ParquetEncoder
-from mapreduce.dataset import chains, joins, operations
+from mapreduce.dataset.base import operations
+from mapreduce.dataset.plan import chains
+from mapreduce.dataset.shuffles import joins
 from mapreduce.engine.shuffle import runs
 from mapreduce.engine.shuffle.tables import item_collector, key_ranges
 from mapreduce.errors import BadPair, JobError, JobFailed

@@ -14,7 +14,8 @@ import pyarrow.parquet
 import pytest
 
 from mapreduce import Dataset
-from mapreduce.dataset import aggregation, operations
+from mapreduce.dataset.base import operations
+from mapreduce.dataset.shuffles import aggregation
 from mapreduce.errors import BadRecord, JobError
 
 INLINE = {"runner": "inline"}

@@ -21,12 +21,12 @@ from unittest import mock
 
 import msgspec
 import pandas
+from mapreduce.dataset.operations import Operation
 from packaging.version import Version
 from pyarrow.compute import field
 
 import mapreduce
 from mapreduce import Dataset
-from mapreduce.dataset.operations import Operation
 from mapreduce.runners.local import inline
 
 # Each group is for the releases that have this method, or this version or a later one.

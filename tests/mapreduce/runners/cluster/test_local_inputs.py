@@ -14,7 +14,7 @@ from dynamo import files
 from dynamo.cli.mapreduce import main
 from dynamo.errors import DynamoError
 from mapreduce import Cluster, Dataset
-from mapreduce.dataset import taking
+from mapreduce.dataset.running import taking
 from mapreduce.errors import InputMissing
 from mapreduce.runners.cluster import transfers
 

@@ -1,0 +1,34 @@
+"""The forms in which the user gets a table."""
+
+from collections.abc import Callable
+from typing import Any, Literal
+
+from mapreduce.data.formats.contract import check_pyarrow
+from mapreduce.dataset.base.arguments import check_choice
+
+TableFormat = Literal["arrow", "numpy", "pandas"]
+
+
+def check(method: str, batch_format: str) -> None:
+    """Raise `JobError` for an unknown format, or one whose library is missing."""
+    check_choice("format", batch_format, ("list", *CONVERSIONS))
+    if batch_format != "list":
+        check_pyarrow(f'{method}(format="{batch_format}")')
+    if batch_format == "pandas":
+        from mapreduce.runners.result import import_pandas  # tasks don't need the runners
+
+        import_pandas()
+
+
+def _tables() -> Any:
+    from mapreduce.data.formats.arrow import row_tables  # it needs pyarrow
+
+    return row_tables
+
+
+CONVERSIONS: dict[str, Callable[..., Any]] = {
+    "arrow": lambda table, **_: table,
+    "numpy": lambda table, **options: _tables().arrays_of(table, **options),
+    "pandas": lambda table, **options: _tables().frame_of(table, **options),
+}
+"""From a `pyarrow.Table`. The option `in_pandas` is for times that become Python objects."""

@@ -1,0 +1,146 @@
+"""The mappers and reducers of a dataset's steps. Each runs a chain of operations."""
+
+import functools
+import itertools
+from collections.abc import Sequence
+
+from mapreduce.api import Context, TaskObject
+from mapreduce.api.known_types import KnownTypes
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.formats.wanted import Wanted
+from mapreduce.dataset.base.fields import names_in
+from mapreduce.dataset.base.operations import First, Items, KeyBy, Operation
+from mapreduce.dataset.base.records import Values
+from mapreduce.dataset.verbs.batches import ToRows
+from mapreduce.dataset.verbs.field_types import Typed
+from mapreduce.dataset.verbs.groups import AllValues
+from mapreduce.engine.usercode import current
+from mapreduce.engine.usercode.calling import OwnMethod
+from mapreduce.values.snapshots import IMMUTABLE, snapshot
+
+
+class Chain:
+    """Creates the mapper or reducer of a task, whose `method` runs the operations.
+
+    Chains are equal only to themselves: a step reads a file once for all equal mappers, and the
+    union of a dataset with itself must read it twice.
+    """
+
+    def __init__(self, method: str, operations: Sequence[Operation], name: str = "") -> None:
+        self.method = method
+        self.operations = tuple(operations)
+        labels = filter(None, (operation.label for operation in operations))
+        self.__name__ = name or " > ".join(labels) or "items"
+
+    def between(self, before: Sequence[Operation], after: Sequence[Operation]) -> "Chain":
+        """A chain of the same name, with more operations."""
+        return Chain(self.method, (*before, *self.operations, *after), self.__name__)
+
+    def __call__(self) -> TaskObject:
+        task = TaskObject()
+        setattr(task, self.method, _Method(self, task))
+        return task
+
+
+class _Method(OwnMethod):
+    """Runs a chain. It has the chain's name, for errors that the engine finds in its results."""
+
+    def __init__(self, chain: Chain, task: TaskObject) -> None:
+        self.__qualname__ = chain.__name__
+        self.__self__ = chain
+        self._task = task
+        self.converted = {
+            name
+            for operation in chain.operations
+            if isinstance(operation, Typed)
+            for name in operation.types
+        }
+        self.wanted = _wanted(chain.operations, None, _gains_from_tables(chain.operations))
+        self.wanted_for_keys = _wanted_for_keys(chain.operations)
+        match chain.operations:
+            case [Values(), *rest]:
+                self.of_values = functools.partial(self._apply_operations, begun=1)
+            case [AllValues() as first, *rest] if not any(
+                type(operation) is First for operation in rest
+            ):
+                # The groups of sorted pairs are counted at their end, which `First` never reaches.
+                self.of_pairs = lambda pairs: self._apply_operations(first.of_pairs(pairs), begun=1)
+
+    def __call__(self, items: Items) -> Items:
+        return self._apply_operations(items, begun=0)
+
+    def _apply_operations(self, items: Items, begun: int) -> Items:
+        """Apply all but the first `begun` operations, whose results are `items`. These are copied
+        only where an operation could notice that they are not its own."""
+        context = self._task.context
+        types, are_shared, are_reused = context.input_types, False, False
+        operations = self.__self__.operations
+        knows_input = any(first.reads_files for first in operations[:1])
+        current.set_input_known(knows_input)
+        for at, operation in enumerate(operations):
+            if knows_input and operation.mixes_files:
+                items, knows_input = _input_known_before(items), False
+            if (are_shared and operation.may_change) or (are_reused and operation.holds):
+                items, are_shared, are_reused = _copies(items), False, False
+            if at >= begun:
+                items, types = _apply(operation, operations[at + 1 :], items, types, context)
+            are_shared |= operation.shares
+            are_reused |= operation.shares or operation.reuses
+        context.output_types = types
+        return items
+
+
+def _apply(
+    operation: Operation,
+    following: Sequence[Operation],
+    items: Items,
+    types: KnownTypes,
+    context: Context,
+) -> tuple[Items, KnownTypes]:
+    """Apply one operation. Tables begin at a source or at `ToRows`, and end at an operation that
+    doesn't keep them."""
+    if isinstance(items, TableStream):
+        if operation.keeps_tables:
+            return operation.of_tables(items, types), operation.types_after(types, context)
+        items = iter(items)
+    # Tables are gathered, which would call the user's function for batches that nobody needs.
+    is_lazy = isinstance(operation, ToRows) and any(later.stops_early for later in following)
+    if isinstance(operation, ToRows) and not is_lazy and _gains_from_tables(following):
+        return operation.in_tables(items, context), types
+    return operation.typed(items, types, context)
+
+
+def _gains_from_tables(operations: Sequence[Operation]) -> bool:
+    on_tables = itertools.takewhile(lambda operation: operation.keeps_tables, operations)
+    return any(not operation.only_passes_tables for operation in on_tables)
+
+
+def _wanted(operations: Sequence[Operation], wanted: Wanted | None, as_tables: bool) -> Wanted:
+    """What a chain needs of its input, if `wanted` is needed of its results."""
+    if not (operations and isinstance(operations[0], Values)):
+        return Wanted(as_tables=as_tables)
+    for operation in reversed(operations[1:]):
+        wanted = operation.wanted(wanted)
+    return (wanted or Wanted())._replace(as_tables=as_tables)
+
+
+def _wanted_for_keys(operations: Sequence[Operation]) -> Wanted:
+    """The sample for a sort by fields needs only these."""
+    match operations:
+        case [*before, KeyBy(key=key)] if names := tuple(dict.fromkeys(names_in(key))):
+            return _wanted(before, Wanted(names), _gains_from_tables(operations))
+    return Wanted()
+
+
+def _input_known_before(items: Items) -> Items:
+    if not isinstance(items, TableStream):
+        return current.input_known_before(items)
+    parts = items.map_rows(current.input_known_before).parts
+    return TableStream(current.input_known_before(parts), items.context)
+
+
+def _copies(items: Items) -> Items:
+    """The items of a table are new objects anyway."""
+    if isinstance(items, TableStream):
+        return items.map_rows(_copies)
+    return (item if type(item) in IMMUTABLE else snapshot(item) for item in items)

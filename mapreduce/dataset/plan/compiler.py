@@ -1,0 +1,250 @@
+"""Compiles the graph of a dataset to the steps of a job.
+
+Each node becomes some *streams*: where items come from, and the operations that they have gone
+through since. Operations are only appended to streams, so neighbours run in one task. A step is
+made when a shuffle needs the streams as its inputs, or when several nodes read the same one.
+
+Equal graphs give equal steps, and each chain holds only the functions that it calls.
+"""
+
+import itertools
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from mapreduce.api import Input, Step
+from mapreduce.dataset.base import records
+from mapreduce.dataset.base.operations import Filter, KeyBy, Operation, OwnKeys
+from mapreduce.dataset.plan import sizes, sources, time_forms
+from mapreduce.dataset.plan.chains import Chain
+from mapreduce.dataset.plan.nodes import Apply, Join, Node, Placed, Shuffle, Source, Union, in_order
+from mapreduce.dataset.shuffles import positions
+from mapreduce.dataset.shuffles.joins import LookupJoin, MergeJoin, SmallSide, Tag, UsesSmallSide
+from mapreduce.dataset.verbs.batches import FromFile, TablesToParquet, ToRows, ToTables
+from mapreduce.dataset.verbs.groups import OwnValues
+from mapreduce.dataset.verbs.writers import Rows
+
+
+@dataclass(frozen=True)
+class _Groups:
+    """The reduce tasks of a step that is not made yet: its reducer can still take operations."""
+
+    inputs: Sequence["_Stream"]
+    options: Mapping[str, Any]
+    keeps_tasks: bool = False
+
+
+@dataclass(frozen=True)
+class _Stream:
+    origin: Input | _Groups
+    operations: tuple[Operation, ...]
+    needs: Mapping[str, Any] = field(default_factory=dict)
+    small_sides: tuple[Step, ...] = ()
+    """One for each `UsesSmallSide` among the operations."""
+
+    def then(self, *operations: Operation) -> "_Stream":
+        chain = list(self.operations)
+        for operation in operations:
+            if _stays_a_table(chain[-1], operation):
+                chain.pop()
+                chain += [TablesToParquet()] * isinstance(operation, Rows)
+            else:
+                chain.append(operation)
+        return replace(self, operations=tuple(chain))
+
+
+def _stays_a_table(last: Operation, following: Operation) -> bool:
+    """True if rows would be made of tables only to become tables again."""
+    takes_tables = following.takes_tables if isinstance(following, Rows) else False
+    return isinstance(last, ToRows) and (takes_tables or isinstance(following, ToTables))
+
+
+def steps_of(
+    last: Node,
+    writer: Operation,
+    input_format: str,
+    small_sides: sizes.SmallSides,
+    times: str,
+    *,
+    makes_files: bool,
+) -> list[Step]:
+    """The steps that compute `last`, and pass its items through `writer`. `makes_files` is True if
+    the user will see the files of the output."""
+    compiler = _Compiler(
+        input_format, dict(zip(sizes.joins_of(last), small_sides, strict=True)), times
+    )
+    nodes = in_order(last)
+    readers = Counter(parent for node in nodes for parent in node.parents)
+    streams: dict[Node, list[_Stream]] = {}
+    for node in nodes:
+        given = [streams[one] if readers[one] > 1 else streams.pop(one) for one in node.parents]
+        if isinstance(node, Union) and readers[node.parents[0]] == 1:
+            own = given[0]  # not a copy, or a loop of unions would take quadratic time
+            own += itertools.chain(*given[1:])
+        else:
+            own = compiler.streams(node, given)
+        # Each reader of a source reads it again, unless that would reject its bad records again.
+        is_read_again = isinstance(node, Source) and not node.rejects_invalid
+        is_shared = readers[node] > 1 and not is_read_again
+        streams[node] = [compiler.stored(own)] if is_shared else own
+    compiler.written(streams[last], writer, makes_files=makes_files)
+    return compiler.steps
+
+
+class _Compiler:
+    def __init__(
+        self, input_format: str, small_sides: Mapping[Join, int | None], times: str
+    ) -> None:
+        self.steps: list[Step] = []
+        self._input_format = input_format
+        self._small_sides = small_sides
+        self._times = times
+
+    def streams(self, node: Node, parents: Sequence[list[_Stream]]) -> list[_Stream]:
+        """The streams of a node, from those of its parents."""
+        match node:
+            case Source():
+                inputs = sources.inputs_of(node, self._input_format)
+                return [
+                    _Stream(
+                        time_forms.of_input(given, self._times),
+                        (reader, *sources.conversions_of(given, node)),
+                    )
+                    for given, reader in inputs
+                ]
+            case Apply(operations=operations, needs=needs):
+                operations = tuple(time_forms.of_operation(one, self._times) for one in operations)
+                return [one.then(*operations) for one in self._needing(parents[0], needs)]
+            case Shuffle(before=before, after=after, options=options):
+                if before == KeyBy("sort", None) and all(map(_is_as_read, parents[0])):
+                    before, after = OwnKeys("sort", None), OwnValues()
+                groups = _Groups(self._keyed(parents[0], before), options, node.keeps_tasks)
+                return [_Stream(groups, (after,))]
+            case Placed(place=place, measure=measure):
+                numbered = Input(self.written(parents[0], positions.Number()))
+                runs = self.written([_Stream(numbered, (measure,))], records.Pack())
+                return [_Stream(numbered, (place,), small_sides=(runs,))]
+            case Join():
+                return self._joined(node, parents)
+            case _:
+                return [stream for parent in parents for stream in parent]
+
+    def _joined(self, join: Join, sides: Sequence[list[_Stream]]) -> list[_Stream]:
+        small = self._small_sides[join]
+        if small is None:
+            # A reducer gets values in the order of the inputs, and `MergeJoin` needs that order.
+            inputs = self._keyed(sides[1], Tag(False)) + self._keyed(sides[0], Tag(True))
+            return [_Stream(_Groups(inputs, join.options), (MergeJoin(join.how),))]
+        step = self.written(sides[small], SmallSide("join(small side)"))
+        lookup = LookupJoin(join.how, small_is_left=small == 0, may_spill=not join.broadcast)
+        large = (stream.then(lookup) for stream in sides[1 - small])
+        return [replace(one, small_sides=(*one.small_sides, step)) for one in large]
+
+    def _needing(self, streams: Sequence[_Stream], needs: Mapping[str, Any]) -> Sequence[_Stream]:
+        """The streams in tasks that have these needs."""
+        if not needs:
+            return streams
+        match streams:
+            case [_Stream(origin=_Groups(keeps_tasks=True)) as one] if one.needs in ({}, needs):
+                return [replace(one, needs=needs)]
+        return [replace(one, needs=needs) for one in self._for_mappers(streams, needs)]
+
+    def _for_mappers(self, streams: Sequence[_Stream], needs: Mapping[str, Any]) -> list[_Stream]:
+        """The streams as inputs of a step with these needs. Those that come from reducers, or have
+        other needs, are stored first: neighbours with equal needs by one step."""
+        mapped: list[_Stream] = []
+        for (is_reduced, own), group in itertools.groupby(streams, _tasks_of):
+            if is_reduced:
+                mapped += [self.stored([one]) for one in group]
+            elif own and own != needs:
+                mapped.append(self.stored(list(group)))
+            else:
+                mapped += group
+        return mapped
+
+    def _keyed(self, streams: Sequence[_Stream], before: Operation) -> list[_Stream]:
+        return [stream.then(before) for stream in self._for_mappers(streams, {})]
+
+    def stored(self, streams: Sequence[_Stream]) -> _Stream:
+        """Make a step that writes the items. Returns the stream that reads them."""
+        return _Stream(Input(self.written(streams, records.PackTables())), (records.Unpack(),))
+
+    def written(
+        self, streams: Sequence[_Stream], writer: Operation, *, makes_files: bool = False
+    ) -> Step:
+        """Make a step whose output is what `writer` makes of the items. If its map tasks make the
+        user's files, a CSV file stays one of them."""
+        if any(isinstance(one.origin, _Groups) or one.needs != streams[0].needs for one in streams):
+            streams = self._for_mappers(streams, {}) if len(streams) > 1 else streams
+        streams = [stream.then(writer) for stream in streams]
+        if isinstance(groups := streams[0].origin, _Groups):
+            step = _step(_split(groups.inputs), streams[0], {**groups.options, **streams[0].needs})
+        else:
+            stable_splits = _needs_stable_splits(streams)
+            streams = streams if makes_files else _split(streams)
+            step = _step(streams, None, {**streams[0].needs, "stable_splits": stable_splits})
+        self.steps.append(step)
+        return step
+
+
+def _split(streams: Sequence[_Stream]) -> list[_Stream]:
+    return [
+        replace(one, origin=sources.with_split(one.origin))
+        if isinstance(one.origin, Input)
+        else one
+        for one in streams
+    ]
+
+
+def _is_as_read(stream: _Stream) -> bool:
+    """True if a format has made the items, so that none is of a user's class."""
+    reader, *others = stream.operations
+    return type(reader) is records.Values and all(type(one) is Filter for one in others)
+
+
+def _tasks_of(stream: _Stream) -> tuple[bool, Mapping[str, Any]]:
+    """Whether reduce tasks compute a stream, and what its tasks need."""
+    return isinstance(stream.origin, _Groups), stream.needs
+
+
+def _needs_stable_splits(streams: Sequence[_Stream]) -> bool:
+    """True if the results of a step without a shuffle could change when earlier steps stop early,
+    as they do for `take`."""
+    paths = (one.origin.path for one in streams if isinstance(one.origin, Input))
+    reads_steps = any(isinstance(path, Step) for path in paths)
+    return reads_steps and any(part.depends_on_split for one in streams for part in one.operations)
+
+
+def _step(mapped: Sequence[_Stream], reduced: _Stream | None, options: Mapping[str, Any]) -> Step:
+    small_sides: list[Step] = []
+    mappers = [_mapper(_numbered(stream, small_sides)) for stream in mapped]
+    reducer = None if reduced is None else Chain("reduce_all", _numbered(reduced, small_sides))
+    inputs = [stream.origin for stream in mapped if isinstance(stream.origin, Input)]
+    if len(inputs) > 1:
+        inputs = [replace(given, mapper=mapper) for given, mapper in zip(inputs, mappers)]
+        names = dict.fromkeys(mapper.__name__ for mapper in mappers)
+        mappers = [Chain("map_all", (), " | ".join(names))]  # it only names the step
+    return Step(mapper=mappers[0], reducer=reducer, inputs=inputs, broadcast=small_sides, **options)
+
+
+def _numbered(stream: _Stream, small_sides: list[Step]) -> list[Operation]:
+    """The operations of a stream, whose small sides are added to those of its step."""
+    operations, own = list(stream.operations), iter(stream.small_sides)
+    for at, operation in enumerate(operations):
+        if isinstance(operation, UsesSmallSide):
+            side = next(own)
+            if not any(side is known for known in small_sides):
+                small_sides.append(side)
+            index = next(n for n, known in enumerate(small_sides) if known is side)
+            operations[at] = replace(operation, index=index)
+    return operations
+
+
+def _mapper(operations: list[Operation]) -> Chain:
+    """Files whose rows would only be made into tables are read as tables."""
+    match operations:
+        case [records.Values(table_format=name), ToTables(), *rest] if name:
+            return Chain("map_tables", [FromFile(name), *rest])
+        case _:
+            return Chain("map_all", operations)

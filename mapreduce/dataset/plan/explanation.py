@@ -1,0 +1,71 @@
+"""`explain`: the steps of a job for people, and where its tables become rows."""
+
+from collections.abc import Callable
+from typing import Any
+
+from mapreduce.api import JOB_INPUTS, Input, Items, Result, Step, inputs_in
+from mapreduce.dataset.base.records import Pack
+from mapreduce.dataset.plan.chains import Chain
+from mapreduce.dataset.shuffles.joins import LookupJoin
+from mapreduce.dataset.verbs.batches import FromFile, MapTables, TablesToParquet, ToRows, ToTables
+from mapreduce.job import Job
+
+NEEDS = ("cpus", "memory", "gpus", "concurrency")
+
+
+def explain(job: Job, has_tables: Callable[[Input], bool] = lambda given: False) -> str:
+    """`has_tables` says whether files or a stored result are a source of tables."""
+    lines: list[str] = []
+    writes_tables: dict[int, bool] = {}
+    for number, step in enumerate(job.steps, 1):
+        needs = [f"{name}={value}" for name in NEEDS if (value := getattr(step, name, 0))]
+        lines.append(f"step {number}" + (f" ({', '.join(needs)})" if needs else ""))
+        small_sides = [writes_tables[id(side)] for side in step.broadcast]
+        are_tables = True
+        for given in inputs_in(step.inputs):
+            is_step = isinstance(given.path, Step)
+            reads_tables = writes_tables[id(given.path)] if is_step else has_tables(given)
+            text, sends_tables = _path(given.mapper or step.mapper, reads_tables, small_sides)
+            lines.append(f"  map     {_describe(given, job)}: {text}")
+            are_tables &= sends_tables
+        lines += (f"  gets    all of {_describe(Input(one), job)}" for one in step.broadcast)
+        if step.reducer is not None:
+            combines = ["combine"] * (step.combiner is not None)
+            how = [*combines, *["total order"] * step.total_order, f"reducers={step.reducers}"]
+            text, are_tables = _path(step.reducer, are_tables, small_sides)
+            lines += f"  shuffle {', '.join(how)}", f"  reduce  {text}"
+        writes_tables[id(step)] = are_tables
+    return "\n".join(lines)
+
+
+def _path(chain: Any, are_tables: bool, small_sides: list[bool]) -> tuple[str, bool]:
+    """The operations with a mark wherever tables or rows begin, and whether the results are tables.
+    `small_sides` says of each broadcast whether it has tables."""
+    assert isinstance(chain, Chain)
+    labels, marked = [], False
+    for operation in chain.operations:
+        had_tables = are_tables
+        if isinstance(operation, FromFile | ToTables | MapTables | ToRows | TablesToParquet):
+            are_tables = True
+        elif isinstance(operation, LookupJoin):
+            are_tables &= small_sides[operation.index]
+        elif type(operation) is not Pack:  # it stands for any end here
+            are_tables &= operation.keeps_tables
+        marked |= had_tables and not are_tables
+        if operation.label:
+            mark = "" if are_tables == marked else "[tables] " if are_tables else "[rows] "
+            labels.append(mark + operation.label)
+            marked = are_tables
+    return " > ".join(labels) or "[tables] " * are_tables + chain.__name__, are_tables
+
+
+def _describe(given: Input, job: Job) -> str:
+    match given.path:
+        case Step():
+            return f"step {next(n for n, one in enumerate(job.steps, 1) if one is given.path)}"
+        case Items():
+            return f"{given.path.count:,} items"
+        case Result():
+            return "a stored result"
+        case _:
+            return "the job's inputs" if given.path is JOB_INPUTS else str(given.path)

@@ -1,0 +1,77 @@
+"""How items are divided among tasks and files, and the options of `write` that say so."""
+
+import contextlib
+import numbers
+from dataclasses import dataclass
+from typing import Any
+
+from dynamo import sizes
+from mapreduce.data.locations import KEYS
+from mapreduce.dataset.base.arguments import check_count
+from mapreduce.dataset.base.operations import OneKey, Operation, Unchanged
+from mapreduce.dataset.plan.nodes import Node, Placed, Shuffle
+from mapreduce.dataset.shuffles import positions
+from mapreduce.dataset.verbs.groups import AllValues
+from mapreduce.errors import JobError
+
+LEAST_FILE_BYTES = 1 << 10
+"""Below it, the unit was forgotten."""
+
+
+def repartitioned(parent: Node, count: int) -> Node:
+    """The same items in the same order, equally many in each of `count` tasks."""
+    if count == 1:
+        return Shuffle((parent,), OneKey(), AllValues(), {"reducers": 1}, keeps_tasks=True)
+    options = {"reducers": count, "do_hash": positions.reducer_of}
+    placed = Placed((parent,), positions.ToParts())
+    return Shuffle((placed,), Unchanged(), AllValues(), options, keeps_tasks=True)
+
+
+@dataclass(frozen=True)
+class Layout:
+    """The number of files, or their size; 0 for what the user leaves open."""
+
+    files: int = 0
+    file_bytes: int = 0
+
+    def applied(self, last: Node, writer: Operation, output_format: str) -> tuple[Node, Operation]:
+        """The node and the writer that make these files of the items of `last`."""
+        if not self.file_bytes:
+            return repartitioned(last, self.files) if self.files else last, writer
+        measure = positions.Measure(writer, output_format)
+        placed = Placed((last,), positions.ToFiles(self.file_bytes), measure)
+        options = {"reducers": "auto", "do_hash": positions.reducer_of}
+        return Shuffle((placed,), Unchanged(), Unchanged(), options), positions.EachFile(writer)
+
+
+def is_count(files: object) -> bool:
+    """The option `files` is a number of files to write, or as for any job a list of side files."""
+    return isinstance(files, numbers.Number)
+
+
+def taken_from(options: dict[str, Any], output: str) -> Layout:
+    """Remove the options of a layout from those of a job. Raises `JobError` for wrong ones."""
+    files = options.pop("files") if is_count(options.get("files")) else None
+    size = options.pop("file_size", None)
+    if files is None and size is None:
+        return Layout()
+    name = "files" if size is None else "file_size"
+    others = {
+        "files": files is not None and size is not None,
+        "merged": options.get("merged"),
+        "partition_by": size is not None and options.get("partition_by"),
+        f"the output {output}": output.startswith(KEYS),
+    }
+    if other := next((other for other, is_given in others.items() if is_given), None):
+        raise JobError(f"{name} does not go with {other}: leave one of them out")
+    if files is None:
+        return Layout(file_bytes=_file_bytes(size))
+    check_count("files", files, 1)
+    return Layout(files=int(files))
+
+
+def _file_bytes(size: object) -> int:
+    with contextlib.suppress(ValueError):
+        if (size_bytes := sizes.parse(str(size))) >= LEAST_FILE_BYTES:
+            return size_bytes
+    raise JobError(f"file_size must be a size such as 128MB, at least 1 KiB, not {size!r}")

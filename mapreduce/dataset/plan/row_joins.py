@@ -1,0 +1,143 @@
+"""`join(on=)`: rows become pairs, and each match of the join of pairs becomes one row.
+
+A row without a match gets None for the other side's fields. Rows have no schema, so the names of
+these fields are collected from that side first, and are sent to every task.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from mapreduce.api import Context, Pair
+from mapreduce.api.known_types import KnownTypes
+from mapreduce.data import columnar
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows
+from mapreduce.data.formats.tabular import Row, as_row
+from mapreduce.dataset.base.fields import function_of, key_in
+from mapreduce.dataset.base.operations import Items, OneKey, Operation, label_of
+from mapreduce.dataset.plan.nodes import Apply, Join, Node, Shuffle
+from mapreduce.dataset.verbs.groups import AllValues
+from mapreduce.errors import JobError
+
+_ABSENT_SIDES = {"left": (1,), "right": (0,), "outer": (0, 1)}
+"""By kind of join, the sides that a result may lack."""
+
+
+def keyed(rows: Node, on: tuple[str, ...]) -> Node:
+    """The pairs to join."""
+    return Apply((rows,), (_KeyedRows(on),))
+
+
+def merged(joined: Node, sides: tuple[Node, Node], on: tuple[str, ...], how: str) -> Node:
+    """The rows for the result of the join of the `keyed` sides."""
+    if how in ("semi", "anti"):
+        return Apply((joined,), (_Values(),))
+    for side in _ABSENT_SIDES.get(how, ()):
+        names = Apply((sides[side],), (_FieldNames(),))
+        in_one_task = Shuffle((names,), OneKey(), AllValues(), {"reducers": 1})
+        all_names = Apply((in_one_task,), (_FieldNames(), OneKey()))
+        with_names = Join((Apply((joined,), (OneKey(),)), all_names), "inner", True, {})
+        joined = Apply((with_names,), (_FillAbsent(side, on),))
+    return Apply((joined,), (_Merge(on),))
+
+
+@dataclass(frozen=True)
+class _KeyedRows(Operation):
+    on: tuple[str, ...]
+    keeps_tables = True
+
+    @property
+    def label(self) -> str:
+        return label_of("on", *self.on)
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        key_of = function_of(self.on[0] if len(self.on) == 1 else self.on)
+        return ((key_of(row), row) for row in map(as_row, items))
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        key_of = function_of(self.on[0] if len(self.on) == 1 else self.on)
+        return table.with_layout((key_in(table, key_of), table.row()))
+
+
+class _Values(Operation):
+    keeps_tables = True
+
+    def apply(self, items: Items, context: Context) -> Items:
+        return (row for _, row in items)
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        return table.values
+
+
+class _FieldNames(Operation):
+    """One row of nulls, with the fields of all rows."""
+
+    keeps_tables = True
+
+    def apply(self, items: Items, context: Context) -> Items:
+        nulls: Row = {}
+        for row in map(as_row, items):
+            if not row.keys() <= nulls.keys():
+                nulls |= dict.fromkeys(row)
+        yield nulls
+
+    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+        return self.apply(iter(tables.map(lambda table: table.slice(0, 1))), tables.context)
+
+
+@dataclass(frozen=True)
+class _FillAbsent(Operation):
+    """Puts a row of nulls in the place of an absent side. It has the other row's key."""
+
+    side: int
+    on: tuple[str, ...]
+    keeps_tables = True
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        for _, ((key, both), nulls) in items:
+            if both[self.side] is None:
+                present = both[1 - self.side]
+                filled = nulls | {name: present[name] for name in self.on}
+                both = (present, filled) if self.side else (filled, present)
+            yield key, both
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        (key, both), nulls = table.values.pair()
+        if type(both[self.side]) is dict:
+            return table.with_layout((key, both))
+        own, other = (columnar.joins.where_present(both[at]) for at in (self.side, 1 - self.side))
+        assert other is not None  # each item has a side
+        names = list(nulls.value | dict.fromkeys(self.on))
+        filled = dict(own or {name: columnar.arrays.nulls(table.size) for name in names})
+        if list(filled) != names:
+            raise NeedsRows("the tables of one side of a join have different columns")
+        is_present = columnar.joins.presence(both[self.side], table.size)
+        for name in self.on:
+            filled[name] = columnar.arrays.choose(name, is_present, filled[name], other[name])
+        return table.with_layout((key, (both[0], filled) if self.side else (filled, both[1])))
+
+
+@dataclass(frozen=True)
+class _Merge(Operation):
+    on: tuple[str, ...]
+    keeps_tables = True
+
+    def apply(self, items: Items, context: Context) -> Items:
+        on = self.on
+        for _, (left, right) in items:
+            row = left | right
+            if len(row) != len(left) + len(right) - len(on):
+                name = next(name for name in left if name in right and name not in on)
+                raise JobError(
+                    f"both sides of the join have the field {name!r}: add it to `on`, or drop or "
+                    f'rename it on one side, as in other.rename({{{name!r}: "other_{name}"}})'
+                )
+            for name in on:  # equal keys may differ in type
+                row[name] = left[name]
+            yield row
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        left, right = table.values.pair()
+        if left.keys() & right.keys() != set(self.on):
+            raise NeedsRows
+        return table.with_layout(left | right | left)

@@ -1,0 +1,63 @@
+"""Estimates the sizes of datasets before they are computed, to find the small side of a join."""
+
+import functools
+import math
+from collections.abc import Callable, Sequence
+
+from dynamo.store import Store
+from mapreduce.dataset.base.operations import First, Top
+from mapreduce.dataset.plan.nodes import Apply, Join, Node, Shuffle, Source, in_order
+from mapreduce.dataset.plan.sources import ITEM_BYTES, stored_bytes
+
+SMALL_BYTES = 10 << 20
+"""A side of up to this size is sent to the tasks. As objects it takes about ten times as much."""
+
+Measure = Callable[[Source], float]
+"""Returns the bytes in a source; infinity if they are not known."""
+SmallSides = Sequence[int | None]
+"""For each of `joins_of`, the index of the parent to send to the tasks, or None to shuffle both."""
+
+
+def joins_of(last: Node) -> list[Join]:
+    return [node for node in in_order(last) if isinstance(node, Join)]
+
+
+def small_sides(last: Node, measure: Measure) -> SmallSides:
+    return [_small_side(join, measure) for join in joins_of(last)]
+
+
+def by_files(last: Node, store: Store | None, job_inputs: Sequence[str] = ()) -> SmallSides:
+    """The small sides by the present sizes of the files, here or for the cluster with `store`."""
+    measure = functools.partial(
+        stored_bytes, store=store, job_inputs=job_inputs, most_bytes=SMALL_BYTES
+    )
+    return small_sides(last, functools.cache(measure))
+
+
+def _small_side(join: Join, measure: Measure) -> int | None:
+    if join.broadcast is not None or join.how == "outer":
+        return 1 if join.broadcast else None
+    left, right = (_estimate(parent, measure) for parent in join.parents)
+    if join.how == "inner" and left < right:
+        return 0 if left <= SMALL_BYTES else None
+    return 1 if right <= SMALL_BYTES else None
+
+
+def _estimate(last: Node, measure: Measure) -> float:
+    """Operations are taken to keep the size, unless they can return many items for one."""
+    sizes: dict[Node, float] = {}
+    for node in in_order(last):
+        match node:
+            case Source():
+                sizes[node] = measure(node)
+            case Apply(operations=[Top(count=count) | First(count=count)]):
+                sizes[node] = count * ITEM_BYTES
+            case Apply(operations=operations) if any(one.may_grow for one in operations):
+                sizes[node] = math.inf
+            case Shuffle(after=after) if after.may_grow:
+                sizes[node] = math.inf
+            case Join():
+                sizes[node] = math.inf
+            case _:
+                sizes[node] = sum(sizes[parent] for parent in node.parents)
+    return sizes[last]

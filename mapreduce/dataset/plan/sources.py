@@ -1,0 +1,181 @@
+"""How the sources of a dataset are read, and how large they are."""
+
+import csv
+import glob
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from dynamo.errors import DynamoError
+from dynamo.store import MemoryStore, Store
+from mapreduce.api import JOB_INPUTS, Input, Items, Origin, Result
+from mapreduce.data import formats, inputs
+from mapreduce.data.columnar.tables import ItemTable
+from mapreduce.data.formats import by_ending
+from mapreduce.data.formats.delimited.row_borders import FIELD_CHARACTERS
+from mapreduce.data.inputs import Files, InputSpec, content_sizes
+from mapreduce.data.inputs.numbers import parsed
+from mapreduce.data.locations import RANGE, is_open_file, is_uploaded
+from mapreduce.data.slices import Slice
+from mapreduce.dataset.base.operations import Operation
+from mapreduce.dataset.base.records import (
+    Listed,
+    Pairs,
+    RejectInvalid,
+    UnpackFiles,
+    UnpackStored,
+    Values,
+)
+from mapreduce.dataset.plan.nodes import Source
+from mapreduce.runners.result import RunResult
+
+ITEM_BYTES = 100
+"""What an item is taken to need where only the number of items is known."""
+COMPRESSION = 5
+"""Compressed files are taken to have at least so many times their size."""
+RANGE_TASKS = 32
+RANGE_NUMBERS = 1_000_000
+MOST_TASKS = 10_000
+"""By default a range has `RANGE_TASKS` tasks. If each would have more than `RANGE_NUMBERS` numbers,
+it has more, up to `MOST_TASKS`."""
+
+
+def range_input(count: int, per_task: int | None) -> str:
+    """The input with the numbers below `count`.
+
+    >>> range_input(100, None), range_input(10**9, None), range_input(100, 7)
+    ('range:100:each=4', 'range:1000000000:each=1000000', 'range:100:each=7')
+    """
+    usual = min(-(-count // RANGE_TASKS), RANGE_NUMBERS)
+    return f"{RANGE}{count}:each={per_task or max(1, usual, -(-count // MOST_TASKS))}"
+
+
+def inputs_of(source: Source, input_format: str) -> list[tuple[Input, Operation]]:
+    """The inputs of a source, each with the operation that makes items of its records."""
+    both = (_input(origin, source, input_format) for origin in source.origins)
+    return [(replace(given, _partitions=source.partitions), reader) for given, reader in both]
+
+
+def _input(origin: Origin, source: Source, job_format: str) -> tuple[Input, Operation]:
+    if isinstance(origin, Items) or _is_range(origin):
+        return Input(origin), Listed() if isinstance(origin, Items) else Values()
+    own_format = source.format
+    if isinstance(origin, Result) and own_format is None:
+        is_partitioned = any("/" in name for name in origin.parts)
+        own_format = formats.reading_back(origin.output_format, is_partitioned=is_partitioned)
+    name = own_format or job_format
+    if not isinstance(origin, Result):
+        name = with_header(name)
+    if name.startswith("json") and ":values=" not in name:
+        name += ":values=yes"
+    if name.startswith("parquet") and ":split=" not in name:
+        name += ":split=yes"
+    read_format = formats.reading(name)
+    if name.startswith("pickle"):
+        unpack = UnpackStored if source.runs_with else UnpackFiles
+        return Input(origin, name), unpack(("__main__", *source.modules))
+    if name.startswith(("pairs", "whole", formats.FILES)) or getattr(read_format, "pairs", False):
+        return Input(origin, name), Pairs()
+    if source.rejects_invalid and hasattr(read_format, "invalid") and ":invalid=" not in name:
+        name += ":invalid=bytes"
+    has_tables = hasattr(read_format, "read_tables") and getattr(read_format, "header", True)
+    return Input(origin, name), Values(name if has_tables else "")
+
+
+def conversions_of(given: Input, source: Source) -> tuple[Operation, ...]:
+    """The operations that follow the one that makes the items of an input."""
+    has_invalid = source.rejects_invalid and ":invalid=bytes" in (given.format or "")
+    return (RejectInvalid(),) * has_invalid + source.conversions
+
+
+def with_header(input_format: str) -> str:
+    """The tables of a dataset have a header by default.
+
+    >>> with_header("csv:hive=yes"), with_header("tsv:header=no")
+    ('csv:hive=yes:header=yes', 'tsv:header=no')
+    """
+    is_settled = ":header=" in input_format or ":pairs=yes" in input_format
+    return input_format + ":header=yes" * (
+        input_format.startswith(("csv", "tsv")) and not is_settled
+    )
+
+
+def with_split(given: Input) -> Input:
+    """An input whose large CSV files are split, unless the user has decided. A program that has
+    raised the limit of fields may have ones that are too long for that."""
+    name = given.format or ""
+    if not name.startswith(("csv", "auto")) or ":split=" in name:
+        return given
+    has_long_fields = csv.field_size_limit() > FIELD_CHARACTERS
+    return given if has_long_fields else replace(given, format=f"{name}:split=large")
+
+
+def _is_range(origin: Origin) -> bool:
+    return isinstance(origin, str) and origin.startswith(RANGE)
+
+
+def known_bytes(source: Source) -> float:
+    """The size of a source without a look at any file; infinity if that would be needed."""
+    return sum(map(_known_bytes, source.origins))
+
+
+def _known_bytes(origin: Origin) -> float:
+    if isinstance(origin, Items):
+        return origin.count * ITEM_BYTES
+    return parsed(str(origin))[0] * ITEM_BYTES if _is_range(origin) else math.inf
+
+
+def stored_bytes(
+    source: Source, store: Store | None, job_inputs: Sequence[str], most_bytes: int
+) -> float:
+    """The size of a source, here or for the cluster with that `store`. Infinity if it can't be
+    found, as for a pipe or a missing file. If it seems to have at most `most_bytes`, its compressed
+    files are read to measure their content."""
+    origins = job_inputs if JOB_INPUTS in source.origins else source.origins
+    size_bytes = 0.0 if origins else math.inf
+    for origin in origins:
+        size_bytes += _stored_bytes(origin, source, store, most_bytes - size_bytes)
+    return size_bytes
+
+
+def _stored_bytes(origin: Origin, source: Source, store: Store | None, most_bytes: float) -> float:
+    if (known := _known_bytes(origin)) < math.inf:
+        return known
+    name = _input(origin, source, "auto")[0].format or "auto"
+    if (parts := _files(Input(origin, name, _partitions=source.partitions), store)) is None:
+        return math.inf
+    store = MemoryStore() if store is None else store
+    packed = [part for part in parts if content_sizes.is_compressed(part, name)]
+    packed_bytes = sum(part.size_bytes for part in packed)
+    plain_bytes = sum(part.size_bytes for part in parts) - packed_bytes
+    content_bytes = packed_bytes * COMPRESSION
+    if packed and plain_bytes + content_bytes <= most_bytes:
+        measured = content_sizes.measured(packed, name, store, most_bytes - plain_bytes)
+        content_bytes = max(content_bytes, measured)
+    return plain_bytes + content_bytes
+
+
+def has_tables(given: Input, store: Callable[[], Store | None]) -> bool:
+    """True for Parquet files, and for a result that begins with a table."""
+    name = given.format or ""
+    if name.startswith("pickle") and isinstance(given.path, RunResult):
+        return isinstance(next(given.path._frames(), None), ItemTable)
+    if name.startswith("auto") and (files := _files(given, store())):
+        return all(by_ending.format_of(file.path).startswith("parquet") for file in files)
+    return name.startswith("parquet")
+
+
+def _files(given: Input, store: Store | None) -> list[Slice] | None:
+    """None if they can't be listed."""
+    origin = given.path
+    path = glob.escape(origin.output) if isinstance(origin, Result) else str(origin)
+    if is_open_file(path):
+        return None
+    files: Files = "local" if store is None or is_uploaded(path) else "store"
+    try:
+        spec = InputSpec(path, given.format or "auto", partitions=given._partitions)
+        store = MemoryStore() if store is None else store
+        splits = inputs.plan(files, [spec], store, split_bytes=1 << 40)
+    except DynamoError:
+        return None
+    return [part for split in splits for part in split.slices]

@@ -1,0 +1,37 @@
+"""The option `times` of actions: which Python objects stand for the times of files and tables."""
+
+from dataclasses import replace
+
+from mapreduce.api import Input
+from mapreduce.dataset.base.arguments import check_choice
+from mapreduce.dataset.base.operations import Operation
+from mapreduce.dataset.verbs.batches import MakesTimes
+from mapreduce.runners.result import import_pandas
+
+DEFAULT = "exact"
+
+
+def checked(times: str) -> str:
+    """Raise `JobError` for an unknown value, or one whose library is missing."""
+    check_choice("times", times, (DEFAULT, "pandas"))
+    if times == "pandas":
+        import_pandas()
+    return times
+
+
+def of_input(given: Input, times: str) -> Input:
+    """An input whose format has the option, unless it has its own.
+
+    >>> of_input(Input("a", "parquet"), "pandas").format
+    'parquet:times=pandas'
+    """
+    name = given.format or ""
+    if times == DEFAULT or not name.startswith(("parquet", "auto")) or ":times=" in name:
+        return given
+    return replace(given, format=f"{name}:times={times}")
+
+
+def of_operation(operation: Operation, times: str) -> Operation:
+    if times == "pandas" and isinstance(operation, MakesTimes):
+        return replace(operation, in_pandas=True)
+    return operation

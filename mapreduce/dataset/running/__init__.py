@@ -1,0 +1,1 @@
+"""Runs the job of a dataset, and returns its items."""

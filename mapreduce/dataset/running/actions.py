@@ -1,0 +1,182 @@
+"""Runs the job of a dataset."""
+
+import importlib.util
+import inspect
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from dynamo.store import Store
+from mapreduce.api import JOB_INPUTS, Step
+from mapreduce.data.formats import FILES, by_ending
+from mapreduce.data.locations import KEYS
+from mapreduce.dataset.base import records
+from mapreduce.dataset.base.operations import Operation
+from mapreduce.dataset.plan import compiler, explanation, layout, sizes, sources, time_forms
+from mapreduce.dataset.plan.nodes import Node, Source, in_order
+from mapreduce.dataset.running import results
+from mapreduce.dataset.verbs import writers
+from mapreduce.engine.plan.options import suggestion
+from mapreduce.engine.usercode.current import REJECTED
+from mapreduce.errors import JobError
+from mapreduce.job import Job
+from mapreduce.runners.result import RunResult, report
+
+Options = Mapping[str, Any]
+"""Keyword arguments for `Job` and for `Job.run`, together."""
+Rewrite = Callable[[list[Step]], list[Step]]
+"""Returns the steps to run in place of the compiled ones."""
+
+WITH_TABLES = "\0pickle with tables"
+"""In the place of a format: a temporary output for a dataset, in which tables stay tables."""
+
+_OF_RUN = ("runner", "processes", "cluster", "progress")
+_OF_WRITE = ("file_size", "rejects", "overwrite", "append")
+_OF_STEP = Step.__dataclass_fields__.keys() - {"inputs"}
+_OF_JOB = (
+    inspect.signature(Job).parameters.keys() - _OF_STEP - {"steps", "output_format", "unknown"}
+)
+
+
+def job_of(
+    last: Node,
+    output: str,
+    output_format: str | None,
+    small_sides: sizes.SmallSides,
+    options: Options,
+    rewrite: Rewrite = list,
+    *,
+    makes_files: bool = True,
+) -> results.PipelineJob:
+    """The job that writes the items of `last`. For `makes_files` see `compiler.steps_of`."""
+    options = {"name": "pipeline", "input_format": "auto", **options}
+    files = layout.taken_from(options, output)
+    times = time_forms.checked(options.pop("times", time_forms.DEFAULT))
+    if options.pop("rejects", False):
+        options["outputs"] = {**(options.get("outputs") or {}), REJECTED: "jsonlines:keys=no"}
+    if wrong := sorted(options.keys() - _OF_JOB):
+        meant = suggestion(
+            wrong[0], {*_OF_JOB, *_OF_RUN, *_OF_WRITE, "format", "times"} - {wrong[0]}
+        )
+        raise JobError(
+            f"an action has no option {wrong[0]}{meant}: reducers, cpus and the like belong to an "
+            f"operation, and format to write; its options are {', '.join(sorted(_OF_JOB))}, "
+            f"times, {', '.join(_OF_RUN)}"
+        )
+    is_partitioned = bool(options.get("partition_by"))
+    if output_format is None:
+        output_format = "text" if output.startswith(KEYS) else by_ending.format_for(output)
+        if is_partitioned and output_format == "text":
+            output_format = "parquet"
+    if output_format == FILES and files != layout.Layout():
+        raise JobError(
+            "the format files writes a file for each item: leave out files=N and file_size"
+        )
+    if output_format == WITH_TABLES:  # workers may have pyarrow although this program has not
+        has_arrow = importlib.util.find_spec("pyarrow") is not None
+        writer: Operation = records.PackTables() if has_arrow else records.Pack()
+        written = "pickle"
+    else:
+        writer, written = writers.writer_for(output_format, output, is_partitioned)
+
+    def steps_to(node: Node, end: Operation, makes_files: bool) -> list[Step]:
+        name = options["input_format"]
+        steps = compiler.steps_of(node, end, name, small_sides, times, makes_files=makes_files)
+        return rewrite(steps)
+
+    def for_objects() -> list[Step]:
+        return steps_to(last, records.Pack(), makes_files=False)
+
+    steps = steps_to(*files.applied(last, writer, written), makes_files)
+    has_objects = isinstance(writer, records.Pack)
+    return results.PipelineJob(
+        None if has_objects else for_objects, steps=steps, output_format=written, **options
+    )
+
+
+def compute(
+    last: Node,
+    options: Options,
+    output: str | None = None,
+    output_format: str | None = "pickle",
+) -> RunResult:
+    """Run the job. Without an `output` the result has the items themselves."""
+    job, how = prepared(last, options, output or "", output_format)
+    check_has_inputs(last)
+    if output and output.startswith(KEYS) and how.get("runner") != "cluster":
+        raise JobError(f'the output {output!r} names keys of the store: give runner="cluster"')
+    return job.run(output=output, **how)
+
+
+def persisted(last: Node, options: Options) -> Source:
+    """Run the job, and return the source that reads its items."""
+    job, how = prepared(last, options, "", WITH_TABLES)
+    check_has_inputs(last)
+    job.needs_folder = True
+    result = job.run(**how)
+    report(result)
+    modules: tuple[str, ...] = ()
+    # Other tasks can import all but `__main__`.
+    if how.get("runner") in ("cluster", "spark") or job.modules_by_value:
+        modules = job.own_modules()
+    return Source((), (result,), None, {"runner": "local", **how}, modules, last.depth)
+
+
+def check_has_inputs(last: Node) -> None:
+    if any(JOB_INPUTS in node.origins for node in in_order(last) if isinstance(node, Source)):
+        raise JobError(
+            "Dataset.read() without a path is for job files, whose inputs are on the command "
+            "line: give it a path here"
+        )
+
+
+def prepared(
+    last: Node, options: Options, output: str, output_format: str | None, rewrite: Rewrite = list
+) -> tuple[results.PipelineJob, dict[str, Any]]:
+    """The job, and the arguments with which to run it."""
+    for name, value in options.items() if not output else ():
+        if name in _OF_WRITE or (name == "files" and layout.is_count(value)):
+            raise JobError(f"{name}={value!r} is an option of write: this action has no files")
+    how = run_options(last, options)
+    of_job = {name: value for name, value in options.items() if name not in _OF_RUN}
+    small_sides = _small_sides(last, how)
+    makes_files = bool(output) and not output.startswith(KEYS)
+    job = job_of(last, output, output_format, small_sides, of_job, rewrite, makes_files=makes_files)
+    job.needs_folder = bool(output)
+    return job, how
+
+
+def run_options(last: Node, options: Options) -> dict[str, Any]:
+    """The arguments of `Job.run`. By default a job runs where its persisted inputs were made."""
+    how: dict[str, Any] = {}
+    for node in in_order(last):
+        if isinstance(node, Source):
+            how |= node.runs_with
+    given = {name: options[name] for name in _OF_RUN if options.get(name) is not None}
+    if "cluster" in given:
+        given.setdefault("runner", "cluster")
+    if how and (how.get("runner") == "cluster") != ((how | given).get("runner") == "cluster"):
+        raise JobError(
+            f"the dataset was persisted by the runner {how.get('runner', 'local')}, where the "
+            f"runner {given['runner']} can't read it: use one of them for both"
+        )
+    return how | given
+
+
+def _small_sides(last: Node, how: Options) -> sizes.SmallSides:
+    has_choice = any(join.broadcast is None for join in sizes.joins_of(last))
+    return sizes.by_files(last, _store(how) if has_choice else None)
+
+
+def _store(how: Options) -> Store | None:
+    """Where the files are; None: on this machine."""
+    if how.get("runner") != "cluster":
+        return None
+    from mapreduce.runners.cluster.client import cluster_of  # it brings gevent and zerorpc
+
+    return cluster_of(how.get("cluster")).store
+
+
+def explained(last: Node, options: Options) -> str:
+    """The steps that an action would run. It looks at the names of the files."""
+    job, how = prepared(last, options, "", "pickle")
+    return explanation.explain(job, lambda given: sources.has_tables(given, lambda: _store(how)))

@@ -1,0 +1,117 @@
+"""Conversions between items and the data frames of pandas."""
+
+import contextlib
+import itertools
+import sys
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from mapreduce.api import Pair
+from mapreduce.data import columnar
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows
+from mapreduce.data.formats import tabular
+from mapreduce.data.formats.tabular import as_row, flat
+from mapreduce.dataset.base.category_orders import known_orders
+from mapreduce.dataset.base.operations import Operation
+from mapreduce.dataset.base.records import Unpack, unpacked
+from mapreduce.dataset.base.remembered import Remember
+from mapreduce.errors import JobError
+from mapreduce.runners.result import data_frame, import_pandas
+from mapreduce.terminal import safe_name
+
+CELL_CHARACTERS = 60
+
+
+def rows_of(frame: Any) -> list[dict[str, Any]]:
+    """The rows of a data frame."""
+    if not hasattr(frame, "columns") or not hasattr(frame, "itertuples"):
+        raise JobError(f"from_pandas needs a pandas.DataFrame, not a {type(frame).__name__}")
+    return list(tabular.rows_of(frame))
+
+
+def orders_of(frame: Any) -> tuple[Operation, ...]:
+    """What makes the order of a data frame's ordered categories known to later batches."""
+    return (Remember(text),) if (text := known_orders(frame)) else ()
+
+
+def warn_of_table(items: object) -> None:
+    """To iterate over a table gives its columns, or their names."""
+    if tabular.is_table(items):
+        is_pandas = tabular.is_pandas(items)
+        found = "the names of its columns" if is_pandas else "its columns"
+        remedy = "from_pandas(frame)" if is_pandas else "from_pandas(table.to_pandas())"
+        print(
+            f"warning: the items of a {type(items).__name__} are {found}: for its rows write "
+            f"Dataset.{remedy}",
+            file=sys.stderr,
+        )
+
+
+def frame_of(items: Sequence[Any], columns: Iterable[str] | None) -> Any:
+    """A data frame with a row for each item."""
+    if columns is None:
+        rows = list(map(as_row, items))
+        names = list(dict.fromkeys(name for row in rows for name in row))
+        return data_frame([tuple(map(row.get, names)) for row in rows], names)
+    names = list(columns)
+    return data_frame([_fields(item, names) for item in items], names)
+
+
+def frame_of_parts(parts: Sequence[Iterable[Pair]], columns: Iterable[str] | None) -> Any:
+    """`frame_of` for the records of `PackTables`."""
+    names = None if columns is None else list(columns)
+    tables = [Unpack().of_table(part) for part in parts if isinstance(part, ItemTable)]
+    with contextlib.suppress(NeedsRows):
+        if tables and len(tables) == len(parts):
+            return _frame_of_table(columnar.arrays.concatenate(tables), names)
+    return frame_of(list(unpacked(itertools.chain.from_iterable(parts))), names)
+
+
+def _frame_of_table(table: ItemTable, names: list[str] | None) -> Any:
+    if names is not None and (type(table.layout) is not dict or len(set(names)) < len(names)):
+        raise NeedsRows
+    row = table.row(names or ())
+    if not (series := {name: _series(row[name]) for name in (row if names is None else names)}):
+        raise NeedsRows
+    return import_pandas().DataFrame(series)
+
+
+def _series(column: Any) -> Any:
+    """With the dtype that pandas would give the values. A few of them tell it."""
+    sample = columnar.arrays.telling_values(column)
+    dtype = data_frame([(value,) for value in sample], [""])[""].dtype
+    if dtype == "object":
+        return import_pandas().Series(columnar.arrays.values(column), dtype=object)
+    return column.to_pandas().astype(dtype)
+
+
+def text_of(items: Sequence[Any]) -> str:
+    """The items as a table for people.
+
+    >>> print(text_of([{"id": 7, "name": "ann"}, {"id": 12}]))
+    id  name
+    7   'ann'
+    12  None
+    """
+    rows = list(map(as_row, items))
+    names = list(dict.fromkeys(name for row in rows for name in row))
+    header = [safe_name(str(name)) for name in names]
+    lines = [header, *([_cell(row.get(name)) for name in names] for row in rows)]
+    widths = [max(map(len, column)) for column in zip(*lines)]
+    return "\n".join("  ".join(map(str.ljust, line, widths)).rstrip() for line in lines)
+
+
+def _cell(value: Any) -> str:
+    text = repr(value) if isinstance(value, str) else safe_name(" ".join(str(value).split()))
+    return text if len(text) <= CELL_CHARACTERS else f"{text[: CELL_CHARACTERS - 3]}..."
+
+
+def _fields(item: Any, names: list[str]) -> Sequence[Any]:
+    row = tabular.fields_of(item)
+    if row is not None and (not isinstance(item, tuple) or row.keys() >= set(names)):
+        return [row.get(name) for name in names]
+    fields = flat(item) if len(names) > 2 else item
+    fields = fields if len(names) > 1 and isinstance(fields, tuple | list) else [item]
+    if len(fields) != len(names):
+        raise JobError(f"the item {item!r:.80} has {len(fields)} fields, for the columns {names}")
+    return fields

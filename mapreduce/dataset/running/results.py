@@ -1,0 +1,92 @@
+"""What people get from the job of a dataset: items, where the engine has records."""
+
+import copy
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+
+from mapreduce.api import Given, Step, inputs_in
+from mapreduce.data import formats
+from mapreduce.dataset.plan.chains import Chain
+from mapreduce.dataset.running import frames
+from mapreduce.dataset.verbs.batches import MapTables
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.usercode.shipping import pickling
+from mapreduce.job import Job
+from mapreduce.runners.result import RunResult, import_pandas
+
+
+class PipelineJob(Job):
+    """Its last step makes of the items what the output format takes. A run without an output stores
+    objects whatever that format is, so it needs the steps that `for_objects` returns."""
+
+    needs_folder = True
+    """False if only an action reads the result: neither the user nor another job gets its path."""
+
+    def __init__(self, for_objects: Callable[[], Sequence[Step]] | None, **options: Any) -> None:
+        super().__init__(**options)
+        self._for_objects = for_objects
+
+    def run(self, *inputs: Given, output: str | Path | None = None, **how: Any) -> RunResult:
+        job = self._of_objects() if output is None else self
+        return ItemsResult(Job.run(job, *inputs, output=output, **how))
+
+    def pickled(
+        self, *inputs: Given, output: str, as_objects: bool, same_machine: bool = False
+    ) -> tuple[JobSpec, bytes]:
+        job = self._of_objects() if as_objects else self
+        spec, data = Job.pickled(
+            job, *inputs, output=output, as_objects=as_objects, same_machine=same_machine
+        )
+        if same_machine and _can_do_without_pandas(job.steps):
+            libraries = tuple(one for one in spec.code.libraries if not one.startswith("pandas"))
+            spec = replace(spec, code=replace(spec.code, libraries=libraries))
+        return replace(spec, accepts_inline_output=not self.needs_folder), data
+
+    def own_modules(self) -> tuple[str, ...]:
+        """The program's modules of which the items may have classes, if these travel by value."""
+        return pickling.own_modules_in(self._of_objects()._pickle((), {}, imports_all=False)[1])
+
+    def _of_objects(self) -> "PipelineJob":
+        if self._for_objects is None:
+            return self
+        job = copy.copy(self)
+        job.steps, job._for_objects = tuple(self._for_objects()), None
+        return job
+
+
+def _can_do_without_pandas(steps: Sequence[Step]) -> bool:
+    """True for a program's first action, if no function gets rows or DataFrames. The template would
+    take longer to import pandas than most work on tables takes. If tasks need it after all, they
+    import it side by side, and the template does so for the next action."""
+    from mapreduce.executor.templates import stock  # other runners don't need it
+
+    chains = [one for step in steps for one in (step.mapper, step.reducer)]
+    chains += (given.mapper for step in steps for given in inputs_in(step.inputs))
+    operations = (one for chain in chains if isinstance(chain, Chain) for one in chain.operations)
+    return stock.is_empty() and all(
+        one.batch_format == "arrow"
+        if isinstance(one, MapTables)
+        else one.keeps_tables or not one.may_change
+        for one in operations
+    )
+
+
+class ItemsResult(RunResult):
+    """A result whose rows come without their positions in the files."""
+
+    def __init__(self, result: RunResult) -> None:
+        vars(self).update(vars(result))
+        self._result = result
+        """A temporary output lives as long as this."""
+
+    def __iter__(self) -> Iterator[Any]:
+        has_keys = getattr(formats.writing(self.output_format), "keys", True)
+        return iter(self._result) if has_keys else (row for _, row in self._result)
+
+    def to_pandas(self) -> Any:
+        """The items as the rows of a pandas.DataFrame."""
+        import_pandas()
+        return frames.frame_of(list(self), None)

@@ -1,0 +1,183 @@
+"""`take`: jobs compute more and more of the beginning of a dataset, until they have enough.
+
+They have the steps of `collect`, with limits. A task that a limit has stopped ends its output with
+a *gap*, and a task that reads a gap passes it on. So the items before the first gap of the result
+are those of `collect`, and the gap names the limit to raise.
+"""
+
+import itertools
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, NamedTuple
+
+from mapreduce.api import Context, Input, Pair, Step, inputs_in
+from mapreduce.dataset.base import records
+from mapreduce.dataset.base.operations import Items, Operation
+from mapreduce.dataset.plan import sources
+from mapreduce.dataset.plan.chains import Chain
+from mapreduce.dataset.plan.nodes import Node
+from mapreduce.dataset.running import actions
+from mapreduce.errors import NotUploaded
+from mapreduce.runners.result import RunResult, as_one_action, report
+
+FIRST_BYTES = 4 << 20
+MORE = 8
+"""The factor by which a limit is raised."""
+GAP = b"\0mapreduce gap"
+"""The key of a gap. Its value is the name of one of the `Limits`."""
+
+
+class Limits(NamedTuple):
+    splits: int
+    """The most map tasks of a step."""
+    first_bytes: int
+    """So much of a step's local inputs is uploaded to a cluster."""
+    surplus: int
+    """A task writes so many times the items that later steps need if they drop none."""
+
+
+@as_one_action()
+def taken(last: Node, count: int, options: actions.Options) -> list[Any]:
+    """The first `count` items."""
+    actions.check_has_inputs(last)
+    limits = Limits(splits=1, first_bytes=FIRST_BYTES, surplus=1)
+    while True:
+        result = _run(last, count, limits, options)
+        pairs = records.packed(itertools.islice(result, count))
+        try:
+            items = list(records.unpacked(_up_to_gap(pairs)))
+        except _Gap as gap:
+            limits = limits._replace(**{gap.limit: getattr(limits, gap.limit) * MORE})
+        else:
+            report(result)
+            return items
+
+
+def _run(last: Node, count: int, limits: Limits, options: actions.Options) -> RunResult:
+    job, how = actions.prepared(
+        last, options, "", "pickle", lambda steps: _limited(steps, count, limits)
+    )
+    if how.get("runner") != "cluster":
+        return job.run(**how)
+    from mapreduce.runners.cluster.client import cluster_of  # it brings gevent and zerorpc
+
+    cluster = cluster_of(how.get("cluster"))
+    return cluster.run(job, progress=how.get("progress"), first_bytes=limits.first_bytes)
+
+
+# The steps ---------------------------------------------------------------------------------------
+
+
+def _limited(steps: Sequence[Step], count: int, limits: Limits) -> list[Step]:
+    """The steps, with limits on those of whose output only a beginning is needed."""
+    needed = _needed_items(steps, count, limits.splits)
+    limited: dict[int, Step] = {}
+    steps = [step for step in steps if id(step) in needed]
+    for step in steps:
+        if (items := needed[id(step)]) < math.inf:
+            surplus = 1 if step is steps[-1] else limits.surplus
+            limited[id(step)] = _with_limits(step, int(items) * surplus, limits.splits, limited)
+    return [limited.get(id(step), step) for step in steps]
+
+
+def _needed_items(steps: Sequence[Step], count: int, splits: int) -> Mapping[int, float]:
+    """By the `id` of each step that has to run, how many of its items are needed if no later step
+    drops any. A shuffle and the small side of a join need all: infinity."""
+    needed: dict[int, float] = {id(steps[-1]): count}
+    for step in (step for step in reversed(steps) if id(step) in needed):
+        for side in step.broadcast:
+            needed[id(side)] = math.inf
+        own = needed[id(step)] if step.reducer is None else math.inf
+        for given in inputs_in(step.inputs) if own == math.inf else _first_inputs(step, splits):
+            if isinstance(given.path, Step):
+                operations = _chain(given.mapper or step.mapper).operations
+                ahead = sum(one.reads_ahead for one in operations)
+                needed[id(given.path)] = max(needed.get(id(given.path), 0), own + ahead)
+    return needed
+
+
+def _first_inputs(step: Step, splits: int) -> list[Input]:
+    """The inputs of a step, with a gap in the place of each step that comes after the first
+    `splits` inputs. So the later parts of a union don't run before they are needed."""
+    gap = Input(sources.range_input(1, None), mapper=Chain("map_all", [_Postponed()]))
+    return [
+        gap if place >= splits and isinstance(given.path, Step) else given
+        for place, given in enumerate(inputs_in(step.inputs))
+    ]
+
+
+def _with_limits(step: Step, items: int, splits: int, earlier: Mapping[int, Step]) -> Step:
+    """`earlier` has the steps that replace others, by the `id` of these."""
+    if step.reducer is not None:
+        reducer = _chain(step.reducer)
+        return replace(step, reducer=reducer.between([], [_Limit(items)]))
+
+    def mapper_for(given: Input) -> Chain:
+        first = [_StopAtGap()] if id(given.path) in earlier else []
+        return _chain(given.mapper or step.mapper).between(first, [_Limit(items, splits)])
+
+    inputs = [
+        replace(given, path=earlier.get(id(given.path), given.path), mapper=mapper_for(given))
+        for given in _first_inputs(step, splits)
+    ]
+    return replace(step, inputs=inputs, max_splits=splits)
+
+
+def _chain(code: object) -> Chain:
+    assert isinstance(code, Chain)  # a dataset has no other mappers and reducers
+    return code
+
+
+# In the tasks ------------------------------------------------------------------------------------
+
+
+class _Gap(Exception):
+    """It passes through all operations of a chain, so none takes the gap for the end of its input
+    and makes a last, smaller batch."""
+
+    def __init__(self, limit: str) -> None:
+        self.limit = limit
+
+
+def _up_to_gap(pairs: Iterator[Pair]) -> Iterator[Pair]:
+    for pair in pairs:
+        if type(pair[0]) is bytes and pair[0] == GAP:
+            raise _Gap(pair[1])
+        yield pair
+
+
+class _Postponed(Operation):
+    def apply(self, items: Items, context: Context) -> Items:
+        return _up_to_gap(iter([(GAP, "splits")]))
+
+
+class _StopAtGap(Operation):
+    def apply(self, items: Items, context: Context) -> Items:
+        return _up_to_gap(items)
+
+
+@dataclass(frozen=True)
+class _Limit(Operation):
+    """The first records, and a gap unless they are followed by those of the next task."""
+
+    count: int
+    splits: int = 0
+    """The `max_splits` of the step. More input may follow the last of so many map tasks."""
+    stops_early = True
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        left = self.count
+        try:
+            for record in itertools.islice(items, self.count):
+                left -= 1
+                yield record
+        except _Gap as gap:
+            yield GAP, gap.limit
+        except NotUploaded:
+            yield GAP, "first_bytes"
+        else:
+            if not left:
+                yield GAP, "surplus"
+            elif context.task.startswith(f"map-{self.splits - 1:05}."):
+                yield GAP, "splits"

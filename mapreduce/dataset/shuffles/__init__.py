@@ -1,0 +1,1 @@
+"""Operations that work together across tasks: aggregates, joins and positions."""

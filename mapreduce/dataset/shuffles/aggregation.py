@@ -1,0 +1,253 @@
+"""`aggregate`: several named results for each key, in one shuffle.
+
+Map tasks fold blocks of items into partial results, which reduce tasks fold in the same way. All
+folds are exact, so no result depends on where blocks and tasks begin.
+"""
+
+import contextlib
+import functools
+import itertools
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+import mapreduce.values.aggregates as aggregates
+from mapreduce.api import Context, Pair
+from mapreduce.api.known_types import KnownTypes
+from mapreduce.data import columnar
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows
+from mapreduce.data.formats import tabular
+from mapreduce.data.formats.contract import shown
+from mapreduce.data.formats.wanted import Wanted
+from mapreduce.dataset.base import remembered
+from mapreduce.dataset.base.arguments import check_choice
+from mapreduce.dataset.base.fields import Field, function_of, key_columns, names_in
+from mapreduce.dataset.base.operations import Function, Items, Operation, check_function, fail
+from mapreduce.dataset.shuffles import spread
+from mapreduce.dataset.verbs.batches import lists
+from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
+from mapreduce.errors import JobError
+from mapreduce.values.canonical import CANONICAL, canonical
+from mapreduce.values.snapshots import IMMUTABLE, snapshot
+
+BLOCK_ITEMS = 8192
+
+TALLY_ROWS = 16
+"""So many partial results with a `Tally` are in memory at a time."""
+
+Asked = str | tuple[Function | str, str] | tuple[Function | str, str, float]
+"""The name of a fold over the items themselves, or a field or function and that name. After
+"quantile" comes a share from 0 to 1."""
+Key = Function | str | Sequence[str] | None
+
+
+class _Fold(NamedTuple):
+    partial: Callable[[Sequence[Any]], Any]
+    """Of values, or of partial results; at least one."""
+    final: Callable[[Sequence[Any]], Any]
+
+
+def _total(of_any: Callable[[Iterable[Any]], Any], values: Sequence[Any]) -> Any:
+    """Python's own sum of integers is exact, and many times as fast as `of_any`."""
+    return sum(values) if _are_integers(map(type, values)) else of_any(values)
+
+
+_are_integers = frozenset([int, bool]).issuperset
+_FOLDS = {
+    "count": _Fold(sum, sum),
+    "sum": _Fold(
+        functools.partial(_total, aggregates.partial_total),
+        functools.partial(_total, aggregates.exact_total),
+    ),
+    "mean": _Fold(aggregates.partial_mean, aggregates.mean),
+    "min": _Fold(aggregates.minimum, aggregates.minimum),
+    "max": _Fold(aggregates.maximum, aggregates.maximum),
+    "std": _Fold(spread.partial_moments, spread.std),
+    "count_distinct": _Fold(spread.partial_tally, spread.count_distinct),
+    "median": _Fold(spread.partial_tally, functools.partial(spread.quantile, 0.5)),
+}
+_QUANTILE = "quantile"
+_IN_TABLES = frozenset(["count", "sum", "mean", "min", "max"])
+"""Those of `columnar.folds`."""
+
+
+def _fold(name: str) -> _Fold:
+    """The name of a quantile is followed by its share, as in "quantile 0.9"."""
+    if name in _FOLDS:
+        return _FOLDS[name]
+    share = float(name.removeprefix(_QUANTILE))
+    return _Fold(spread.partial_tally, functools.partial(spread.quantile, share))
+
+
+class _Column(NamedTuple):
+    name: str
+    of: Function | None
+    """None: the item itself."""
+    fold: str
+
+    def value(self, item: Any) -> Any:
+        value = item if self.of is None else self.of(item)
+        if self.fold == "count":
+            is_missing = value is None if type(value) in IMMUTABLE else tabular.is_missing(value)
+            return int(self.of is None or not is_missing)
+        if self.fold in ("sum", "mean") and isinstance(value, str | bytes | dict | list | tuple):
+            raise JobError(
+                f"{self.fold} needs numbers, not {shown(value)}: name a field, and convert the "
+                'texts of a CSV file, as in lambda row: float(row["price"])'
+            )
+        return value if type(value) in IMMUTABLE else snapshot(value)
+
+
+def operations_for(key: Key, results: Mapping[str, Asked]) -> tuple[Operation, Operation]:
+    """What runs before and after the shuffle. Raises `JobError` for bad arguments."""
+    if key is None or callable(key):
+        keys = {} if key is None else {"key": key}
+    else:
+        keys = {name: Field(name) for name in ([key] if isinstance(key, str) else key)}
+    if not results:
+        raise JobError('aggregate needs results, as in aggregate("user", total=("price", "sum"))')
+    if both := sorted(keys.keys() & results.keys()):
+        raise JobError(f"{both[0]!r} names the key already: give the result another name")
+    columns = tuple(_column(name, wanted) for name, wanted in results.items())
+    for function in (*keys.values(), *(one.of for one in columns if one.of is not None)):
+        check_function("aggregate", function)
+    folds = tuple((one.name, one.fold) for one in columns)
+    return PartialRows(tuple(keys.values()), columns), FinalRows(tuple(keys), folds)
+
+
+def _column(name: str, wanted: Asked) -> _Column:
+    match wanted:
+        case str(fold) if fold != _QUANTILE:
+            of = None
+        case (of, "quantile", int() | float() as share) if 0 <= share <= 1:
+            return _Column(name, function_of(of), f"{_QUANTILE} {float(share)}")
+        case (_, "quantile", *_):
+            raise JobError(
+                f'a quantile needs a share from 0 to 1: {name}=("price", "quantile", 0.9)'
+            )
+        case (of, fold):
+            pass
+        case _:
+            raise JobError(f'{name}={shown(wanted)} is not a result: write {name}=("price", "sum")')
+    check_choice(f"the second part of {name}", fold, (*_FOLDS, _QUANTILE))
+    return _Column(name, function_of(of), fold)
+
+
+@dataclass(frozen=True)
+class PartialRows(Operation):
+    """For each block of items, pairs of a key and its partial results."""
+
+    keys: tuple[Function, ...]
+    columns: tuple[_Column, ...]
+    folds_tables = True
+
+    @property
+    def label(self) -> str:
+        return f"aggregate({', '.join(one.name for one in self.columns)})"
+
+    @property
+    def may_change(self) -> bool:
+        functions = (*self.keys, *(one.of for one in self.columns))
+        return any(one is not None and type(one) is not Field for one in functions)
+
+    def wanted(self, following: Wanted | None) -> Wanted | None:
+        if self.may_change or any(one.of is None and one.fold != "count" for one in self.columns):
+            return None
+        keys, results = self._fields()
+        names = dict.fromkeys([*keys, *(field for field, _ in results if field is not None)])
+        return Wanted(tuple(names))
+
+    @property
+    def keeps_tables(self) -> bool:
+        return bool(self.wanted(None)) and all(one.fold in _IN_TABLES for one in self.columns)
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        keys, results = self._fields()
+        row = table.row(field for field, _ in results if field is not None)
+        groups = columnar.groups.Groups(table.with_layout(key_columns(table, keys)))
+        partials = []
+        for field, fold in results:
+            with _about_column(field):
+                column = None if field is None else row[field]
+                partials.append(columnar.folds.FOLDS[fold].partial(column, groups))
+        return ItemTable.of((groups.keys.layout, tuple(partials)), groups.count)
+
+    def _fields(self) -> tuple[list[str], list[tuple[str | None, str]]]:
+        """The fields of the key, and the field and fold of each result."""
+        keys = [name for key in self.keys for name in names_in(key)]
+        return keys, [(next(iter(names_in(one.of)), None), one.fold) for one in self.columns]
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        folds = [_fold(one.fold).partial for one in self.columns]
+        for block in lists(self._keyed(items, context), BLOCK_ITEMS):
+            groups: dict[Any, tuple[Any, list[Any]]] = {}
+            for key, values in block:
+                same = key if CANONICAL.issuperset(map(type, key)) else canonical(key)
+                groups.setdefault(same, (key, []))[1].append(values)
+            for key, rows in groups.values():
+                yield key, _folded(folds, rows)
+
+    def _keyed(self, items: Items, context: Context) -> Iterator[Pair]:
+        for item in items:
+            key, values = [], []
+            try:
+                for function in self.keys:
+                    key.append(function(item))
+                for column in self.columns:
+                    function = column.of or column.value
+                    values.append(column.value(item))
+            except Exception as error:
+                fail(function, error, item, context)
+            yield tuple(key), values
+
+
+@dataclass(frozen=True)
+class FinalRows(Operation):
+    key_names: tuple[str, ...]
+    folds: tuple[tuple[str, str], ...]
+    """The name of each result, and that of its fold."""
+
+    @property
+    def label(self) -> str:
+        return ", ".join(fold for _, fold in self.folds)
+
+    def apply(self, items: Items, context: Context) -> Items:
+        folds = [_fold(fold) for _, fold in self.folds]
+        partials = [fold.partial for fold in folds]
+        size = TALLY_ROWS if spread.partial_tally in partials else BLOCK_ITEMS
+        for key, rows in items:
+            so_far: list[Any] = []
+            for block in lists(rows, size):
+                so_far = [_folded(partials, itertools.chain(so_far, block))]
+            row = dict(zip(self.key_names, key))
+            for (name, _), fold, partial in zip(self.folds, folds, so_far[0]):
+                row[name] = fold.final([partial])
+            yield row
+
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        chosen = (name for name, fold in self.folds if fold in ("min", "max"))
+        return remembered.after_sums(types, (*self.key_names, *chosen))
+
+    @property
+    def keeps_tables(self) -> bool:
+        return all(fold in _IN_TABLES for _, fold in self.folds)
+
+    def of_table(self, keys: KeyRange) -> ItemTable:
+        pairs, groups = keys.grouped()
+        row = dict(zip(self.key_names, groups.keys.layout))
+        for (name, fold), partials in zip(self.folds, pairs.values.layout):
+            with _about_column(name):
+                row[name] = columnar.folds.FOLDS[fold].final(partials, groups)
+        return ItemTable.of(row, groups.count)
+
+
+def _folded(folds: Sequence[Callable[[Any], Any]], rows: Iterable[Any]) -> tuple[Any, ...]:
+    return tuple([fold(column) for fold, column in zip(folds, zip(*rows))])
+
+
+@contextlib.contextmanager
+def _about_column(name: str | None) -> Iterator[None]:
+    try:
+        yield
+    except NeedsRows as reason:
+        raise NeedsRows(f"the column {name!r} {reason}") from None

@@ -1,0 +1,291 @@
+"""Two ways to join pairs: through the shuffle, or by looking keys up in a small side that every
+task gets."""
+
+import functools
+import itertools
+import pickle
+import tempfile
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import IO, Any, Literal
+
+from mapreduce.api import Context, Pair
+from mapreduce.api.known_types import KnownTypes
+from mapreduce.data import columnar
+from mapreduce.data.batching import Batcher, batches
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows, Same
+from mapreduce.dataset.base.operations import FOLD_SHARE, ExpectPairs, Items, Operation, not_a_pair
+from mapreduce.dataset.shuffles import key_kinds
+from mapreduce.dataset.shuffles.table_joins import RangeJoin
+from mapreduce.engine.shuffle.tables.key_ranges import portion_bytes
+from mapreduce.errors import is_pair
+from mapreduce.values.canonical import CANONICAL, ORDERED, canonical, has_nan
+from mapreduce.values.snapshots import IMMUTABLE, snapshot
+
+How = Literal["inner", "left", "outer"]
+Derived = Literal["right", "semi", "anti"]
+"""Joins that are made of the others."""
+
+BLOCK_VALUES = 1024
+"""So many values of each side of a key are in memory at a time; fewer if they are large."""
+BROADCAST_BYTES = 32 << 20
+"""Of a small side, so many pickled bytes stay in memory."""
+_MISSING = (None,)
+
+
+@dataclass(frozen=True)
+class _Unmatched:
+    """Stands in the shuffle for a key with NaN, which equals no key of the other side."""
+
+    is_left: bool
+    pickled: bytes
+
+
+@dataclass(frozen=True)
+class Tag(Operation):
+    """Marks each value with its side, for `MergeJoin`."""
+
+    is_left: bool
+    keeps_tables = True
+
+    @property
+    def label(self) -> str:
+        return "join(left)" if self.is_left else "join(right)"
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        is_left = self.is_left
+        for item in items:
+            match item:
+                case key, value:
+                    if type(key) not in ORDERED and has_nan(key):
+                        key = _Unmatched(is_left, pickle.dumps(key))
+                    yield key, (is_left, value)
+                case _:
+                    raise not_a_pair("join", item)
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        key, value = table.pair()
+        return table.with_layout((key, (Same(self.is_left), value)))
+
+
+@dataclass(frozen=True)
+class MergeJoin(Operation):
+    """Joins groups in which all values of the right side come first. These are kept, on the disk
+    if they are many, and those of the left side stream past them."""
+
+    how: How
+    may_grow = shares = True
+    keeps_tables = True
+
+    @property
+    def label(self) -> str:
+        return f"{self.how} join"
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        spilled, batcher = _SpilledBlocks(context), Batcher()
+        unmatched: tuple[list[Any], list[Any]] = [], []  # the first right and left keys
+        has_match = False
+        for given, values in items:
+            key = pickle.loads(given.pickled) if type(given) is _Unmatched else given
+            rights: list[Any] = []
+            for is_left, value in values:
+                if is_left:
+                    break
+                if not rights:
+                    batcher.clear()
+                elif len(rights) == BLOCK_VALUES or batcher.is_filled_by(rights[-1]):
+                    spilled.add(rights)
+                    rights = []
+                    batcher.clear()
+                rights.append(value)
+            if is_left and rights:
+                has_match = True
+            elif len(unmatched[is_left]) < key_kinds.SAMPLE_KEYS:
+                unmatched[is_left].append(key)
+            if not is_left:
+                if self.how == "outer":
+                    yield from _product(key, _MISSING, itertools.chain(spilled, [rights]))
+            elif spilled.count:
+                lefts = itertools.chain([value], (left for _, left in values))
+                for block in batches(lefts, BLOCK_VALUES):
+                    yield from _product(key, block, itertools.chain(spilled, [rights]))
+            elif rights or self.how != "inner":
+                matches = rights or _MISSING
+                for right in matches:
+                    yield key, (value, right)
+                for _, left in values:
+                    for right in matches:
+                        yield key, (left, right)
+            spilled.count = 0
+        if not has_match:
+            key_kinds.compare(*unmatched, context)
+
+    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+        join = RangeJoin(self.how, BLOCK_VALUES, tables.context)
+        return tables.flat_map(join, self.of_rows(tables))
+
+
+def _product(key: Any, lefts: Iterable[Any], blocks: Iterable[list[Any]]) -> Iterator[Pair]:
+    for rights in blocks:
+        yield from zip(itertools.repeat(key), itertools.product(lefts, rights))
+
+
+class _SpilledBlocks:
+    """Lists of values in a temporary file, to be read several times. Set `count` to 0 to clear."""
+
+    def __init__(self, context: Context) -> None:
+        self.count = 0
+        self._context = context
+        self._file: IO[bytes] | None = None
+
+    def add(self, block: list[Any]) -> None:
+        if self._file is None:
+            file = tempfile.TemporaryFile(dir=self._context.scratch)  # noqa: SIM115
+            self._file = self._context.ending.enter_context(file)
+        if not self.count:
+            self._file.seek(0)
+        pickle.dump(block, self._file, protocol=5)
+        self.count += 1
+
+    def __iter__(self) -> Iterator[list[Any]]:
+        if self._file is not None:
+            self._file.seek(0)
+            for _ in range(self.count):
+                yield pickle.load(self._file)
+
+
+@dataclass(frozen=True)
+class UsesSmallSide(Operation):
+    """An operation that looks into its step's broadcast number `index`."""
+
+    index: int = field(default=0, kw_only=True)
+
+
+@dataclass(frozen=True)
+class LookupJoin(UsesSmallSide):
+    """Joins pairs with the small side. If the user has not chosen it, it `may_spill`: functions can
+    have made it far larger than its sources."""
+
+    how: How
+    small_is_left: bool
+    may_spill: bool = False
+    may_grow = shares = True
+    keeps_tables = True
+
+    @property
+    def mixes_files(self) -> bool:
+        return True
+
+    @property
+    def label(self) -> str:
+        return f"{self.how} join(broadcast)"
+
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        column_types = self._small_side(context).column_types
+        return KnownTypes(types, column_types)
+
+    def _small_side(self, context: Context) -> Any:
+        if self.may_spill and context.find_broadcast is not None:
+            return context.find_broadcast(self.index, BROADCAST_BYTES)
+        return context.broadcast(self.index)
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        small = self._small_side(context)
+        find, small_is_left = small.get, self.small_is_left
+        missing = () if self.how == "inner" else _MISSING
+        for item in key_kinds.watched(items, small, context):
+            match item:
+                case key, value:
+                    for other in find(key if type(key) in CANONICAL else canonical(key), missing):
+                        if type(other) not in IMMUTABLE:  # later tasks get the same objects
+                            other = snapshot(other)
+                        yield key, (other, value) if small_is_left else (value, other)
+                case _:
+                    raise not_a_pair("join", item)
+
+    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+        small = self._small_side(tables.context)
+        pairs: ItemTable | None = getattr(small, "pairs", None)
+        if pairs is None:
+            return tables.flat_map(functools.partial(self._with_rows, small), self.of_rows(tables))
+        budget_bytes = portion_bytes(tables.context.memory_bytes)
+
+        def join(table: ItemTable) -> Iterator[ItemTable]:
+            matches = columnar.joins.look_up(table, pairs, self.how, budget_bytes)
+            return map(Swap().of_table, matches) if self.small_is_left else matches
+
+        # Each call groups the keys of the small side too, so it should get at least as many.
+        return tables.gather(FOLD_SHARE, pairs.size).flat_map(join, self.of_rows(tables))
+
+    def _with_rows(self, small: Any, table: ItemTable) -> list[ItemTable]:
+        """A small side of rows will do where all pairs find the same: if it is empty, or if they
+        have one key, as for the names of fields in `row_joins`."""
+        key, value = table.pair()
+        if small and type(key) is not Same:
+            raise NeedsRows("the small side of a join has rows, or is too large for a table")
+        found = small.get(key.value, ()) if small else () if self.how == "inner" else _MISSING
+        return [table.with_layout((key, (value, Same(other)))) for other in found]
+
+
+class SmallSide(ExpectPairs):
+    """The pairs that can match."""
+
+    keeps_tables = True
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        for item in items:
+            if not is_pair(item):
+                raise not_a_pair(self.call, item)
+            if not has_nan(item[0]):
+                yield item
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        return table.with_layout(table.pair())  # no key in a table is NaN
+
+
+class Swap(Operation):
+    """Makes a right join of the left join of the other side."""
+
+    keeps_tables = True
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        return ((key, (left, right)) for key, (right, left) in items)
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        key, (right, left) = table.pair()
+        return table.with_layout((key, (left, right)))
+
+
+class MarkKeys(Operation):
+    """Pairs of each key and True, for `WithMatch`."""
+
+    keeps_tables = folds_tables = True
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        for item in items:
+            match item:
+                case key, _:
+                    if not has_nan(key):
+                        yield key, True
+                case _:
+                    raise not_a_pair("join", item)
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        return columnar.groups.first_pairs(table.with_layout((table.keys.layout, Same(True))))
+
+
+@dataclass(frozen=True)
+class WithMatch(Operation):
+    """Of a left join with marked keys, the left pairs that have a match, or those that don't."""
+
+    has_match: bool
+    keeps_tables = True
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        return ((key, value) for key, (value, mark) in items if bool(mark) is self.has_match)
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        key, (value, mark) = table.pair()
+        is_kept = columnar.joins.presence(mark, table.size, self.has_match)
+        return table.with_layout((key, value)).filter(is_kept)

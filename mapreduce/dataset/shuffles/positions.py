@@ -1,0 +1,155 @@
+"""Operations that need the position of each item in the whole dataset: `zip_with_index`,
+`repartition`, and files of a size.
+
+No task knows how many items the others have. So there are three steps:
+
+    Number     stores the items, each with its *run*, the task that computed it, and its index there
+    Measure    counts the items of each run; that is small, and is broadcast
+    a `Place`  reads the stored items again, and adds the sizes of the runs before
+"""
+
+import itertools
+import operator
+from abc import abstractmethod
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from mapreduce.api import Context, Pair
+from mapreduce.data import formats
+from mapreduce.data.formats import typed_output
+from mapreduce.data.formats.contract import blocks_for
+from mapreduce.dataset.base.operations import Items, Operation, label_of
+from mapreduce.dataset.shuffles.joins import UsesSmallSide
+from mapreduce.engine.shuffle.columns import Files
+from mapreduce.errors import JobError
+
+FILES_LIMIT = 10_000
+
+
+class Number(Operation):
+    """Records ((run, index), item)."""
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        return zip(zip(itertools.repeat(context.split), itertools.count()), items)
+
+
+@dataclass(frozen=True)
+class Measure(Operation):
+    """Records (run, (items, bytes)). The bytes are those that `writer` and `output_format` make of
+    the items; 0 without a writer."""
+
+    writer: Operation | None = None
+    output_format: str = ""
+
+    @property
+    def label(self) -> str:
+        return "count" if self.writer is None else "measure"
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        for run, records in itertools.groupby(items, lambda record: record[0][0]):
+            yield run, self._size(map(operator.itemgetter(1), records), context)
+
+    def _size(self, items: Items, context: Context) -> tuple[int, int]:
+        if self.writer is None:
+            return sum(1 for _ in items), 0
+        make = typed_output.encoder_factory(self.output_format, context.input_types)
+        encoder = make() if make else formats.writing(self.output_format).encoder(False)
+        pairs, count, size_bytes = self.writer.apply(items, context), 0, 0
+        for block in blocks_for(encoder, pairs):
+            count += len(block)
+            size_bytes += len(encoder.add(block))
+        return count, size_bytes + len(encoder.finish())
+
+
+class _Run(NamedTuple):
+    """The items of one task, and those before them."""
+
+    start: int
+    count: int  # type: ignore[assignment]  # the method of tuples is not needed
+    start_bytes: int
+    size_bytes: int
+
+
+class Place(UsesSmallSide):
+    """Begins the third step."""
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        runs, start, start_bytes = {}, 0, 0
+        for name, sizes in context.broadcast(self.index).items():
+            count, size_bytes = map(sum, zip(*sizes))
+            runs[name] = _Run(start, count, start_bytes, size_bytes)
+            start, start_bytes = start + count, start_bytes + size_bytes
+        placed = ((runs[name], index, item) for (name, index), item in items)
+        return self.pairs(placed, _Run(0, start, 0, start_bytes), context)
+
+    @abstractmethod
+    def pairs(
+        self, placed: Iterator[tuple[_Run, int, Any]], whole: _Run, context: Context
+    ) -> Iterator[Pair]:
+        """The results for items that come with their run and their index in it."""
+
+
+class WithIndex(Place):
+    @property
+    def label(self) -> str:
+        return "zip_with_index()"
+
+    def pairs(
+        self, placed: Iterator[tuple[_Run, int, Any]], whole: _Run, context: Context
+    ) -> Iterator[Pair]:
+        return ((item, run.start + index) for run, index, item in placed)
+
+
+class ToParts(Place):
+    """Pairs of the key (reducer,) and an item. Each reducer gets equally many neighbours."""
+
+    @property
+    def label(self) -> str:
+        return "repartition()"
+
+    def pairs(
+        self, placed: Iterator[tuple[_Run, int, Any]], whole: _Run, context: Context
+    ) -> Iterator[Pair]:
+        for run, index, item in placed:
+            yield ((run.start + index) * context.reducers // whole.count,), item
+
+
+@dataclass(frozen=True)
+class ToFiles(Place):
+    """Pairs of the key (reducer, file) and an item. The files are as few as `file_bytes` allows,
+    and equally large if the items of a run are."""
+
+    file_bytes: int
+
+    @property
+    def label(self) -> str:
+        return label_of("file_size", self.file_bytes)
+
+    def pairs(
+        self, placed: Iterator[tuple[_Run, int, Any]], whole: _Run, context: Context
+    ) -> Iterator[Pair]:
+        files = -(-whole.size_bytes // self.file_bytes)
+        if files > FILES_LIMIT:
+            raise JobError(
+                f"{whole.size_bytes:,} bytes in files of {self.file_bytes:,} are {files:,} files, "
+                f"and {FILES_LIMIT:,} is the most: choose a larger file_size"
+            )
+        for run, index, item in placed:
+            position = run.start_bytes + index * run.size_bytes // run.count
+            file = position * files // whole.size_bytes
+            yield (file * context.reducers // files, file), item
+
+
+def reducer_of(key: tuple[int, ...]) -> int:
+    return key[0]
+
+
+@dataclass(frozen=True)
+class EachFile(Operation):
+    """Passes the values of each group through `writer`, for a file of their own."""
+
+    writer: Operation
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        return Files(self.writer.apply(values, context) for _, values in items)

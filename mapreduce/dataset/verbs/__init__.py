@@ -1,0 +1,1 @@
+"""The operations that a task runs on its own items."""

@@ -1,0 +1,219 @@
+"""`map_batches`: the user's function gets many items at a time, as a list or as a table."""
+
+import functools
+import itertools
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+from mapreduce.api import Context
+from mapreduce.api.known_types import KnownTypes
+from mapreduce.data import batching, columnar
+from mapreduce.data.columnar.stream import Part, TableStream
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows
+from mapreduce.data.formats import by_ending, tabular
+from mapreduce.dataset.base import remembered
+from mapreduce.dataset.base.batch_formats import CONVERSIONS
+from mapreduce.dataset.base.operations import MOST_LINES, Call, Items, Operation, fail, watched
+from mapreduce.engine.shuffle.columns import Results
+
+DEFAULT_SIZE = 1024
+
+
+def limits(size: int | None) -> tuple[int, int]:
+    """The most items and bytes of a batch. A `size` that the user has chosen is the only limit."""
+    return (DEFAULT_SIZE, batching.BATCH_BYTES) if size is None else (size, 0)
+
+
+def lists(items: Items, size: int, budget_bytes: int = 0) -> Iterator[list[Any]]:
+    """Lists of `size` items; with a budget, of fewer if they are large."""
+    if budget_bytes:
+        yield from batching.batches(items, size, budget_bytes)
+        return
+    items = itertools.chain(items)  # one pass: the values of a key warn of a second
+    while batch := list(itertools.islice(items, size)):
+        yield batch
+
+
+def items_of(returned: Any) -> Any:
+    """What a function has returned for a list. To iterate over a table would give its columns."""
+    table = _table_in(returned)
+    return returned if table is None else _tables().rows_of(table)
+
+
+def _table_in(returned: Any) -> Any:
+    is_table = isinstance(returned, dict) or tabular.is_table(returned)
+    return _tables().as_table(returned) if is_table else None
+
+
+@dataclass(frozen=True)
+class MakesTimes(Operation):
+    """An operation that makes Python objects of the times in tables."""
+
+    in_pandas: bool = field(default=False, kw_only=True)
+    """True: with the types of pandas, as for times="pandas"."""
+
+    def _note(self, table: Any, types: KnownTypes, context: Context) -> None:
+        """Add the types of a table that the user's function has returned."""
+        line = _tables().line_of(table, in_pandas=self.in_pandas)
+        if line.orders and types.text.count("\n") >= MOST_LINES:
+            line = line._replace(orders={})
+        types.add(text := str(line))
+        context.returned_types.add(text)
+
+
+class InBatches(Operation):
+    """An operation that takes `size` items at a time."""
+
+    size: int
+    holds = True
+
+    @property
+    def depends_on_split(self) -> bool:
+        return True
+
+    @property
+    def reads_ahead(self) -> int:
+        return self.size
+
+
+@dataclass(frozen=True)
+class MapLists(Call, InBatches, MakesTimes):
+    size: int
+    budget_bytes: int = 0
+    may_grow = shares = True
+    method = "map_batches"
+
+    def apply(self, items: Items, context: Context) -> Items:
+        return self.typed(items, KnownTypes(), context)[0]
+
+    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
+        after = remembered.beside_tables(types)
+        return self._results(items, types, after, context), after
+
+    def _results(
+        self, items: Items, before: KnownTypes, after: KnownTypes, context: Context
+    ) -> Items:
+        """A table that is returned has its own types; other results keep those from before."""
+        for batch in lists(items, self.size, self.budget_bytes):
+            try:
+                table = _table_in(results := self.function(batch))
+            except Exception as error:
+                fail(self.function, error, batch, context, "batch")
+            if table is None:
+                after.add(before.text)
+            else:
+                self._note(table, after, context)
+                results = _tables().rows_of(table, in_pandas=self.in_pandas)
+            yield from watched(results, self.function, batch, context, "batch")
+
+
+# Between `ToTables` and `ToRows`, the items of a chain are tables --------------------------------
+
+
+@dataclass(frozen=True)
+class ToTables(InBatches):
+    size: int
+    budget_bytes: int = 0
+    holds = False  # `plain` copies each row at once
+    keeps_tables = True
+
+    def apply(self, items: Items, context: Context) -> Items:
+        return self.typed(items, KnownTypes(), context)[0]
+
+    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
+        rows = (tabular.plain(tabular.as_row(item)) for item in items)
+        batches = lists(rows, self.size, self.budget_bytes)
+        return (_tables().table_of(batch, types.text) for batch in batches), types
+
+    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+        def convert(table: ItemTable) -> list[Any]:
+            return [_tables().table_of_columns(table.row(), types.text)]
+
+        cut = tables.batch(self.size, self.budget_bytes)
+        return iter(cut.map(convert, lambda rows: self.typed(rows, types, tables.context)[0]))
+
+
+@dataclass(frozen=True)
+class FromFile(Operation):
+    """Tables that `input_format` has read, with the columns that `ToTables` would give them."""
+
+    input_format: str
+
+    def apply(self, items: Items, context: Context) -> Items:
+        for table in items:
+            name = self.input_format
+            name = by_ending.format_of(context.input) if name.startswith("auto") else name
+            is_text = name.startswith("text")
+            yield table.select(["line"]).rename_columns(["value"]) if is_text else table
+
+
+@dataclass(frozen=True)
+class MapTables(Call, MakesTimes):
+    size: int
+    batch_format: str = "arrow"
+    may_grow = True
+    method = "map_batches"
+
+    @property
+    def may_change(self) -> bool:
+        return False  # a table can't be changed, and the other formats are copies
+
+    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
+        after = remembered.beside_tables(types)
+
+        def noted(table: Any) -> Any:
+            self._note(table, after, context)
+            return table
+
+        return map(noted, self.apply(items, context)), after
+
+    def apply(self, items: Items, context: Context) -> Items:
+        convert = functools.partial(CONVERSIONS[self.batch_format], in_pandas=self.in_pandas)
+        for table in items:
+            for start in range(0, table.num_rows, self.size):
+                batch = table.slice(start, self.size)
+                try:
+                    result = _tables().as_table(self.function(convert(batch)), like=batch)
+                except Exception as error:
+                    first = next(_tables().rows_of(batch.slice(0, 1)))
+                    fail(
+                        self.function, error, first, context, f"{len(batch):,} rows that begin with"
+                    )
+                yield result
+
+
+class ToRows(MakesTimes):
+    def apply(self, items: Items, context: Context) -> Items:
+        rows_of = functools.partial(_tables().rows_of, in_pandas=self.in_pandas)
+        return itertools.chain.from_iterable(map(rows_of, items))
+
+    def in_tables(self, items: Items, context: Context) -> TableStream:
+        """The same rows, for operations that keep tables."""
+
+        def part_of(table: Any) -> Part:
+            try:
+                return columnar.arrays.rows_in(table, in_pandas=self.in_pandas)
+            except NeedsRows as reason:
+                context.reasons_for_rows.update(reason.args)
+                return self.apply(iter([table]), context)
+
+        return TableStream(map(part_of, filter(len, items)), context)
+
+
+class Schemas(Operation):
+    def apply(self, items: Items, context: Context) -> Items:
+        return (table.schema for table in items)
+
+
+class TablesToParquet(Operation):
+    """Takes the place of `ToRows` at the end of a job, so that columns keep their types."""
+
+    def apply(self, items: Items, context: Context) -> Items:
+        return Results(map(_tables().as_pairs, items))
+
+
+def _tables() -> Any:
+    from mapreduce.data.formats.arrow import row_tables  # it needs pyarrow
+
+    return row_tables

@@ -1,0 +1,142 @@
+"""`Dataset.read(types=)`: converts fields of rows from texts.
+
+Types are named, never guessed: a guess would depend on the rows that a task happens to get.
+"""
+
+import functools
+import re
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
+from datetime import date, datetime, time
+from decimal import Decimal
+from typing import Any
+
+from mapreduce.api import Context
+from mapreduce.data import columnar
+from mapreduce.data.columnar.tables import ItemTable
+from mapreduce.data.formats.contract import shown
+from mapreduce.data.formats.tabular import as_row
+from mapreduce.data.formats.wanted import Wanted
+from mapreduce.dataset.base.operations import Items, Operation, label_of
+from mapreduce.engine.usercode import current
+from mapreduce.errors import JobError
+
+Types = Mapping[Any, Callable[[str], Any]]
+"""The name of a field, or in rows without names its index -> a type, or a function of the text."""
+
+_TRUTH = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
+_WHOLE = re.compile(r"\s*([+-]?\d+)\.0*\s*")
+
+
+def _truth(text: str) -> bool:
+    if (truth := _TRUTH.get(text.strip().lower())) is None:
+        raise ValueError(f"a bool is one of {', '.join(_TRUTH)}")
+    return truth
+
+
+def _integer(text: str) -> int:
+    """pandas writes the integers of a column with a gap as 3.0."""
+    try:
+        return int(text)
+    except ValueError:
+        if (whole := _WHOLE.fullmatch(text)) is None:
+            raise
+        return int(whole[1])
+
+
+_PARSERS: dict[Any, Callable[[str], Any]] = {
+    int: _integer,
+    bool: _truth,
+    **{kind: kind.fromisoformat for kind in (date, datetime, time)},
+}
+"""For the types that don't parse all their texts when they are called."""
+
+
+@dataclass(frozen=True)
+class Typed(Operation):
+    types: Types
+    nulls: tuple[str, ...] = ()
+    """The strings that stand for None in these fields, besides the empty one."""
+    rejects: bool = False
+    """True if a row with a field that does not fit is rejected, instead of an error."""
+    columns: tuple[str, ...] = ()
+    """Those of `read`, which are selected next. A row may lack them."""
+    only_passes_tables = True
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.types, Mapping) or not all(map(callable, self.types.values())):
+            raise JobError(
+                'types has a type or a function for each field, as in {"price": float, "day": '
+                f"datetime.date}}, not {shown(self.types)}"
+            )
+
+    @property
+    def label(self) -> str:
+        return label_of("types", *self.types)
+
+    def wanted(self, following: Wanted | None) -> Wanted | None:
+        names = tuple(dict.fromkeys((*self.columns, *self.types)))
+        return Wanted(names, may_lack=True) if self.columns else None
+
+    def apply(self, items: Items, context: Context) -> Items:
+        parsers = [(name, _PARSERS.get(kind, kind)) for name, kind in self.types.items()]
+        nulls, rejects = self.nulls, self.rejects
+        copies = rejects or bool(self.columns)
+        for given in map(as_row, items) if self.columns else items:
+            row = given.copy() if copies and isinstance(given, dict | list) else given
+            for name, parse in parsers:
+                try:
+                    value = row[name]
+                except (LookupError, TypeError):
+                    if name in self.columns:
+                        continue
+                    if rejects:
+                        current.context().reject(given, f"no field {name}")
+                        break
+                    raise JobError(
+                        f"types names the field {name!r}, which the row {shown(row)} of "
+                        f"{context.input!r} lacks"
+                    ) from None
+                try:
+                    is_empty = value is None or (value == "" and parse is not str)
+                    row[name] = None if is_empty or (text := str(value)) in nulls else parse(text)
+                except Exception as error:
+                    if rejects:
+                        current.context().reject(given, f"{name} does not fit its type")
+                        break
+                    raise JobError(
+                        f"the field {name!r} is {shown(value)} in the row {shown(row)} of "
+                        f"{context.input!r}: {error}; give types a function that reads such "
+                        'texts, list them in nulls, or drop these rows with on_error="reject"'
+                    ) from error
+            else:
+                yield row
+
+    @property
+    def keeps_tables(self) -> bool:
+        return all(kind in (*_PARSERS, str, float, Decimal) for kind in self.types.values())
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        row = dict(table.row(name for name in self.types if name not in self.columns))
+        for name, kind in self.types.items():
+            if name in row:
+                convert = functools.partial(self._convert, _PARSERS.get(kind, kind))
+                row[name] = columnar.arrays.convert(name, row[name], convert)
+        return table.with_layout(row)
+
+    def _convert(self, parse: Callable[[str], Any], value: Any) -> Any:
+        """As in `apply`, which saves the call."""
+        is_empty = value is None or (value == "" and parse is not str)
+        return None if is_empty or (text := str(value)) in self.nulls else parse(text)
+
+
+def conversions(
+    types: Types | None, nulls: Collection[str], columns: tuple[str, ...], *, rejects: bool
+) -> tuple[Operation, ...]:
+    """What follows the reader. Raises `JobError` for bad arguments."""
+    is_list = isinstance(nulls, Collection) and not isinstance(nulls, str)
+    if not is_list or not all(isinstance(text, str) for text in nulls):
+        raise JobError(f'nulls is a list of strings, as in ["NA", "-"], not {shown(nulls)}')
+    if nulls and types is None:
+        raise JobError('nulls is for the fields that types names: add types={"name": str}')
+    return () if types is None else (Typed(types, tuple(sorted(nulls)), rejects, columns),)

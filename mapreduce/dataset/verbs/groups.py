@@ -1,0 +1,187 @@
+"""The operations with which a reduce task begins. Their items are groups: a key, and an iterator
+over its values."""
+
+import functools
+import itertools
+import operator
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any
+
+import mapreduce.values.aggregates as aggregates
+from mapreduce.api import Context, Pair, Reducer
+from mapreduce.api.known_types import KnownTypes
+from mapreduce.data import columnar
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.tables import ItemTable
+from mapreduce.data.formats import tabular
+from mapreduce.data.formats.contract import shown
+from mapreduce.data.once import Once
+from mapreduce.dataset.base import remembered
+from mapreduce.dataset.base.operations import (
+    Call,
+    Function,
+    Items,
+    Operation,
+    ReturnsMany,
+    fail,
+    items_in,
+)
+from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
+from mapreduce.engine.usercode.returned import SAFE_TYPES
+from mapreduce.errors import JobError
+from mapreduce.values.partials import Partial
+
+
+@dataclass(frozen=True)
+class Aggregate(Operation):
+    """Pairs of each key and what `function` computes of all its values."""
+
+    name: str
+    function: Callable[[Items], Any]
+    key_fields: tuple[str, ...] = ()
+    """The fields that the keys are from, as far as that is known."""
+
+    @property
+    def label(self) -> str:
+        return self.name
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        function = self.function
+        for key, values in items:
+            yield key, function(values)
+
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        if self.name in ("sum", "count", "mean"):
+            types = remembered.after_sums(types, ("key", *self.key_fields))
+        return types
+
+    @property
+    def keeps_tables(self) -> bool:
+        return bool(self.key_fields)  # as for `count_by`
+
+    def of_table(self, keys: KeyRange) -> ItemTable:
+        pairs, groups = keys.grouped()
+        sums = columnar.folds.total(pairs.values.layout, groups)
+        return ItemTable.of((groups.keys.layout, sums), groups.count)
+
+
+class Fold(Call):
+    """Pairs of each key and its values, folded by the user's function of two values."""
+
+    method = "fold"
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        for key, values in items:
+            try:
+                result = functools.reduce(self.function, values)
+            except Exception as error:
+                fail(self.function, error, key, context, "key")
+            yield key, result
+
+
+class MapGroups(ReturnsMany):
+    method = "map_groups"
+
+    def results(self, items: Items, note: Function, context: Context) -> Items:
+        for key, values in items:
+            try:
+                results = self.function(key, Once(values))
+                if type(results) not in SAFE_TYPES:
+                    note(results)
+                    results = _items_of_group(results)
+                yield from results
+            except Exception as error:
+                fail(self.function, error, key, context, "key")
+
+
+def _items_of_group(results: Any) -> Iterable[Any]:
+    if tabular.fields_of(results) is not None:
+        raise JobError(
+            f"map_groups takes all items that its function returns, and {shown(results)} is one "
+            "row: yield it, or return a list or a DataFrame"
+        )
+    return items_in(results)
+
+
+class Keys(Operation):
+    """The pickles of stored jobs name it."""
+
+    def apply(self, items: Items, context: Context) -> Items:
+        return map(operator.itemgetter(0), items)
+
+
+class AllValues(Operation):
+    keeps_tables = True
+
+    def apply(self, items: Items, context: Context) -> Items:
+        return itertools.chain.from_iterable(map(operator.itemgetter(1), items))
+
+    def of_pairs(self, pairs: Iterator[Pair]) -> Items:
+        """The same results, from pairs that are sorted but not grouped."""
+        return map(operator.itemgetter(1), pairs)
+
+    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+        def values(keys: KeyRange) -> Iterator[ItemTable]:
+            return (pairs.values for pairs in keys.in_order())
+
+        return tables.flat_map(values, self.of_rows(tables))
+
+
+class OwnValues(AllValues):
+    """The items of which `OwnKeys` has made pairs."""
+
+    def apply(self, items: Items, context: Context) -> Items:
+        return self.of_pairs((key, value) for key, values in items for value in values)
+
+    def of_pairs(self, pairs: Iterator[Pair]) -> Items:
+        return (key if value is None else value for key, value in pairs)
+
+
+class FirstValues(Operation):
+    keeps_tables = True
+
+    def apply(self, items: Items, context: Context) -> Items:
+        return (next(values) for _, values in items)
+
+    def of_table(self, keys: KeyRange) -> ItemTable:
+        return keys.first_pairs().values
+
+
+class FirstPairs(Operation):
+    keeps_tables = True
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        return ((key, next(values)) for key, values in items)
+
+    def of_table(self, keys: KeyRange) -> ItemTable:
+        return keys.first_pairs()
+
+
+# Combiners ---------------------------------------------------------------------------------------
+
+
+class KeepFirst(Reducer):
+    def reduce(self, key: Any, values: Items) -> Iterable[Pair]:
+        yield key, next(values)
+
+
+class PartialMean(Reducer):
+    def reduce(self, key: Any, values: Items) -> Iterable[Pair]:
+        yield key, aggregates.partial_mean(values)
+
+
+class PartialCount(Reducer):
+    def reduce(self, key: Any, values: Items) -> Iterable[Pair]:
+        yield key, Partial(aggregates.count(values))
+
+
+NAMED: dict[str, tuple[Callable[[Items], Any], Any]] = {
+    "sum": (aggregates.total, "sum"),
+    "min": (aggregates.minimum, "min"),
+    "max": (aggregates.maximum, "max"),
+    "count": (aggregates.count, PartialCount),
+    "mean": (aggregates.mean, PartialMean),
+    "list": (list, None),
+}
+"""The name of a reducer -> what it computes, and its combiner."""

@@ -1,0 +1,262 @@
+"""Operations that name the fields of rows: `select`, `drop`, `rename`, and `distinct` of dicts."""
+
+import itertools
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from mapreduce.api import Context, Pair
+from mapreduce.api.known_types import KnownTypes
+from mapreduce.data import columnar
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows, Same
+from mapreduce.data.formats.contract import shown
+from mapreduce.data.formats.tabular import Row, as_row
+from mapreduce.data.formats.wanted import Wanted
+from mapreduce.dataset.base import remembered
+from mapreduce.dataset.base.fields import key_columns
+from mapreduce.dataset.base.operations import Items, Operation, label_of
+from mapreduce.dataset.verbs.groups import FirstValues
+from mapreduce.errors import JobError
+from mapreduce.values.portable_hash import order
+from mapreduce.values.snapshots import IMMUTABLE, snapshot
+
+
+def checked_names(method: str, given: Iterable[Any]) -> tuple[str, ...]:
+    """Different names, given one by one or as one list. Raises `JobError` for anything else.
+
+    >>> checked_names("select", ["id", "name"]), checked_names("select", [["id", "name"]])
+    (('id', 'name'), ('id', 'name'))
+    """
+    names = tuple(given)
+    if len(names) == 1 and isinstance(names[0], list | tuple):
+        names = tuple(names[0])
+    if not (names and all(isinstance(one, str) for one in names) and len(set(names)) == len(names)):
+        raise JobError(
+            f'{method} takes the names of different fields, such as "id", not {shown(list(names))}'
+        )
+    return names
+
+
+def _lacks(method: str, names: Iterable[str], row: Row) -> JobError:
+    name = next(name for name in names if name not in row)
+    return JobError(
+        f"{method} names the field {name!r}, but a row has only {shown(list(row))}; if some rows "
+        "lack it, Dataset.read(columns=[...]) gives them None"
+    )
+
+
+@dataclass(frozen=True)
+class Select(Operation):
+    """Rows with only these fields, in this order."""
+
+    names: tuple[str, ...]
+    keeps_tables = only_passes_tables = True
+
+    @property
+    def label(self) -> str:
+        return label_of("select", *self.names)
+
+    def wanted(self, following: Wanted | None) -> Wanted:
+        return Wanted(self.names)
+
+    def apply(self, items: Items, context: Context) -> Items:
+        names = self.names
+        for item in items:
+            row = item if type(item) is dict else as_row(item)
+            try:
+                selected = {name: row[name] for name in names}
+            except KeyError:
+                raise _lacks("select", names, row) from None
+            yield selected
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        row = table.row(self.names)
+        return table.with_layout({name: row[name] for name in self.names})
+
+
+class SelectOrNone(Select):
+    """`read(columns=)`: a field that a row lacks is None. If no row has it, the name may be wrong,
+    so there is a warning."""
+
+    @property
+    def label(self) -> str:
+        return label_of("columns", *self.names)
+
+    def wanted(self, following: Wanted | None) -> Wanted:
+        return super().wanted(following)._replace(may_lack=True)
+
+    def apply(self, items: Items, context: Context) -> Items:
+        unseen = set(self.names)
+        return itertools.chain(self._select(items, unseen), _warn_of(unseen, context))
+
+    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+        unseen = set(self.names)
+
+        def select(table: ItemTable) -> ItemTable:
+            unseen.difference_update(row := table.row())
+            lacking = (name for name in self.names if name not in row)
+            row = row | {name: columnar.arrays.nulls(table.size) for name in lacking}
+            return self.of_table(table.with_layout(row))
+
+        parts = tables.map(select, lambda rows: self._select(rows, unseen)).parts
+        return TableStream(itertools.chain(parts, _warn_of(unseen, tables.context)), tables.context)
+
+    def _select(self, items: Items, unseen: set[str]) -> Items:
+        names = self.names
+        for item in items:
+            row = item if type(item) is dict else as_row(item)
+            if unseen:
+                unseen.difference_update(row)
+            yield {name: row.get(name) for name in names}
+
+
+def _warn_of(unseen: set[str], context: Context) -> Items:
+    """No items. When they are read, it warns of the fields that are still `unseen`."""
+    context.shared_warnings += (
+        f"no row has the field {name!r} that `columns` names, so it is always None"
+        for name in sorted(unseen)
+    )
+    yield from ()
+
+
+def of_columns(columns: Iterable[str] | None) -> list[SelectOrNone]:
+    """The operations for this option of `read`."""
+    if columns is None:
+        return []
+    return [
+        SelectOrNone(checked_names("columns", [columns] if isinstance(columns, str) else columns))
+    ]
+
+
+@dataclass(frozen=True)
+class Drop(Operation):
+    names: tuple[str, ...]
+    keeps_tables = only_passes_tables = True
+
+    @property
+    def label(self) -> str:
+        return label_of("drop", *self.names)
+
+    def apply(self, items: Items, context: Context) -> Items:
+        for item in items:
+            row = as_row(item)
+            rest = row.copy()
+            try:
+                for name in self.names:
+                    del rest[name]
+            except KeyError:
+                raise _lacks("drop", self.names, row) from None
+            yield rest
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        row = table.row(self.names)
+        return table.with_layout({name: row[name] for name in row if name not in self.names})
+
+
+@dataclass(frozen=True)
+class Rename(Operation):
+    """Fields get new names, and keep their places."""
+
+    names: Mapping[str, str]
+    """Old -> new."""
+    keeps_tables = only_passes_tables = True
+
+    @property
+    def label(self) -> str:
+        return label_of("rename", *self.names)
+
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        return remembered.renamed(types, self.names)
+
+    def apply(self, items: Items, context: Context) -> Items:
+        old, new_name = self.names.keys(), self.names.get
+        for item in items:
+            row = as_row(item)
+            if not old <= row.keys():
+                raise _lacks("rename", old, row)
+            renamed = {new_name(name, name): value for name, value in row.items()}
+            if len(renamed) < len(row):
+                taken = next(name for name in self.names.values() if name in row.keys() - old)
+                raise JobError(f"rename would give a row two fields {taken!r}: drop one first")
+            yield renamed
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        row = table.row(self.names)
+        renamed = {self.names.get(name, name): column for name, column in row.items()}
+        if len(renamed) < len(row):
+            raise NeedsRows
+        return table.with_layout(renamed)
+
+
+def renaming(names: object) -> Rename:
+    """Raises `JobError` unless `names` maps names to different names."""
+    if not isinstance(names, Mapping):
+        raise JobError(f'rename takes a dict such as {{"old": "new"}}, not {shown(names)}')
+    return Rename(
+        dict(zip(checked_names("rename", names), checked_names("rename", names.values())))
+    )
+
+
+# Equal rows --------------------------------------------------------------------------------------
+
+
+_DICT = b"\0dict"
+
+
+class _RowKey(tuple[Any, ...]):
+    """A key that stands for a dict. The shuffle compares the tuple, and keeps the first of equal
+    keys, so `row` is the first of equal dicts."""
+
+    row: Row
+
+
+class DistinctKeys(Operation):
+    """Pairs of each item and 1. A dict, which can't be a key, gets a stand-in."""
+
+    keeps_tables = folds_tables = True
+
+    @property
+    def label(self) -> str:
+        return "distinct()"
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        for item in items:
+            if type(item) is dict:
+                key = _RowKey(_frozen(item))
+                key.row = snapshot(item)
+                yield key, 1
+            else:
+                yield item, 1
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        """The stand-in is a plain tuple, so the row is the value."""
+        if type(row := table.layout) is not dict:
+            raise NeedsRows("distinct() has pairs, and names no field")
+        names = sorted(row)
+        fields = zip(map(Same, names), key_columns(table, names))
+        key = Same(_DICT), *itertools.chain.from_iterable(fields)
+        return columnar.groups.first_pairs(table.with_layout((key, row)))
+
+
+class DistinctItems(FirstValues):
+    def apply(self, items: Items, context: Context) -> Items:
+        for key, values in items:
+            if type(key) is _RowKey:
+                yield key.row
+            else:
+                yield row if type(key) is tuple and type(row := next(values)) is dict else key
+
+
+def _frozen(value: Any) -> Any:
+    """A hashable form that is equal for equal values, whatever the order of a dict's fields."""
+    if type(value) in IMMUTABLE:
+        return value
+    if isinstance(value, dict):
+        fields = sorted(value.items(), key=lambda field: order(field[0]))
+        return _DICT, *(_frozen(part) for field in fields for part in field)
+    if isinstance(value, list):
+        return b"\0list", *map(_frozen, value)
+    if isinstance(value, tuple):
+        return tuple(map(_frozen, value))
+    return frozenset(value) if isinstance(value, set) else value
