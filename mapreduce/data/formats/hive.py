@@ -16,6 +16,7 @@ import functools
 import numbers
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
+from decimal import Decimal
 from typing import Any, NamedTuple
 from urllib.parse import quote, unquote
 
@@ -34,7 +35,8 @@ _SQL_NULL = "NULL"
 _ASCII = re.compile(r"[\x00-\x7f]+")
 _INTEGER = re.compile(r"0|-?[1-9][0-9]{0,18}")
 _ZEROS = re.compile(r"(?:(=-?\d+)\.0+|(=\d{4}-\d\d-\d\d)%2000%3A00%3A00)(?=/|\Z)")
-_PADDING = re.compile(r"(=-?)0+(?=\d+(?:/|\Z))")
+_NUMBER = re.compile(r"[-+]?(\d+\.?\d*|\.\d+)(e[-+]\d{1,3})?")
+_WORDS = {"true": True, "yes": True, "false": False, "no": False, "null": None}
 _TIME = re.compile(r"\d{4}-\d\d-\d\d(?:[ T]\d\d:\d\d:\d\d(?:\.\d{1,6}(\d*))?(?:Z|[-+][\d:]+)?)?")
 _TYPES = ("int32", "int64", "string")
 """Each holds the values of those before it."""
@@ -75,13 +77,19 @@ def shortest(folders: str) -> str:
     return _ZEROS.sub(r"\1\2", folders)
 
 
-def unpadded(folders: str) -> str:
-    """`shortest`, and without leading zeros. Such folders may be meant to differ, as codes do.
+def likely_values(folders: str) -> tuple[object, ...]:
+    """Equal for partition folders that spell the same numbers, booleans, times or nulls. Only for
+    warnings: such folders may be meant to differ, as codes do.
 
-    >>> unpadded("month=05/hour=00/code=0a")
-    'month=5/hour=0/code=0a'
+    >>> likely_values("month=05/paid=True") == likely_values("month=5.0/paid=true")
+    True
     """
-    return _PADDING.sub(r"\1", shortest(folders))
+    return tuple((name, _likely_value(text)) for name, text in _texts(f"{folders}/").items())
+
+
+def _likely_value(text: str | None) -> object:
+    word = "null" if text is None else text.strip().lower()
+    return Decimal(word) if _NUMBER.fullmatch(word) else _WORDS.get(word, _meaning(text))
 
 
 def _quoted(text: str) -> str:
@@ -177,16 +185,17 @@ def chooser(partitions: Partitions, paths: Iterable[str]) -> Callable[[str], boo
 
 
 def near_misses(partitions: Partitions, paths: Iterable[str]) -> Iterator[str]:
-    """A warning for each column with a chosen number that the `paths` have only in another
+    """A warning for each column with a chosen value that the `paths` have only in another
     spelling."""
+    paths = list(paths)
     present = {one for path in paths for one in file_name(path).split("/")[:-1]}
     for name, chosen in partitions:
-        absent = {unpadded(one): one for one in chosen if one not in present}
-        others = (one for one in sorted(present.difference(chosen)) if unpadded(one) in absent)
-        # `chooser` finds a date in any spelling.
-        if other := next((one for one in others if not _TIME.search(one)), None):
+        absent = {likely_values(one): one for one in chosen if one not in present}
+        is_read = chooser(((name, chosen),), paths if absent else ())
+        others = (one for one in sorted(present) if likely_values(one) in absent)
+        if other := next((one for one in others if not is_read(f"{one}/")), None):
             yield (
-                f"partitions asks for {absent[unpadded(other)]}, so the folder {other} is not "
+                f"partitions asks for {absent[likely_values(other)]}, so the folder {other} is not "
                 f"read: spell the values of {name!r} as the folders do, whatever `types` says"
             )
 

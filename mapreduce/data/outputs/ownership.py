@@ -10,7 +10,7 @@ import re
 from collections.abc import Collection, Iterator
 
 from mapreduce.data.locations import PUBLISHING, SUCCESS, TEMPORARY
-from mapreduce.data.outputs.parts import holds_output, is_main, is_part, tag_in
+from mapreduce.data.outputs.parts import format_extension, holds_output, is_main, is_part, tag_in
 from mapreduce.errors import JobError
 
 _HIDDEN = re.compile(r"([^/=]+=[^/]*/)*[._]")
@@ -29,6 +29,8 @@ def check(
         )
     if is_table and listed is not None:
         raise JobError(f"the output {folder} has the format files, so it is no table: name another")
+    if is_table:  # it can grow beside a file that the user has merged, which no commit deletes
+        entries = [one for one in entries if is_part(one) or not holds_output(one)]
     if other := next(foreign(entries) if listed is None else _unlisted(entries, listed), None):
         does = "a table has only" if is_table else "overwrite replaces only"
         raise JobError(
@@ -48,10 +50,19 @@ def foreign(entries: Collection[str]) -> Iterator[str]:
     (['merged.csv'], [])
     """
     is_output = any(one in (SUCCESS, PUBLISHING, TEMPORARY) or is_main(one) for one in entries)
-    # A job writes parts or a merged file. Only updates, whose parts have tags, add to the latter.
-    is_unmerged = SUCCESS in entries and any(is_main(one) and not tag_in(one) for one in entries)
     for name in entries:
         if is_main(name) or _HIDDEN.match(name):
             continue
-        if not (is_output and is_part(name)) or (is_unmerged and holds_output(name)):
+        is_export = SUCCESS in entries and holds_output(name) and not _began_with(name, entries)
+        if is_export or not (is_output and is_part(name)):
             yield name
+
+
+def _began_with(merged: str, entries: Collection[str]) -> bool:
+    """True if the rest of the output may have been appended to this file. A job writes either parts
+    or one merged file, and updates add parts with tags, in its format and without partitions."""
+    return all(
+        tag_in(one) and "/" not in one and format_extension(one) == format_extension(merged)
+        for one in entries
+        if one != merged and holds_output(one) and is_part(one)
+    )

@@ -27,11 +27,14 @@ import msgspec
 from mapreduce.data.locations import SUCCESS
 from mapreduce.errors import JobError
 
-_ENDING = r"(\.u[0-9a-f]{16})?(\.\d{4,})?(\.(csv|tsv|jsonl|parquet))?(\.(gz|bz2|xz|zst|lz4))?"
+_CODEC = r"(\.(gz|bz2|xz|zst|lz4))?"
+_ENDING = r"(\.u[0-9a-f]{16})?(\.\d{4,})?(?P<format>\.(csv|tsv|jsonl|parquet))?" + _CODEC
 """Only what our formats write: merged.png and mouse-m-00012.tif are somebody else's."""
 _MAIN = re.compile(r"([^/=]+=[^/]*/)*part-\d{5,}" + _ENDING)
 _NAMED = re.compile(r"(_?[A-Za-z0-9][A-Za-z0-9_]*)(-\d+)?-[mr]-\d{5,}" + _ENDING)
 _MERGED = re.compile("merged" + _ENDING)
+_MERGED_BY_JOB = re.compile(r"merged(\.(csv|tsv|jsonl))?" + _CODEC)
+"""A table may hold a user's merged.parquet or merged.2024.csv, but no job writes these."""
 _TAG = re.compile(r"-\d{5,}\.(u[0-9a-f]{16})(\.[^/]*)?$")
 _OUTPUT_NAME = re.compile(r"_?[A-Za-z0-9][A-Za-z0-9_]{0,99}")
 
@@ -133,6 +136,16 @@ def holds_output(name: str) -> bool:
     return is_main(name) or _MERGED.fullmatch(name) is not None
 
 
+def format_extension(name: str) -> str:
+    """The extension of a file that `holds_output`, whatever its compression.
+
+    >>> format_extension("day=1/part-00003.0002.csv.gz"), format_extension("part-00003")
+    ('.csv', '')
+    """
+    match = _MAIN.fullmatch(name) or _MERGED.fullmatch(name)
+    return (match and match["format"]) or ""
+
+
 def named_output_of(name: str) -> str:
     """The named output to which a file belongs; "" for other files.
 
@@ -144,8 +157,8 @@ def named_output_of(name: str) -> str:
 
 
 def is_part(name: str) -> bool:
-    """True for the files that contain the main output or a named one."""
-    return holds_output(name) or bool(named_output_of(name))
+    """True for the names that jobs give the files of the main output or of a named one."""
+    return is_main(name) or bool(_MERGED_BY_JOB.fullmatch(name) or named_output_of(name))
 
 
 def made_by_commit(names: Iterable[str], is_chosen: Choice = is_part) -> list[str]:

@@ -1,9 +1,11 @@
 """Warnings of what a commit takes from a table, or hides in it. A sound load gets none."""
 
+import csv
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from mapreduce.data.formats import hive
+from mapreduce.data.formats.contract import shown
 from mapreduce.data.outputs import is_main
 
 SHOWN = 5
@@ -60,9 +62,11 @@ def _has_shrunk(old: Sequence[int], new: Sequence[int]) -> bool:
 def doubled(table: str, old: Sizes, new: Sizes) -> Iterator[str]:
     """For a job that adds partitions."""
     present = {one for partition in old for one in _levels(partition)}
-    known = {hive.unpadded(one): one for one in sorted(present)}
+    known = {hive.likely_values(one): one for one in sorted(present)}
     added = sorted({one for partition in new for one in _levels(partition)} - present)
-    found = [f"{one} beside {other}" for one in added if (other := known.get(hive.unpadded(one)))]
+    found = [
+        f"{one} beside {other}" for one in added if (other := known.get(hive.likely_values(one)))
+    ]
     if found:
         yield (
             f"the job has written {_some(found)} in {table}, and the rows of both stay: if they "
@@ -85,6 +89,24 @@ def lacking(table: str, old: Collection[str], new: Collection[str]) -> Iterator[
             f"the new rows lack columns of the table {table}: {_some(missing)}"
             f"{added and f', and have {added} instead'}; rename their fields, or give them None"
         )
+
+
+def misaligned(
+    table: str, old: str, new: str, delimiter: str, *, is_fixed_header: bool, may_lack: bool
+) -> Iterator[str]:
+    """For the first lines of an old and a new file. A header from the option `header` is fixed;
+    that of dicts gets the table's order later. An old partition `may_lack` the last columns."""
+    theirs, own = (next(csv.reader([line], delimiter=delimiter)) for line in (old, new))
+    has_other_delimiter = len(theirs) == 1 < len(own) and theirs[0] not in own
+    has_other_order = is_fixed_header and any(one != other for one, other in zip(theirs, own))
+    if has_other_delimiter or has_other_order:
+        yield (
+            f"the new files of the table {table} begin with {shown(new)}, and an older one with "
+            f"{shown(old)}, so programs that read all files alike mix up the columns: give the "
+            "format the table's header and delimiter, with new columns last"
+        )
+    elif is_fixed_header and not may_lack:
+        yield from lacking(table, theirs, own)
 
 
 def _some(names: Sequence[str]) -> str:

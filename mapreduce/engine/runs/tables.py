@@ -4,24 +4,27 @@ New files must be like those that stay: in their format, their partition columns
 their columns. `mapreduce.data.outputs.updates` has the commit.
 """
 
+import contextlib
 import json
 import tempfile
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from pathlib import PurePosixPath
 from typing import Any
 
+from dynamo.errors import DynamoError
 from dynamo.store import Store
 from mapreduce.data import codecs, formats
 from mapreduce.data.formats import hive
 from mapreduce.data.outputs import Output, Part, holds_output, is_main
-from mapreduce.data.outputs.parts import tag_for, tag_in
+from mapreduce.data.outputs.parts import format_extension, part_name, tag_for, tag_in
 from mapreduce.data.outputs.updates import Schemas, TableUpdate
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.runs import table_warnings
 from mapreduce.engine.runs.run import Run
 from mapreduce.errors import JobError
+
+_FIRST_LINE_BYTES = 64 << 10
 
 
 def check_output(spec: JobSpec, folder: Output) -> None:
@@ -40,6 +43,9 @@ def columns_to_fit(run: Run, folder: Output, parts: Sequence[Part], *, sandboxed
     update = _update(run, folder)
     with update.alone():
         columns = _union(run.spec, _kept_schemas(run.spec, update, parts, sandboxed))
+        if not sandboxed:
+            with contextlib.suppress(DynamoError, OSError):  # a damaged old file stops no load
+                run.driver_notes += _notes(_compare_first_lines(run.spec, update, parts))
     run.driver_notes += _notes(_warnings(run.spec, update, parts, columns))
     return columns
 
@@ -100,6 +106,35 @@ def _warnings(
     yield from table_warnings.lacking(table, _names_in(spec, [columns]), _names_in(spec, own))
 
 
+def _compare_first_lines(
+    spec: JobSpec, update: TableUpdate, parts: Sequence[Part]
+) -> Iterator[str]:
+    """For CSV and TSV. The table's largest file stands for all."""
+    if not spec.output_format.startswith(("csv", "tsv")):
+        return
+    folder, kept = update.folder, update.kept(parts)
+    part = next((one for one in parts if one.records and is_main(one.name)), None)
+    if part and (name := max(kept, key=kept.__getitem__, default="")):
+        form: Any = formats.writing(spec.output_format)
+        yield from table_warnings.misaligned(
+            str(folder),
+            _first_line(name, folder.read(name)),
+            _first_line(part.name, folder.read_part(part)),
+            form.reads_back().separator,
+            is_fixed_header=form.has_header and not form.dicts,
+            may_lack=spec.overwrite_partitions,
+        )
+
+
+def _first_line(name: str, blocks: Iterable[bytes]) -> str:
+    content = b""
+    for block in codecs.decompressed(name, blocks):
+        content += block[: _FIRST_LINE_BYTES - len(content)]
+        if b"\n" in content or len(content) == _FIRST_LINE_BYTES:
+            break
+    return content.splitlines()[0].decode("utf-8-sig", "replace") if content else ""
+
+
 def _notes(warnings: Iterable[str]) -> list[Note]:
     return [Note(topic="warning", text=text) for text in warnings]
 
@@ -108,7 +143,7 @@ def _notes(warnings: Iterable[str]) -> list[Note]:
 
 
 def _check_layout(spec: JobSpec, folder: Output, names: Iterable[str]) -> None:
-    extension = _plain_extension(f"part{formats.writing(spec.output_format).extension}")
+    extension = format_extension(part_name(0, formats.writing(spec.output_format).extension))
     for name in names:
         if (columns := ",".join(hive.columns_in(name))) != spec.partition_by:
             theirs = f"is partitioned by {columns}" if columns else "has no partitions"
@@ -116,22 +151,12 @@ def _check_layout(spec: JobSpec, folder: Output, names: Iterable[str]) -> None:
                 f"the table {folder} {theirs}, and the job has partition_by={spec.partition_by!r}: "
                 f"give partition_by={columns!r}, or name another output"
             )
-        if _plain_extension(name) != extension:
+        if format_extension(name) != extension:
             raise JobError(
                 f"the table {folder} has files such as {name}, and the job writes the format "
                 f"{spec.output_format.partition(':')[0]}: give the table's format, or name another "
                 "output"
             )
-
-
-def _plain_extension(name: str) -> str:
-    """The extension of a part's format, whatever its compression.
-
-    >>> _plain_extension("day=1/part-00003.0002.csv.gz"), _plain_extension("part-00003")
-    ('.csv', '')
-    """
-    suffixes = (one for one in PurePosixPath(name).suffixes if one not in codecs.SUFFIXES)
-    return "".join(one for one in suffixes if one[1:].isalpha() and one[1:] != tag_in(name))
 
 
 # Columns -----------------------------------------------------------------------------------------

@@ -28,6 +28,11 @@ def output_with(request, tmp_path):
         "merged.csv .DS_Store",
         "rat-m-00012.csv",
         "merged.csv part-00000.csv _SUCCESS",
+        "merged.parquet part-00000.u0123456789abcdef.parquet _SUCCESS",
+        "merged.2024.csv _SUCCESS",
+        "merged.csv part-00000.u0123456789abcdef.parquet _SUCCESS",
+        "merged.csv day=1/part-00000.u0123456789abcdef.csv _SUCCESS",
+        "merged.csv merged.jsonl _SUCCESS",
         "day=1/notes.txt _SUCCESS",
     ],
 )
@@ -51,6 +56,18 @@ def test_whole_and_interrupted_outputs_are_replaced(output_with, names, staying)
     output.check_free(overwrite=True)
     output.replace("run", [], {"job": "new"}, of_any_job=True)
     assert output.names() == ["_SUCCESS", *staying]
+
+
+def test_an_export_that_appears_during_the_job_stays(output_with):
+    output = output_with("merged.parquet part-00000.parquet _SUCCESS")
+    output.replace("run", [], {"job": "new"}, of_any_job=True)
+    assert output.names() == ["_SUCCESS", "merged.parquet"]
+
+
+def test_a_table_that_was_merged_by_hand_can_grow(output_with):
+    output = output_with("merged.parquet _SUCCESS")
+    output.update = "run"
+    assert "merged.parquet" in output.check_free(overwrite=True)
 
 
 def test_a_delta_table_is_refused(output_with):

@@ -1,0 +1,59 @@
+"""A load is told if it spells its partitions or lays out its files unlike its table."""
+
+import datetime
+
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.data.formats import hive
+from mapreduce.engine.runs import table_warnings
+
+
+@pytest.mark.parametrize(
+    ("text", "value", "is_same", "is_read"),
+    [
+        ("True", True, True, False),
+        ("FALSE", False, True, False),
+        ("1", True, True, False),
+        ("no", False, True, False),
+        ("2.50", 2.5, True, False),
+        ("+7", 7, True, False),
+        ("0.00001", 1e-5, True, False),
+        ("NULL", None, True, False),
+        ("2024-05-01T08:00:00", datetime.datetime(2024, 5, 1, 8), True, True),
+        ("True", False, False, False),
+        ("Rome", "rome", False, False),
+        ("0e12", "0e13", False, False),
+        (str(2**70), 2**70 + 1, False, False),
+    ],
+)
+def test_writers_and_readers_hear_of_another_spelling(text, value, is_same, is_read):
+    old, new = hive.folder("x", text), hive.folder("x", value)
+    assert any(table_warnings.doubled("t", {old: [1]}, {new: [1]})) == is_same
+    missed = hive.near_misses(hive.partitions_of({"x": value}), [f"t/{old}/part-00000"])
+    assert any(missed) == (is_same and not is_read)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("old", "new", "warning"),
+    [
+        ("csv:header=a,b", "csv:header=b,a", "with 'b,a', and an older one with 'a,b'"),
+        ("tsv:compress=gzip", "tsv:header=b,a:compress=zstd", "mix up"),
+        ("csv", "csv:header=a,c,b", "mix up"),
+        ("csv", "csv:delimiter=semicolon", "'a;b'"),
+        ("csv:delimiter=pipe", "csv:header=a,b", "'a|b'"),
+        ("csv:header=no", "csv:header=no:delimiter=tab", "'1,2'"),
+        ("csv:header=no", "csv:header=a,b", "'1,2'"),
+        ("csv:header=a,b,c", "csv:header=a,b", "lack columns"),
+        ("csv:header=a,b", "csv:header=a,b,c:compress=gzip", ""),
+        ("csv:header=b,a", "csv", ""),
+        ("tsv:header=no", "tsv:header=no", ""),
+    ],
+)
+def test_appended_files_are_compared_with_the_table(old, new, warning, tmp_path, capsys):
+    for format in old, new:
+        rows = Dataset.from_items([{"a": 1, "b": 2} | ({"c": 3} if ",c" in format else {})])
+        rows.write(tmp_path, format=format, append=True, runner="inline")
+    said = capsys.readouterr().err
+    assert warning in said if warning else not said
