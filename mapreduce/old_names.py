@@ -80,6 +80,17 @@ _RENAMED = {
     ("mapreduce.hadoop.settings", "partition_of_placed"): "stored_partition",
 }
 """Classes and functions in the pickles of stored jobs."""
+_SPLIT_OFF = {
+    ("mapreduce.dataset.base.operations", name): f"mapreduce.dataset.verbs.{module}"
+    for module, names in {
+        "chance": "Sample",
+        "functions": "Filter FlatMap Map MapValues",
+        "keying": "CountBy ExpectPairs FirstBy KeyBy OneKey OwnKeys Unchanged",
+        "summaries": "CountItems First FoldItems Top",
+    }.items()
+    for name in names.split()
+}
+"""Such classes that have left their module, and where they are now."""
 
 
 def current_name(module: str) -> str:
@@ -100,6 +111,7 @@ def current_name(module: str) -> str:
 def current_global(module: str, name: str) -> tuple[str, str]:
     """Today's module and name of a class or function that the pickle of a job refers to."""
     module = current_name(module)
+    module = _SPLIT_OFF.get((module, name), module)
     return _NOW_PACKAGES.get(module, module), _RENAMED.get((module, name), name)
 
 

@@ -14,7 +14,7 @@ from mapreduce.dataset.plan import explanation, sizes, sources
 from mapreduce.dataset.plan.nodes import Apply, Node, Shuffle, Source
 from mapreduce.dataset.running import actions, frames, iteration, taking
 from mapreduce.dataset.shuffles import aggregation
-from mapreduce.dataset.verbs import batches
+from mapreduce.dataset.verbs import batches, summaries
 from mapreduce.errors import JobError
 from mapreduce.job import Job, Runner
 from mapreduce.runners.result import RunResult, import_pandas, report, warn
@@ -104,7 +104,7 @@ class Computable(Generic[T_co]):
         `collect`."""
         if (persisted := self._persisted) is not None:
             return len(persisted)
-        return sum(self._then(operations.CountItems())._result({"runner": runner, **options}))
+        return sum(self._then(summaries.CountItems())._result({"runner": runner, **options}))
 
     def sum(self, on: On[T_co] = None, **options: Any) -> Any:
         """The sum of the items, of the field `on`, or of the results of the function `on`.
@@ -136,7 +136,7 @@ class Computable(Generic[T_co]):
     def reduce(self, function: Callable[[T_co, T_co], T_co], **options: Any) -> T_co:
         """The items, reduced to one in their order by an associative function of two. Raises
         `JobError` if there are no items. `options` are those of `collect`."""
-        of_tasks: list[T_co] = self._then(operations.FoldItems(function)).collect(**options)
+        of_tasks: list[T_co] = self._then(summaries.FoldItems(function)).collect(**options)
         if not of_tasks:
             raise JobError("reduce has no result, because the dataset has no items")
         return functools.reduce(function, of_tasks)

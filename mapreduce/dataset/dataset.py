@@ -20,7 +20,7 @@ from typing import Any, Literal, TypeVar, get_args, overload
 from mapreduce.api import JOB_INPUTS, Items, Result
 from mapreduce.data import formats
 from mapreduce.data.formats import hive
-from mapreduce.dataset.base import batch_formats, operations
+from mapreduce.dataset.base import batch_formats
 from mapreduce.dataset.base.arguments import (
     bounds_of,
     check_choice,
@@ -29,7 +29,7 @@ from mapreduce.dataset.base.arguments import (
     checked_needs,
 )
 from mapreduce.dataset.base.fields import function_of, names_in
-from mapreduce.dataset.base.operations import Call, ExpectPairs, Operation, label_of
+from mapreduce.dataset.base.operations import Call, Operation, label_of
 from mapreduce.dataset.computable import Computable, On, T_co
 from mapreduce.dataset.plan import layout, row_joins, sources
 from mapreduce.dataset.plan.nodes import Apply, Join, Node, Placed, Shuffle, Source, Union
@@ -40,11 +40,15 @@ from mapreduce.dataset.verbs import (
     chance,
     conditions,
     field_types,
+    functions,
     groups,
     instances,
+    keying,
     rows,
+    summaries,
 )
 from mapreduce.dataset.verbs.awaited import Awaited
+from mapreduce.dataset.verbs.keying import ExpectPairs
 from mapreduce.engine.plan.options import CONCURRENCY, check_range
 from mapreduce.engine.usercode.awaiting import is_async
 from mapreduce.errors import JobError
@@ -193,14 +197,14 @@ class Dataset(Computable[T_co]):
 
         `needs` are `cpus`, `memory`, `gpus` and `concurrency`: see `Dataset`.
         """
-        return self._call(operations.Map, function, needs)
+        return self._call(functions.Map, function, needs)
 
     def flat_map(self, function: Callable[[T_co], Many[U]], **needs: Any) -> Dataset[U]:
         """All items that `function` returns or yields for each item.
 
         `needs` are `cpus`, `memory`, `gpus` and `concurrency`: see `Dataset`.
         """
-        return self._call(operations.FlatMap, function, needs)
+        return self._call(functions.FlatMap, function, needs)
 
     def filter(
         self, function: Callable[[T_co], object] | conditions.Expression, **needs: Any
@@ -219,7 +223,7 @@ class Dataset(Computable[T_co]):
         """
         if conditions.is_expression(function):
             return self._apply(conditions.Where(function), needs=needs)
-        return self._call(operations.Filter, function, needs)
+        return self._call(functions.Filter, function, needs)
 
     @overload
     def map_values(
@@ -236,7 +240,7 @@ class Dataset(Computable[T_co]):
 
         `needs` are `cpus`, `memory`, `gpus` and `concurrency`: see `Dataset`.
         """
-        return self._call(operations.MapValues, function, needs)
+        return self._call(functions.MapValues, function, needs)
 
     @overload
     def map_batches(
@@ -312,7 +316,7 @@ class Dataset(Computable[T_co]):
         you have written to files, use another seed.
         """
         check_range("fraction", fraction, 0, 1)
-        return self._apply(operations.Sample(fraction, seed, self._node.depth))
+        return self._apply(chance.Sample(fraction, seed, self._node.depth))
 
     def split(self, fractions: Sequence[float], *, seed: int = 0) -> list[Dataset[T_co]]:
         """A list of random parts with about these `fractions` of the items, which must add up to 1.
@@ -374,7 +378,7 @@ class Dataset(Computable[T_co]):
     def group_by(self, key: Any, *, reducers: Reducers = "auto") -> Dataset[Any]:
         """Pairs of each `key` and the list of its items, in their order. A list must fit into
         memory; `map_groups` has no such limit."""
-        before = operations.KeyBy("group_by", function_of(key))
+        before = keying.KeyBy("group_by", function_of(key))
         return self._shuffle(before, groups.Aggregate("list", list), reducers=reducers)
 
     def group_by_key(
@@ -453,7 +457,7 @@ class Dataset(Computable[T_co]):
     def count_by(self, key: Any = None, *, reducers: Reducers = "auto") -> Dataset[Any]:
         """Pairs of each `key`, or of each item, and the number of times that it occurs."""
         before, after = (
-            operations.CountBy("count_by", function_of(key)),
+            keying.CountBy("count_by", function_of(key)),
             groups.Aggregate("sum", sum, names_in(function_of(key))),
         )
         return self._shuffle(before, after, combiner=operator.add, reducers=reducers)
@@ -464,7 +468,7 @@ class Dataset(Computable[T_co]):
         if key is None:
             ones, items = rows.DistinctKeys(), rows.DistinctItems()
             return self._shuffle(ones, items, combiner=operator.add, reducers=reducers)
-        before, after = operations.FirstBy("distinct", function_of(key)), groups.FirstValues()
+        before, after = keying.FirstBy("distinct", function_of(key)), groups.FirstValues()
         return self._shuffle(before, after, combiner=groups.KeepFirst, reducers=reducers)
 
     def sort(
@@ -483,7 +487,7 @@ class Dataset(Computable[T_co]):
         >>> Dataset.from_items([2, None, 1]).sort().collect(runner="inline")
         [None, 1, 2]
         """
-        before, after = operations.KeyBy("sort", function_of(key)), groups.AllValues()
+        before, after = keying.KeyBy("sort", function_of(key)), groups.AllValues()
         order = directions.options_for(key, reverse)
         return self._shuffle(before, after, total_order=True, **order, reducers=reducers)
 
@@ -507,16 +511,16 @@ class Dataset(Computable[T_co]):
     def top(self, count: int, key: On[T_co] = None) -> Dataset[T_co]:
         """The `count` largest items, by themselves or by `key`, the largest first."""
         check_count("count", count, 0)
-        return self._in_each_task_and_then_in_one(operations.Top(count, function_of(key)))
+        return self._in_each_task_and_then_in_one(summaries.Top(count, function_of(key)))
 
     def limit(self, count: int) -> Dataset[T_co]:
         """The first `count` items. Each task computes up to `count` items, so the action `take` is
         cheaper if you only want to look at them."""
         check_count("count", count, 0)
-        return self._in_each_task_and_then_in_one(operations.First(count))
+        return self._in_each_task_and_then_in_one(summaries.First(count))
 
     def _in_each_task_and_then_in_one(self, choose: Operation) -> Dataset[T_co]:
-        chosen = self._apply(choose)._shuffle(operations.OneKey(), groups.AllValues(), reducers=1)
+        chosen = self._apply(choose)._shuffle(keying.OneKey(), groups.AllValues(), reducers=1)
         return chosen._apply(choose)
 
     @overload
@@ -646,7 +650,7 @@ class Dataset(Computable[T_co]):
                 return Dataset(Apply((swapped,), (joins.Swap(),)))
             case "semi" | "anti":
                 keys = other._apply(joins.MarkKeys())._shuffle(
-                    operations.Unchanged(), groups.FirstPairs(), combiner="max", reducers=reducers
+                    keying.Unchanged(), groups.FirstPairs(), combiner="max", reducers=reducers
                 )
                 marked = Join((mine, keys._node), "left", broadcast, options)
                 return Dataset(Apply((marked,), (joins.WithMatch(how == "semi"),)))

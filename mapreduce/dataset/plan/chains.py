@@ -9,11 +9,13 @@ from mapreduce.api.known_types import KnownTypes
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.base.fields import names_in
-from mapreduce.dataset.base.operations import First, Items, KeyBy, Operation
+from mapreduce.dataset.base.operations import Items, Operation
 from mapreduce.dataset.base.records import Values
 from mapreduce.dataset.verbs.batches import ToRows
 from mapreduce.dataset.verbs.field_types import Typed
 from mapreduce.dataset.verbs.groups import AllValues
+from mapreduce.dataset.verbs.keying import KeyBy
+from mapreduce.dataset.verbs.summaries import First
 from mapreduce.engine.usercode import current
 from mapreduce.engine.usercode.calling import OwnMethod
 from mapreduce.values.snapshots import IMMUTABLE, snapshot

@@ -15,14 +15,16 @@ from typing import Any
 
 from mapreduce.api import Input, Step
 from mapreduce.dataset.base import records
-from mapreduce.dataset.base.operations import Filter, KeyBy, Operation, OwnKeys
+from mapreduce.dataset.base.operations import Operation
 from mapreduce.dataset.plan import sizes, sources, time_forms
 from mapreduce.dataset.plan.chains import Chain
 from mapreduce.dataset.plan.nodes import Apply, Join, Node, Placed, Shuffle, Source, Union, in_order
 from mapreduce.dataset.shuffles import positions
 from mapreduce.dataset.shuffles.joins import LookupJoin, MergeJoin, SmallSide, Tag, UsesSmallSide
 from mapreduce.dataset.verbs.batches import FromFile, TablesToParquet, ToRows, ToTables
+from mapreduce.dataset.verbs.functions import Filter
 from mapreduce.dataset.verbs.groups import OwnValues
+from mapreduce.dataset.verbs.keying import KeyBy, OwnKeys
 from mapreduce.dataset.verbs.writers import Rows
 
 

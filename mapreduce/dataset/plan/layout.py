@@ -8,10 +8,11 @@ from typing import Any
 from dynamo import sizes
 from mapreduce.data.locations import KEYS
 from mapreduce.dataset.base.arguments import check_count
-from mapreduce.dataset.base.operations import OneKey, Operation, Unchanged
+from mapreduce.dataset.base.operations import Operation
 from mapreduce.dataset.plan.nodes import Node, Placed, Shuffle
 from mapreduce.dataset.shuffles import positions
 from mapreduce.dataset.verbs.groups import AllValues
+from mapreduce.dataset.verbs.keying import OneKey, Unchanged
 from mapreduce.errors import JobError
 
 LEAST_FILE_BYTES = 1 << 10

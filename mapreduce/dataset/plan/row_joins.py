@@ -14,9 +14,10 @@ from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats.tabular import Row, as_row
 from mapreduce.dataset.base.fields import function_of, key_in
-from mapreduce.dataset.base.operations import Items, OneKey, Operation, label_of
+from mapreduce.dataset.base.operations import Items, Operation, label_of
 from mapreduce.dataset.plan.nodes import Apply, Join, Node, Shuffle
 from mapreduce.dataset.verbs.groups import AllValues
+from mapreduce.dataset.verbs.keying import OneKey
 from mapreduce.errors import JobError
 
 _ABSENT_SIDES = {"left": (1,), "right": (0,), "outer": (0, 1)}

@@ -5,9 +5,9 @@ import math
 from collections.abc import Callable, Sequence
 
 from dynamo.store import Store
-from mapreduce.dataset.base.operations import First, Top
 from mapreduce.dataset.plan.nodes import Apply, Join, Node, Shuffle, Source, in_order
 from mapreduce.dataset.plan.sources import ITEM_BYTES, stored_bytes
+from mapreduce.dataset.verbs.summaries import First, Top
 
 SMALL_BYTES = 10 << 20
 """A side of up to this size is sent to the tasks. As objects it takes about ten times as much."""

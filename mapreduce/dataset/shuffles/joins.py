@@ -15,9 +15,10 @@ from mapreduce.data import columnar
 from mapreduce.data.batching import Batcher, batches
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows, Same
-from mapreduce.dataset.base.operations import FOLD_SHARE, ExpectPairs, Items, Operation, not_a_pair
+from mapreduce.dataset.base.operations import FOLD_SHARE, Items, Operation, not_a_pair
 from mapreduce.dataset.shuffles import key_kinds
 from mapreduce.dataset.shuffles.table_joins import RangeJoin
+from mapreduce.dataset.verbs.keying import ExpectPairs
 from mapreduce.engine.shuffle.tables.key_ranges import portion_bytes
 from mapreduce.errors import is_pair
 from mapreduce.values.canonical import CANONICAL, ORDERED, canonical, has_nan

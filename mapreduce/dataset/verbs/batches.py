@@ -14,7 +14,8 @@ from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import by_ending, tabular
 from mapreduce.dataset.base import remembered
 from mapreduce.dataset.base.batch_formats import CONVERSIONS
-from mapreduce.dataset.base.operations import MOST_LINES, Call, Items, Operation, fail, watched
+from mapreduce.dataset.base.operations import MOST_LINES, Call, Items, Operation, fail
+from mapreduce.dataset.verbs.functions import watched
 from mapreduce.engine.shuffle.columns import Results
 
 DEFAULT_SIZE = 1024

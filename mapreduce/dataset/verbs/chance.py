@@ -1,4 +1,4 @@
-"""`shuffle` and `split`: operations that draw a number for each item."""
+"""`sample`, `shuffle` and `split`: operations that draw a number for each item."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -6,6 +6,27 @@ from dataclasses import dataclass
 from mapreduce.api import Context, Pair
 from mapreduce.dataset.base.draws import Draws
 from mapreduce.dataset.base.operations import Items, Operation, label_of
+
+
+@dataclass(frozen=True)
+class Sample(Operation):
+    fraction: float
+    seed: int
+    depth: int
+    """Its place in the pipeline. A sample of a sample needs other numbers from the same seed."""
+
+    @property
+    def label(self) -> str:
+        return label_of("sample", self.fraction)
+
+    @property
+    def depends_on_split(self) -> bool:
+        return True
+
+    def apply(self, items: Items, context: Context) -> Items:
+        # Not the task's own generator: its seed depends on the job, so on the action.
+        draw = Draws(f"{self.seed} {self.depth} {self.fraction}", context.split).of
+        return (item for item in items if draw(item) < self.fraction)
 
 
 @dataclass(frozen=True)

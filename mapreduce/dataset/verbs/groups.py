@@ -18,15 +18,8 @@ from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.once import Once
 from mapreduce.dataset.base import remembered
-from mapreduce.dataset.base.operations import (
-    Call,
-    Function,
-    Items,
-    Operation,
-    ReturnsMany,
-    fail,
-    items_in,
-)
+from mapreduce.dataset.base.operations import Call, Function, Items, Operation, fail
+from mapreduce.dataset.verbs.functions import ReturnsMany, items_in
 from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 from mapreduce.engine.usercode.returned import SAFE_TYPES
 from mapreduce.errors import JobError

@@ -16,8 +16,9 @@ from mapreduce.data.formats.separators import separator
 from mapreduce.data.formats.tabular import as_row, fields_of, flat, plain
 from mapreduce.data.locations import KEYS
 from mapreduce.data.row_loops import has_plain_values
-from mapreduce.dataset.base.operations import ExpectPairs, Items, Operation
+from mapreduce.dataset.base.operations import Items, Operation
 from mapreduce.dataset.base.records import Pack
+from mapreduce.dataset.verbs.keying import ExpectPairs
 from mapreduce.engine.shuffle.columns import Copies, TextLines
 from mapreduce.errors import JobError
 from mapreduce.values.snapshots import are_plain

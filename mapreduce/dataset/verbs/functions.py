@@ -1,0 +1,137 @@
+"""`map`, `filter` and their kin: the user's function gets each item.
+
+The loops are written out, with a `try` that costs nothing until it catches: a shared helper would
+add a call for each item.
+"""
+
+import itertools
+from abc import abstractmethod
+from collections.abc import Iterable, Iterator
+from types import CoroutineType, GeneratorType
+from typing import Any
+
+from mapreduce.api import Context
+from mapreduce.api.known_types import KnownTypes
+from mapreduce.data.formats import tabular
+from mapreduce.dataset.base.category_orders import known_orders
+from mapreduce.dataset.base.operations import MOST_LINES, Call, Function, Items, fail, not_a_pair
+from mapreduce.engine.usercode.returned import SAFE_TYPES, guarded
+from mapreduce.errors import JobError
+
+
+def not_awaited(call: Call, coroutine: Any) -> JobError:
+    coroutine.close()  # or Python warns that it was never awaited
+    return JobError(
+        f"{call.label} has returned a coroutine, which nothing awaits: give {call.method} the "
+        "async function itself, and bind its other arguments with functools.partial"
+    )
+
+
+class Map(Call):
+    reuses = True
+    method = "map"
+
+    def apply(self, items: Items, context: Context) -> Items:
+        function = self.function
+        for item in items:
+            try:
+                result = function(item)
+            except Exception as error:
+                fail(function, error, item, context)
+            if type(result) is CoroutineType:
+                raise not_awaited(self, result)
+            yield result
+
+
+class MapValues(Call):
+    reuses = True
+    method = "map_values"
+
+    def apply(self, items: Items, context: Context) -> Items:
+        function = self.function
+        for item in items:
+            match item:
+                case key, value:
+                    try:
+                        result = function(value)
+                    except Exception as error:
+                        fail(function, error, item, context)
+                    if type(result) is CoroutineType:
+                        raise not_awaited(self, result)
+                    yield key, result
+                case _:
+                    raise not_a_pair("map_values", item)
+
+
+class Filter(Call):
+    method = "filter"
+
+    def apply(self, items: Items, context: Context) -> Items:
+        function = self.function
+        for item in items:
+            try:
+                if not (result := function(item)):
+                    continue
+            except Exception as error:
+                fail(function, error, item, context)
+            if type(result) is CoroutineType:
+                raise not_awaited(self, result)
+            yield item
+
+
+class ReturnsMany(Call):
+    """Its function returns any number of items, which may be the rows of a table."""
+
+    may_grow = shares = True
+
+    def apply(self, items: Items, context: Context) -> Items:
+        return self.typed(items, KnownTypes(), context)[0]
+
+    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
+        orders = KnownTypes()
+
+        def note(results: Any) -> None:
+            if tabular.is_table(results) and orders.text.count("\n") < MOST_LINES:
+                orders.add(known_orders(results))
+
+        return self.results(items, note, context), KnownTypes(types, orders)
+
+    @abstractmethod
+    def results(self, items: Items, note: Function, context: Context) -> Items:
+        """The resulting items. `note` gets each result of the function that may be a table."""
+
+
+class FlatMap(ReturnsMany):
+    method = "flat_map"
+
+    def results(self, items: Items, note: Function, context: Context) -> Items:
+        return itertools.chain.from_iterable(self._results(items, note, context))
+
+    def _results(self, items: Items, note: Function, context: Context) -> Iterator[Iterable[Any]]:
+        function = self.function
+        for item in items:
+            try:
+                results = function(item)
+            except Exception as error:
+                fail(function, error, item, context)
+            if type(results) is list:
+                yield results
+                continue
+            if type(results) not in SAFE_TYPES and type(results) is not GeneratorType:
+                note(results)
+            yield watched(results, function, item, context)
+
+
+def watched(
+    results: Iterable[Any], function: object, item: Any, context: Context, noun: str = "item"
+) -> Items:
+    """What `function` has returned for `item`. A generator runs, and may fail, while it is read."""
+    try:
+        yield from results if type(results) in SAFE_TYPES else items_in(results)
+    except Exception as error:
+        fail(function, error, item, context, noun)
+
+
+def items_in(results: Any) -> Iterable[Any]:
+    """The items that a function has returned. To iterate over a table would give its columns."""
+    return tabular.rows_of(results) if tabular.is_table(results) else guarded(results)

@@ -1,0 +1,146 @@
+"""The operations with which a map task ends. They make the pairs for a shuffle."""
+
+import itertools
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from mapreduce.api import Context, Pair
+from mapreduce.api.known_types import KnownTypes
+from mapreduce.data import columnar
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.tables import ItemTable, Same
+from mapreduce.data.formats.wanted import Wanted
+from mapreduce.dataset.base.fields import Field, key_in, names_in
+from mapreduce.dataset.base.operations import (
+    Function,
+    Items,
+    Operation,
+    check_function,
+    fail,
+    label_of,
+    not_a_pair,
+)
+from mapreduce.errors import is_pair
+
+
+@dataclass(frozen=True)
+class KeyBy(Operation):
+    """Pairs of the key of an item and the item, for the user's call of `method`."""
+
+    method: str
+    key: Function | None
+    """None: the item is its own key."""
+
+    def __post_init__(self) -> None:
+        if self.key is not None:
+            check_function(self.method, self.key)
+
+    @property
+    def label(self) -> str:
+        return label_of(self.method, self.key)
+
+    @property
+    def may_change(self) -> bool:
+        return self.key is not None
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        function = self.key
+        for item in items:
+            try:
+                key = item if function is None else function(item)
+            except Exception as error:
+                fail(function, error, item, context)
+            yield key, item
+
+    @property
+    def keeps_tables(self) -> bool:
+        return isinstance(self.key, Field) and self.method != "group_by"  # whose lists have rows
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        return table.with_layout((key_in(table, self.key), table.layout))
+
+
+class FirstBy(KeyBy):
+    """For `distinct`. Of a table it returns only what the combiner would keep."""
+
+    folds_tables = True
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        return columnar.groups.first_pairs(super().of_table(table))
+
+
+class CountBy(KeyBy):
+    """Pairs of the key of an item and 1."""
+
+    folds_tables = True
+
+    def wanted(self, following: Wanted | None) -> Wanted | None:
+        names = names_in(self.key)
+        return Wanted(tuple(dict.fromkeys(names))) if names else None
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        if self.key is None:
+            return zip(items, itertools.repeat(1))
+        return self._ones(self.key, items, context)
+
+    def _ones(self, function: Function, items: Items, context: Context) -> Iterator[Pair]:
+        for item in items:
+            try:
+                key = function(item)
+            except Exception as error:
+                fail(function, error, item, context)
+            yield key, 1
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        groups = columnar.groups.Groups(table.with_layout(key_in(table, self.key)))
+        return ItemTable.of((groups.keys.layout, columnar.folds.count(None, groups)), groups.count)
+
+
+class OwnKeys(KeyBy):
+    """Like `KeyBy` without a function, but a text is not sent twice: its value is None. Only for
+    items of which nothing but a text equals a text, because a group keeps only its first key."""
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        return ((item, None if type(item) is str else item) for item in items)
+
+
+class OneKey(Operation):
+    """Pairs that all meet in one group."""
+
+    keeps_tables = True
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        return zip(itertools.repeat(0), items)
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        return table.with_layout((Same(0), table.layout))
+
+
+@dataclass(frozen=True)
+class ExpectPairs(Operation):
+    """Explains the usual mistake, which shows in the first item. The shuffle checks the others."""
+
+    call: str
+
+    @property
+    def label(self) -> str:
+        return self.call
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        for first in items:
+            if not is_pair(first):
+                raise not_a_pair(self.call, first)
+            return itertools.chain([first], items)
+        return items
+
+
+class Unchanged(Operation):
+    """For items that are already what a shuffle takes or gives."""
+
+    keeps_tables = only_passes_tables = True
+
+    def apply(self, items: Items, context: Context) -> Items:
+        return items
+
+    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+        return tables

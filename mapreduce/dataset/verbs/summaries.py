@@ -1,0 +1,112 @@
+"""Operations that leave a few items of a task, or one: `top`, `limit`, `reduce` and `count`."""
+
+import functools
+import heapq
+import itertools
+from dataclasses import dataclass
+from typing import Any
+
+from mapreduce.api import Context
+from mapreduce.api.known_types import KnownTypes
+from mapreduce.data import columnar
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.tables import ItemTable
+from mapreduce.data.formats.wanted import Wanted
+from mapreduce.dataset.base.fields import Field, key_in
+from mapreduce.dataset.base.operations import (
+    FOLD_SHARE,
+    Call,
+    Function,
+    Items,
+    Operation,
+    check_function,
+    fail,
+    label_of,
+)
+from mapreduce.dataset.verbs.keying import KeyBy
+from mapreduce.values.canonical import comparable
+
+
+@dataclass(frozen=True)
+class Top(Operation):
+    """The largest items, in descending order."""
+
+    count: int
+    key: Function | None
+    holds = True
+
+    def __post_init__(self) -> None:
+        if self.key is not None:
+            check_function("top", self.key)
+
+    @property
+    def label(self) -> str:
+        return label_of("top", self.count, self.key)
+
+    @property
+    def may_change(self) -> bool:
+        return self.key is not None
+
+    def apply(self, items: Items, context: Context) -> Items:
+        ranked = KeyBy("top", self.key).apply(items, context)
+        # Even for none it reads its input, whose column types an empty output keeps.
+        largest = heapq.nlargest(self.count or 1, ranked, key=lambda pair: comparable(pair[0]))
+        yield from (item for _, item in largest[: self.count])
+
+    @property
+    def keeps_tables(self) -> bool:
+        return isinstance(self.key, Field)
+
+    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+        largest = tables.gather(FOLD_SHARE).reduce(self.of_table)
+        return largest.map(lambda table: table, self.of_rows(tables))
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        keys = table.with_layout(key_in(table, self.key, allows_nan=True))
+        return table.take(columnar.groups.largest(keys, self.count))
+
+
+@dataclass(frozen=True)
+class First(Operation):
+    count: int
+    stops_early = True
+
+    @property
+    def label(self) -> str:
+        return label_of("limit", self.count)
+
+    def apply(self, items: Items, context: Context) -> Items:
+        return itertools.islice(items, self.count)
+
+
+class FoldItems(Call):
+    """One item, folded from all by the user's function of two; none if there is none."""
+
+    method = "reduce"
+    holds = True
+
+    def apply(self, items: Items, context: Context) -> Items:
+        for first in items:
+            yield functools.reduce(functools.partial(self._call, context), items, first)
+
+    def _call(self, context: Context, so_far: Any, item: Any) -> Any:
+        try:
+            return self.function(so_far, item)
+        except Exception as error:
+            fail(self.function, error, item, context)
+
+
+class CountItems(Operation):
+    """One item: the number of items."""
+
+    keeps_tables = True
+
+    def wanted(self, following: Wanted | None) -> Wanted:
+        return Wanted(())
+
+    def apply(self, items: Items, context: Context) -> Items:
+        yield sum(1 for _ in items)
+
+    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+        parts = tables.parts
+        yield sum(one.size if isinstance(one, ItemTable) else sum(1 for _ in one) for one in parts)
