@@ -247,7 +247,8 @@ class Computable(Generic[T_co]):
 
     def explain(self, *, runner: Runner | None = None, **options: Any) -> None:
         """Print the steps that an action would run with these `options`, which are those of
-        `collect`. [tables] and [rows] mark where items begin to travel as such."""
+        `collect`. [tables] and [rows] mark where items begin to travel as such, for an action
+        that takes tables, such as `to_pandas` or a `write` of Parquet."""
         print(actions.explained(self._node, {"runner": runner, **options}))
 
     def to_job(
@@ -282,4 +283,4 @@ class Computable(Generic[T_co]):
         return sizes.by_files(self._node, store, inputs)
 
     def __repr__(self) -> str:
-        return f"<Dataset>\n{explanation.explain(self.to_job(format='pickle'))}"
+        return f"<Dataset>\n{explanation.explain(self.to_job(format=actions.WITH_TABLES))}"

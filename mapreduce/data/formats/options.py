@@ -13,7 +13,7 @@ import functools
 import types
 import typing
 from collections.abc import Mapping
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal, NamedTuple, TypeVar
 
 from mapreduce.errors import JobError
 
@@ -48,6 +48,33 @@ def parse(kind: str, name: str, known: Mapping[str, type[Format]]) -> Format:
         return known[first](**options)
     except (TypeError, ValueError) as error:
         raise JobError(f"the {kind} format {name!r} is not valid: {error}") from None
+
+
+class Spelling(NamedTuple):
+    """A format as it is written. Unlike the format, it tells which options were left out.
+
+    >>> str(Spelling.of("csv:header=no").with_defaults(header="yes", split="large"))
+    'csv:header=no:split=large'
+    """
+
+    name: str
+    parts: tuple[str, ...]
+
+    @classmethod
+    def of(cls, text: str) -> "Spelling":
+        name, *parts = _separated(text)
+        return cls(name, tuple(parts))
+
+    @property
+    def options(self) -> dict[str, str]:
+        return {field: value for field, _, value in (part.partition("=") for part in self.parts)}
+
+    def with_defaults(self, **defaults: str) -> "Spelling":
+        added = (f"{field}={defaults[field]}" for field in defaults if field not in self.options)
+        return self._replace(parts=(*self.parts, *added))
+
+    def __str__(self) -> str:
+        return ":".join([self.name, *self.parts])
 
 
 def _separated(name: str) -> list[str]:

@@ -4,11 +4,10 @@ An operation that names its fields also has a form for tables (`mapreduce.data.c
 is the specification of that form.
 """
 
-import functools
-from abc import ABC, abstractmethod
+import enum
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Any, ClassVar, NoReturn
+from typing import Any, ClassVar, NamedTuple, NoReturn
 
 from mapreduce.api import Context
 from mapreduce.api.known_types import KnownTypes
@@ -31,35 +30,57 @@ FOLD_SHARE = 8
 """Tables are folded when they have 1/8 of the task's memory. Kernels take several times that."""
 
 
-class Operation(ABC):
-    """A link in the chain that a task runs. It keeps no state between calls of `apply`."""
+class OnTables(enum.Enum):
+    """What an operation does with tables."""
+
+    MAKES_ROWS = enum.auto()
+    PASSES = enum.auto()
+    """It is hardly faster on tables: rows that follow it are better read as rows."""
+    GAINS = enum.auto()
+    FOLDS = enum.auto()
+    """It gains, and returns less for one large table than for many small ones."""
+
+    def only_if(self, condition: object) -> "OnTables":
+        return self if condition else OnTables.MAKES_ROWS
+
+
+class Aliasing(enum.IntEnum):
+    """Who else may have the results of an operation. Each level includes the one before."""
+
+    NONE = enum.auto()
+    REUSED = enum.auto()
+    """A result may change when the operation computes the next one."""
+    SHARED = enum.auto()
+    """Results may share parts with each other, or with a generator that goes on."""
+
+
+class TypesAround(NamedTuple):
+    """The known types of an operation's items and of its results. They grow while it runs."""
+
+    before: KnownTypes
+    after: KnownTypes
+
+
+class Operation:
+    """A link in the chain that a task runs. It keeps no state between runs.
+
+    Most operations define `apply` for rows, and `of_table` if they keep tables. Those that need
+    the known types, or more than one table at a time, define `run`.
+    """
 
     may_grow: ClassVar[bool] = False
     """True if it may return any number of items for one."""
-    shares: ClassVar[bool] = False
-    """True if its results may share parts with each other, or with a generator that goes on."""
-    reuses: ClassVar[bool] = False
-    """True if a result may change when it computes the next one."""
+    aliasing: ClassVar[Aliasing] = Aliasing.NONE
     holds: ClassVar[bool] = False
     """True if it keeps an item while it takes the next one."""
     reads_files: ClassVar[bool] = False
     """True if it begins a chain, and makes items of the records in the user's files."""
     stops_early: ClassVar[bool] = False
     """True if it may not read all its items."""
-    only_passes_tables: ClassVar[bool] = False
-    """True if it is hardly faster on tables: rows that follow it are better read as rows."""
-    folds_tables: ClassVar[bool] = False
-    """True if `of_table` returns less for one large table than for many small ones."""
 
     @property
-    def keeps_tables(self) -> bool:
-        """True if it has `of_table` or `of_tables`."""
-        return False
-
-    @property
-    def mixes_files(self) -> bool:
-        """True if its results need not be from the file that the task is reading."""
-        return self.holds or self.reads_ahead > 0
+    def on_tables(self) -> OnTables:
+        return OnTables.MAKES_ROWS
 
     @property
     def may_change(self) -> bool:
@@ -85,30 +106,25 @@ class Operation(ABC):
         """What it needs of each row, if the next operation needs `following`; None: all of it."""
         return None
 
-    @abstractmethod
-    def apply(self, items: Items, context: Context) -> Items:
-        """The resulting items. They are computed while they are read."""
-
-    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
-        """`apply`, and the column types of its results, if those of `items` are `types`."""
-        return self.apply(items, context), self.types_after(types, context)
-
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
-        """For an operation whose types don't depend on its items."""
+        """The known types of its results. If `run` adds to them, they must be a new object."""
         return types
 
-    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
-        """The same as `apply`, in tables as far as possible."""
-        tables = tables.gather(FOLD_SHARE) if self.folds_tables else tables
-        return tables.map(self.of_table, self.of_rows(tables))
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        """The resulting items, which are computed while they are read. `items` are a
+        `TableStream` only if the operation keeps tables."""
+        if not isinstance(items, TableStream):
+            return self.apply(items, context)
+        tables = items.gather(FOLD_SHARE) if self.on_tables is OnTables.FOLDS else items
+        return tables.map(self.of_table, lambda rows: self.apply(rows, context))
+
+    def apply(self, items: Items, context: Context) -> Items:
+        """`run` for rows."""
+        raise NotImplementedError
 
     def of_table(self, table: Any, /) -> ItemTable:
         """`apply` for an `ItemTable`, or in a reduce task for a `KeyRange`. Raises `NeedsRows`."""
         raise NotImplementedError
-
-    def of_rows(self, tables: TableStream) -> Callable[[Items], Items]:
-        """`apply`, for the rest of a stream."""
-        return functools.partial(self.apply, context=tables.context)
 
 
 @dataclass(frozen=True)

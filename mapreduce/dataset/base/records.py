@@ -10,7 +10,7 @@ from mapreduce.data.formats.delimited.rows import RaggedRow
 from mapreduce.data.formats.pickled import NO_KEY, unpacked
 from mapreduce.data.formats.tabular import as_row, flat
 from mapreduce.data.formats.wanted import Wanted
-from mapreduce.dataset.base.operations import Items, Operation
+from mapreduce.dataset.base.operations import Aliasing, Items, OnTables, Operation
 from mapreduce.engine.usercode import current
 
 __all__ = [
@@ -39,26 +39,25 @@ class Values(Operation):
     table_format: str = ""
     """The format of the input, if it can be read as tables too."""
     reads_files = True
-    only_passes_tables = True
 
     def apply(self, items: Items, context: Context) -> Items:
         return map(operator.itemgetter(1), items)
 
     @property
-    def keeps_tables(self) -> bool:
-        return self.table_format.startswith(("parquet", "auto"))
+    def on_tables(self) -> OnTables:
+        return OnTables.PASSES.only_if(self.table_format.startswith(("parquet", "auto")))
 
 
 class Listed(Values):
     """The items of a list, which may have one object twice."""
 
-    shares = True
+    aliasing = Aliasing.SHARED
 
 
 class RejectInvalid(Operation):
     """Rejects the lines that a format with invalid=bytes could not read."""
 
-    keeps_tables = only_passes_tables = True
+    on_tables = OnTables.PASSES
 
     def wanted(self, following: Wanted | None) -> Wanted | None:
         return following
@@ -87,7 +86,7 @@ class Pairs(Operation):
 class Unpack(Operation):
     """The items of records that `Pack` has made."""
 
-    keeps_tables = only_passes_tables = True
+    on_tables = OnTables.PASSES
 
     def apply(self, items: Items, context: Context) -> Items:
         return unpacked(items)
@@ -125,7 +124,7 @@ class Pack(Operation):
 class PackTables(Pack):
     """For a pickled file that only a dataset reads: it may have tables."""
 
-    keeps_tables = True
+    on_tables = OnTables.GAINS
 
     def of_table(self, table: ItemTable) -> ItemTable:
         is_pair = type(table.layout) is tuple

@@ -40,10 +40,10 @@ class Remember(Operation):
     def apply(self, items: Items, context: Context) -> Items:
         return items
 
-    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
         after = KnownTypes(types)
         after.add(self.text)
-        return items, after
+        return after
 
 
 def _types() -> Any:

@@ -1,16 +1,16 @@
 """The mappers and reducers of a dataset's steps. Each runs a chain of operations."""
 
 import functools
-import itertools
 from collections.abc import Sequence
 
 from mapreduce.api import Context, TaskObject
-from mapreduce.api.known_types import KnownTypes
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.base.fields import names_in
-from mapreduce.dataset.base.operations import Items, Operation
+from mapreduce.dataset.base.operations import Aliasing, Items, Operation, TypesAround
 from mapreduce.dataset.base.records import Values
+from mapreduce.dataset.plan import table_path
+from mapreduce.dataset.shuffles.joins import LookupJoin
 from mapreduce.dataset.verbs.batches import ToRows
 from mapreduce.dataset.verbs.field_types import Typed
 from mapreduce.dataset.verbs.groups import AllValues
@@ -57,7 +57,9 @@ class _Method(OwnMethod):
             if isinstance(operation, Typed)
             for name in operation.types
         }
-        self.wanted = _wanted(chain.operations, None, _gains_from_tables(chain.operations))
+        self.wanted = _wanted(
+            chain.operations, None, table_path.gains_from_tables(chain.operations)
+        )
         self.wanted_for_keys = _wanted_for_keys(chain.operations)
         match chain.operations:
             case [Values(), *rest]:
@@ -72,49 +74,47 @@ class _Method(OwnMethod):
         return self._apply_operations(items, begun=0)
 
     def _apply_operations(self, items: Items, begun: int) -> Items:
-        """Apply all but the first `begun` operations, whose results are `items`. These are copied
-        only where an operation could notice that they are not its own."""
+        """Apply all but the first `begun` operations, whose results are `items`."""
         context = self._task.context
-        types, are_shared, are_reused = context.input_types, False, False
+        types, aliasing = context.input_types, Aliasing.NONE
         operations = self.__self__.operations
         knows_input = any(first.reads_files for first in operations[:1])
         current.set_input_known(knows_input)
         for at, operation in enumerate(operations):
-            if knows_input and operation.mixes_files:
+            if knows_input and _mixes_files(operation):
                 items, knows_input = _input_known_before(items), False
-            if (are_shared and operation.may_change) or (are_reused and operation.holds):
-                items, are_shared, are_reused = _copies(items), False, False
+            if _needs_copies(operation, aliasing):
+                items, aliasing = _copies(items), Aliasing.NONE
             if at >= begun:
-                items, types = _apply(operation, operations[at + 1 :], items, types, context)
-            are_shared |= operation.shares
-            are_reused |= operation.shares or operation.reuses
+                around = TypesAround(types, operation.types_after(types, context))
+                items, types = _run(operations, at, items, around, context), around.after
+            aliasing = max(aliasing, operation.aliasing)
         context.output_types = types
         return items
 
 
-def _apply(
-    operation: Operation,
-    following: Sequence[Operation],
-    items: Items,
-    types: KnownTypes,
-    context: Context,
-) -> tuple[Items, KnownTypes]:
-    """Apply one operation. Tables begin at a source or at `ToRows`, and end at an operation that
-    doesn't keep them."""
-    if isinstance(items, TableStream):
-        if operation.keeps_tables:
-            return operation.of_tables(items, types), operation.types_after(types, context)
+def _run(
+    operations: Sequence[Operation], at: int, items: Items, types: TypesAround, context: Context
+) -> Items:
+    """Run one operation, on tables or on rows."""
+    operation = operations[at]
+    if isinstance(items, TableStream) and not table_path.keeps_tables(operation):
         items = iter(items)
-    # Tables are gathered, which would call the user's function for batches that nobody needs.
-    is_lazy = isinstance(operation, ToRows) and any(later.stops_early for later in following)
-    if isinstance(operation, ToRows) and not is_lazy and _gains_from_tables(following):
-        return operation.in_tables(items, context), types
-    return operation.typed(items, types, context)
+    if isinstance(operation, ToRows) and table_path.begins_tables(operations, at):
+        return operation.in_tables(items, context)
+    return operation.run(items, types, context)
 
 
-def _gains_from_tables(operations: Sequence[Operation]) -> bool:
-    on_tables = itertools.takewhile(lambda operation: operation.keeps_tables, operations)
-    return any(not operation.only_passes_tables for operation in on_tables)
+def _mixes_files(operation: Operation) -> bool:
+    """True if its results need not be from the file that the task is reading."""
+    return operation.holds or operation.reads_ahead > 0 or isinstance(operation, LookupJoin)
+
+
+def _needs_copies(operation: Operation, aliasing: Aliasing) -> bool:
+    """True if it could notice that its items are not its own."""
+    if aliasing is Aliasing.SHARED and operation.may_change:
+        return True
+    return aliasing >= Aliasing.REUSED and operation.holds
 
 
 def _wanted(operations: Sequence[Operation], wanted: Wanted | None, as_tables: bool) -> Wanted:
@@ -130,7 +130,7 @@ def _wanted_for_keys(operations: Sequence[Operation]) -> Wanted:
     """The sample for a sort by fields needs only these."""
     match operations:
         case [*before, KeyBy(key=key)] if names := tuple(dict.fromkeys(names_in(key))):
-            return _wanted(before, Wanted(names), _gains_from_tables(operations))
+            return _wanted(before, Wanted(names), table_path.gains_from_tables(operations))
     return Wanted()
 
 

@@ -50,7 +50,8 @@ class _Stream:
         for operation in operations:
             if _stays_a_table(chain[-1], operation):
                 chain.pop()
-                chain += [TablesToParquet()] * isinstance(operation, Rows)
+                if isinstance(operation, Rows):
+                    chain.append(TablesToParquet())
             else:
                 chain.append(operation)
         return replace(self, operations=tuple(chain))
@@ -85,16 +86,18 @@ def steps_of(
             own = given[0]  # not a copy, or a loop of unions would take quadratic time
             own += itertools.chain(*given[1:])
         else:
-            own = compiler.streams(node, given)
+            own = compiler.compile(node, given)
         # Each reader of a source reads it again, unless that would reject its bad records again.
         is_read_again = isinstance(node, Source) and not node.rejects_invalid
         is_shared = readers[node] > 1 and not is_read_again
-        streams[node] = [compiler.stored(own)] if is_shared else own
-    compiler.written(streams[last], writer, makes_files=makes_files)
+        streams[node] = [compiler.store(own)] if is_shared else own
+    compiler.write(streams[last], writer, makes_files=makes_files)
     return compiler.steps
 
 
 class _Compiler:
+    """Each of its methods may add to `steps`."""
+
     def __init__(
         self, input_format: str, small_sides: Mapping[Join, int | None], times: str
     ) -> None:
@@ -103,7 +106,7 @@ class _Compiler:
         self._small_sides = small_sides
         self._times = times
 
-    def streams(self, node: Node, parents: Sequence[list[_Stream]]) -> list[_Stream]:
+    def compile(self, node: Node, parents: Sequence[list[_Stream]]) -> list[_Stream]:
         """The streams of a node, from those of its parents."""
         match node:
             case Source():
@@ -117,68 +120,70 @@ class _Compiler:
                 ]
             case Apply(operations=operations, needs=needs):
                 operations = tuple(time_forms.of_operation(one, self._times) for one in operations)
-                return [one.then(*operations) for one in self._needing(parents[0], needs)]
+                return [one.then(*operations) for one in self._reserve(parents[0], needs)]
             case Shuffle(before=before, after=after, options=options):
                 if before == KeyBy("sort", None) and all(map(_is_as_read, parents[0])):
                     before, after = OwnKeys("sort", None), OwnValues()
-                groups = _Groups(self._keyed(parents[0], before), options, node.keeps_tasks)
+                groups = _Groups(self._feed_shuffle(parents[0], before), options, node.keeps_tasks)
                 return [_Stream(groups, (after,))]
             case Placed(place=place, measure=measure):
-                numbered = Input(self.written(parents[0], positions.Number()))
-                runs = self.written([_Stream(numbered, (measure,))], records.Pack())
+                numbered = Input(self.write(parents[0], positions.Number()))
+                runs = self.write([_Stream(numbered, (measure,))], records.Pack())
                 return [_Stream(numbered, (place,), small_sides=(runs,))]
             case Join():
-                return self._joined(node, parents)
+                return self._join(node, parents)
             case _:
                 return [stream for parent in parents for stream in parent]
 
-    def _joined(self, join: Join, sides: Sequence[list[_Stream]]) -> list[_Stream]:
+    def _join(self, join: Join, sides: Sequence[list[_Stream]]) -> list[_Stream]:
         small = self._small_sides[join]
         if small is None:
             # A reducer gets values in the order of the inputs, and `MergeJoin` needs that order.
-            inputs = self._keyed(sides[1], Tag(False)) + self._keyed(sides[0], Tag(True))
+            inputs = self._feed_shuffle(sides[1], Tag(False)) + self._feed_shuffle(
+                sides[0], Tag(True)
+            )
             return [_Stream(_Groups(inputs, join.options), (MergeJoin(join.how),))]
-        step = self.written(sides[small], SmallSide("join(small side)"))
+        step = self.write(sides[small], SmallSide("join(small side)"))
         lookup = LookupJoin(join.how, small_is_left=small == 0, may_spill=not join.broadcast)
         large = (stream.then(lookup) for stream in sides[1 - small])
         return [replace(one, small_sides=(*one.small_sides, step)) for one in large]
 
-    def _needing(self, streams: Sequence[_Stream], needs: Mapping[str, Any]) -> Sequence[_Stream]:
+    def _reserve(self, streams: Sequence[_Stream], needs: Mapping[str, Any]) -> Sequence[_Stream]:
         """The streams in tasks that have these needs."""
         if not needs:
             return streams
         match streams:
             case [_Stream(origin=_Groups(keeps_tasks=True)) as one] if one.needs in ({}, needs):
                 return [replace(one, needs=needs)]
-        return [replace(one, needs=needs) for one in self._for_mappers(streams, needs)]
+        return [replace(one, needs=needs) for one in self._feed_mappers(streams, needs)]
 
-    def _for_mappers(self, streams: Sequence[_Stream], needs: Mapping[str, Any]) -> list[_Stream]:
+    def _feed_mappers(self, streams: Sequence[_Stream], needs: Mapping[str, Any]) -> list[_Stream]:
         """The streams as inputs of a step with these needs. Those that come from reducers, or have
         other needs, are stored first: neighbours with equal needs by one step."""
         mapped: list[_Stream] = []
         for (is_reduced, own), group in itertools.groupby(streams, _tasks_of):
             if is_reduced:
-                mapped += [self.stored([one]) for one in group]
+                mapped += [self.store([one]) for one in group]
             elif own and own != needs:
-                mapped.append(self.stored(list(group)))
+                mapped.append(self.store(list(group)))
             else:
                 mapped += group
         return mapped
 
-    def _keyed(self, streams: Sequence[_Stream], before: Operation) -> list[_Stream]:
-        return [stream.then(before) for stream in self._for_mappers(streams, {})]
+    def _feed_shuffle(self, streams: Sequence[_Stream], before: Operation) -> list[_Stream]:
+        return [stream.then(before) for stream in self._feed_mappers(streams, {})]
 
-    def stored(self, streams: Sequence[_Stream]) -> _Stream:
+    def store(self, streams: Sequence[_Stream]) -> _Stream:
         """Make a step that writes the items. Returns the stream that reads them."""
-        return _Stream(Input(self.written(streams, records.PackTables())), (records.Unpack(),))
+        return _Stream(Input(self.write(streams, records.PackTables())), (records.Unpack(),))
 
-    def written(
+    def write(
         self, streams: Sequence[_Stream], writer: Operation, *, makes_files: bool = False
     ) -> Step:
         """Make a step whose output is what `writer` makes of the items. If its map tasks make the
         user's files, a CSV file stays one of them."""
         if any(isinstance(one.origin, _Groups) or one.needs != streams[0].needs for one in streams):
-            streams = self._for_mappers(streams, {}) if len(streams) > 1 else streams
+            streams = self._feed_mappers(streams, {}) if len(streams) > 1 else streams
         streams = [stream.then(writer) for stream in streams]
         if isinstance(groups := streams[0].origin, _Groups):
             step = _step(_split(groups.inputs), streams[0], {**groups.options, **streams[0].needs})

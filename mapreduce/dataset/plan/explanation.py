@@ -4,10 +4,11 @@ from collections.abc import Callable
 from typing import Any
 
 from mapreduce.api import JOB_INPUTS, Input, Items, Result, Step, inputs_in
-from mapreduce.dataset.base.records import Pack
+from mapreduce.data.columnar.stream import has_kernels
+from mapreduce.dataset.plan import table_path
 from mapreduce.dataset.plan.chains import Chain
 from mapreduce.dataset.shuffles.joins import LookupJoin
-from mapreduce.dataset.verbs.batches import FromFile, MapTables, TablesToParquet, ToRows, ToTables
+from mapreduce.dataset.verbs.batches import FromFile, MapTables, ToTables
 from mapreduce.job import Job
 
 NEEDS = ("cpus", "memory", "gpus", "concurrency")
@@ -25,38 +26,43 @@ def explain(job: Job, has_tables: Callable[[Input], bool] = lambda given: False)
         for given in inputs_in(step.inputs):
             is_step = isinstance(given.path, Step)
             reads_tables = writes_tables[id(given.path)] if is_step else has_tables(given)
+            reads_tables &= has_kernels() and not job.skip_bad_records
             text, sends_tables = _path(given.mapper or step.mapper, reads_tables, small_sides)
             lines.append(f"  map     {_describe(given, job)}: {text}")
             are_tables &= sends_tables
         lines += (f"  gets    all of {_describe(Input(one), job)}" for one in step.broadcast)
         if step.reducer is not None:
-            combines = ["combine"] * (step.combiner is not None)
-            how = [*combines, *["total order"] * step.total_order, f"reducers={step.reducers}"]
+            features = {"combine": step.combiner is not None, "total order": step.total_order}
+            how = [*filter(features.get, features), f"reducers={step.reducers}"]
             text, are_tables = _path(step.reducer, are_tables, small_sides)
             lines += f"  shuffle {', '.join(how)}", f"  reduce  {text}"
         writes_tables[id(step)] = are_tables
     return "\n".join(lines)
 
 
-def _path(chain: Any, are_tables: bool, small_sides: list[bool]) -> tuple[str, bool]:
+def _path(chain: Any, has_tables: bool, small_sides: list[bool]) -> tuple[str, bool]:
     """The operations with a mark wherever tables or rows begin, and whether the results are tables.
     `small_sides` says of each broadcast whether it has tables."""
     assert isinstance(chain, Chain)
-    labels, marked = [], False
-    for operation in chain.operations:
+    operations = chain.operations
+    are_tables = has_tables and table_path.gains_from_tables(operations)
+    labels, marked = [], has_tables and not are_tables
+    for at, operation in enumerate(operations):
         had_tables = are_tables
-        if isinstance(operation, FromFile | ToTables | MapTables | ToRows | TablesToParquet):
+        if isinstance(operation, FromFile | ToTables | MapTables):  # each item is a table
             are_tables = True
         elif isinstance(operation, LookupJoin):
             are_tables &= small_sides[operation.index]
-        elif type(operation) is not Pack:  # it stands for any end here
-            are_tables &= operation.keeps_tables
+        else:
+            are_tables &= table_path.keeps_tables(operation)
+            are_tables |= table_path.begins_tables(operations, at)
         marked |= had_tables and not are_tables
         if operation.label:
             mark = "" if are_tables == marked else "[tables] " if are_tables else "[rows] "
             labels.append(mark + operation.label)
             marked = are_tables
-    return " > ".join(labels) or "[tables] " * are_tables + chain.__name__, are_tables
+    unlabelled = f"[tables] {chain.__name__}" if are_tables else chain.__name__
+    return " > ".join(labels) or unlabelled, are_tables
 
 
 def _describe(given: Input, job: Job) -> str:

@@ -8,13 +8,18 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from mapreduce.api import Context, Pair
-from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats.tabular import Row, as_row
 from mapreduce.dataset.base.fields import function_of, key_in
-from mapreduce.dataset.base.operations import Items, Operation, label_of
+from mapreduce.dataset.base.operations import (
+    Items,
+    OnTables,
+    Operation,
+    TypesAround,
+    label_of,
+)
 from mapreduce.dataset.plan.nodes import Apply, Join, Node, Shuffle
 from mapreduce.dataset.verbs.groups import AllValues
 from mapreduce.dataset.verbs.keying import OneKey
@@ -45,7 +50,7 @@ def merged(joined: Node, sides: tuple[Node, Node], on: tuple[str, ...], how: str
 @dataclass(frozen=True)
 class _KeyedRows(Operation):
     on: tuple[str, ...]
-    keeps_tables = True
+    on_tables = OnTables.GAINS
 
     @property
     def label(self) -> str:
@@ -61,7 +66,7 @@ class _KeyedRows(Operation):
 
 
 class _Values(Operation):
-    keeps_tables = True
+    on_tables = OnTables.GAINS
 
     def apply(self, items: Items, context: Context) -> Items:
         return (row for _, row in items)
@@ -73,7 +78,7 @@ class _Values(Operation):
 class _FieldNames(Operation):
     """One row of nulls, with the fields of all rows."""
 
-    keeps_tables = True
+    on_tables = OnTables.GAINS
 
     def apply(self, items: Items, context: Context) -> Items:
         nulls: Row = {}
@@ -82,8 +87,10 @@ class _FieldNames(Operation):
                 nulls |= dict.fromkeys(row)
         yield nulls
 
-    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
-        return self.apply(iter(tables.map(lambda table: table.slice(0, 1))), tables.context)
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        if not isinstance(items, TableStream):
+            return self.apply(items, context)
+        return self.apply(iter(items.map(lambda table: table.slice(0, 1))), context)
 
 
 @dataclass(frozen=True)
@@ -92,7 +99,7 @@ class _FillAbsent(Operation):
 
     side: int
     on: tuple[str, ...]
-    keeps_tables = True
+    on_tables = OnTables.GAINS
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         for _, ((key, both), nulls) in items:
@@ -121,7 +128,7 @@ class _FillAbsent(Operation):
 @dataclass(frozen=True)
 class _Merge(Operation):
     on: tuple[str, ...]
-    keeps_tables = True
+    on_tables = OnTables.GAINS
 
     def apply(self, items: Items, context: Context) -> Items:
         on = self.on

@@ -13,6 +13,7 @@ from mapreduce.data import formats, inputs
 from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats import by_ending
 from mapreduce.data.formats.delimited.row_borders import FIELD_CHARACTERS
+from mapreduce.data.formats.options import Spelling
 from mapreduce.data.inputs import Files, InputSpec, content_sizes
 from mapreduce.data.inputs.numbers import parsed
 from mapreduce.data.locations import RANGE, is_open_file, is_uploaded
@@ -38,6 +39,8 @@ RANGE_NUMBERS = 1_000_000
 MOST_TASKS = 10_000
 """By default a range has `RANGE_TASKS` tasks. If each would have more than `RANGE_NUMBERS` numbers,
 it has more, up to `MOST_TASKS`."""
+_DEFAULTS = {"json": {"values": "yes"}, "jsonlines": {"values": "yes"}, "parquet": {"split": "yes"}}
+"""The options in which the formats of a dataset differ from those of a job."""
 
 
 def range_input(count: int, per_task: int | None) -> str:
@@ -66,26 +69,25 @@ def _input(origin: Origin, source: Source, job_format: str) -> tuple[Input, Oper
     name = own_format or job_format
     if not isinstance(origin, Result):
         name = with_header(name)
-    if name.startswith("json") and ":values=" not in name:
-        name += ":values=yes"
-    if name.startswith("parquet") and ":split=" not in name:
-        name += ":split=yes"
-    read_format = formats.reading(name)
-    if name.startswith("pickle"):
+    form = Spelling.of(name)
+    form = form.with_defaults(**_DEFAULTS.get(form.name, {}))
+    read_format = formats.reading(str(form))
+    if form.name == "pickle":
         unpack = UnpackStored if source.runs_with else UnpackFiles
-        return Input(origin, name), unpack(("__main__", *source.modules))
-    if name.startswith(("pairs", "whole", formats.FILES)) or getattr(read_format, "pairs", False):
-        return Input(origin, name), Pairs()
-    if source.rejects_invalid and hasattr(read_format, "invalid") and ":invalid=" not in name:
-        name += ":invalid=bytes"
+        return Input(origin, str(form)), unpack(("__main__", *source.modules))
+    if form.name in ("pairs", "whole", formats.FILES) or getattr(read_format, "pairs", False):
+        return Input(origin, str(form)), Pairs()
+    if source.rejects_invalid and hasattr(read_format, "invalid"):
+        form = form.with_defaults(invalid="bytes")
     has_tables = hasattr(read_format, "read_tables") and getattr(read_format, "header", True)
-    return Input(origin, name), Values(name if has_tables else "")
+    return Input(origin, str(form)), Values(str(form) if has_tables else "")
 
 
 def conversions_of(given: Input, source: Source) -> tuple[Operation, ...]:
     """The operations that follow the one that makes the items of an input."""
-    has_invalid = source.rejects_invalid and ":invalid=bytes" in (given.format or "")
-    return (RejectInvalid(),) * has_invalid + source.conversions
+    if source.rejects_invalid and Spelling.of(given.format or "").options.get("invalid") == "bytes":
+        return RejectInvalid(), *source.conversions
+    return source.conversions
 
 
 def with_header(input_format: str) -> str:
@@ -94,20 +96,18 @@ def with_header(input_format: str) -> str:
     >>> with_header("csv:hive=yes"), with_header("tsv:header=no")
     ('csv:hive=yes:header=yes', 'tsv:header=no')
     """
-    is_settled = ":header=" in input_format or ":pairs=yes" in input_format
-    return input_format + ":header=yes" * (
-        input_format.startswith(("csv", "tsv")) and not is_settled
-    )
+    form = Spelling.of(input_format)
+    is_table = form.name in ("csv", "tsv") and form.options.get("pairs") != "yes"
+    return str(form.with_defaults(header="yes")) if is_table else input_format
 
 
 def with_split(given: Input) -> Input:
     """An input whose large CSV files are split, unless the user has decided. A program that has
     raised the limit of fields may have ones that are too long for that."""
-    name = given.format or ""
-    if not name.startswith(("csv", "auto")) or ":split=" in name:
+    form = Spelling.of(given.format or "")
+    if form.name not in ("csv", "auto") or csv.field_size_limit() > FIELD_CHARACTERS:
         return given
-    has_long_fields = csv.field_size_limit() > FIELD_CHARACTERS
-    return given if has_long_fields else replace(given, format=f"{name}:split=large")
+    return replace(given, format=str(form.with_defaults(split="large")))
 
 
 def _is_range(origin: Origin) -> bool:
@@ -157,12 +157,12 @@ def _stored_bytes(origin: Origin, source: Source, store: Store | None, most_byte
 
 def has_tables(given: Input, store: Callable[[], Store | None]) -> bool:
     """True for Parquet files, and for a result that begins with a table."""
-    name = given.format or ""
-    if name.startswith("pickle") and isinstance(given.path, RunResult):
+    name = Spelling.of(given.format or "").name
+    if name == "pickle" and isinstance(given.path, RunResult):
         return isinstance(next(given.path._frames(), None), ItemTable)
-    if name.startswith("auto") and (files := _files(given, store())):
+    if name == "auto" and (files := _files(given, store())):
         return all(by_ending.format_of(file.path).startswith("parquet") for file in files)
-    return name.startswith("parquet")
+    return name == "parquet"
 
 
 def _files(given: Input, store: Store | None) -> list[Slice] | None:

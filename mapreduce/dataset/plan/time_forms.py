@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from mapreduce.api import Input
+from mapreduce.data.formats.options import Spelling
 from mapreduce.dataset.base.arguments import check_choice
 from mapreduce.dataset.base.operations import Operation
 from mapreduce.dataset.verbs.batches import MakesTimes
@@ -25,10 +26,10 @@ def of_input(given: Input, times: str) -> Input:
     >>> of_input(Input("a", "parquet"), "pandas").format
     'parquet:times=pandas'
     """
-    name = given.format or ""
-    if times == DEFAULT or not name.startswith(("parquet", "auto")) or ":times=" in name:
+    form = Spelling.of(given.format or "")
+    if times == DEFAULT or form.name not in ("parquet", "auto"):
         return given
-    return replace(given, format=f"{name}:times={times}")
+    return replace(given, format=str(form.with_defaults(times=times)))
 
 
 def of_operation(operation: Operation, times: str) -> Operation:

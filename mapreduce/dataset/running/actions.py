@@ -178,5 +178,5 @@ def _store(how: Options) -> Store | None:
 
 def explained(last: Node, options: Options) -> str:
     """The steps that an action would run. It looks at the names of the files."""
-    job, how = prepared(last, options, "", "pickle")
+    job, how = prepared(last, options, "", WITH_TABLES)
     return explanation.explain(job, lambda given: sources.has_tables(given, lambda: _store(how)))

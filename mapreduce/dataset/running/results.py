@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from mapreduce.api import Given, Step, inputs_in
 from mapreduce.data import formats
 from mapreduce.dataset.plan.chains import Chain
+from mapreduce.dataset.plan.table_path import keeps_tables
 from mapreduce.dataset.running import frames
 from mapreduce.dataset.verbs.batches import MapTables
 from mapreduce.engine.plan.specs import JobSpec
@@ -69,7 +70,7 @@ def _can_do_without_pandas(steps: Sequence[Step]) -> bool:
     return stock.is_empty() and all(
         one.batch_format == "arrow"
         if isinstance(one, MapTables)
-        else one.keeps_tables or not one.may_change
+        else keeps_tables(one) or not one.may_change
         for one in operations
     )
 

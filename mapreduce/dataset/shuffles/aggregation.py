@@ -22,7 +22,14 @@ from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.base import remembered
 from mapreduce.dataset.base.arguments import check_choice
 from mapreduce.dataset.base.fields import Field, function_of, key_columns, names_in
-from mapreduce.dataset.base.operations import Function, Items, Operation, check_function, fail
+from mapreduce.dataset.base.operations import (
+    Function,
+    Items,
+    OnTables,
+    Operation,
+    check_function,
+    fail,
+)
 from mapreduce.dataset.shuffles import spread
 from mapreduce.dataset.verbs.batches import lists
 from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
@@ -139,7 +146,6 @@ class PartialRows(Operation):
 
     keys: tuple[Function, ...]
     columns: tuple[_Column, ...]
-    folds_tables = True
 
     @property
     def label(self) -> str:
@@ -158,8 +164,10 @@ class PartialRows(Operation):
         return Wanted(tuple(names))
 
     @property
-    def keeps_tables(self) -> bool:
-        return bool(self.wanted(None)) and all(one.fold in _IN_TABLES for one in self.columns)
+    def on_tables(self) -> OnTables:
+        return OnTables.FOLDS.only_if(
+            bool(self.wanted(None)) and all(one.fold in _IN_TABLES for one in self.columns)
+        )
 
     def of_table(self, table: ItemTable) -> ItemTable:
         keys, results = self._fields()
@@ -229,8 +237,8 @@ class FinalRows(Operation):
         return remembered.after_sums(types, (*self.key_names, *chosen))
 
     @property
-    def keeps_tables(self) -> bool:
-        return all(fold in _IN_TABLES for _, fold in self.folds)
+    def on_tables(self) -> OnTables:
+        return OnTables.GAINS.only_if(all(fold in _IN_TABLES for _, fold in self.folds))
 
     def of_table(self, keys: KeyRange) -> ItemTable:
         pairs, groups = keys.grouped()

@@ -15,7 +15,15 @@ from mapreduce.data import columnar
 from mapreduce.data.batching import Batcher, batches
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows, Same
-from mapreduce.dataset.base.operations import FOLD_SHARE, Items, Operation, not_a_pair
+from mapreduce.dataset.base.operations import (
+    FOLD_SHARE,
+    Aliasing,
+    Items,
+    OnTables,
+    Operation,
+    TypesAround,
+    not_a_pair,
+)
 from mapreduce.dataset.shuffles import key_kinds
 from mapreduce.dataset.shuffles.table_joins import RangeJoin
 from mapreduce.dataset.verbs.keying import ExpectPairs
@@ -48,7 +56,7 @@ class Tag(Operation):
     """Marks each value with its side, for `MergeJoin`."""
 
     is_left: bool
-    keeps_tables = True
+    on_tables = OnTables.GAINS
 
     @property
     def label(self) -> str:
@@ -76,8 +84,9 @@ class MergeJoin(Operation):
     if they are many, and those of the left side stream past them."""
 
     how: How
-    may_grow = shares = True
-    keeps_tables = True
+    may_grow = True
+    aliasing = Aliasing.SHARED
+    on_tables = OnTables.GAINS
 
     @property
     def label(self) -> str:
@@ -122,9 +131,11 @@ class MergeJoin(Operation):
         if not has_match:
             key_kinds.compare(*unmatched, context)
 
-    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
-        join = RangeJoin(self.how, BLOCK_VALUES, tables.context)
-        return tables.flat_map(join, self.of_rows(tables))
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        if not isinstance(items, TableStream):
+            return self.apply(items, context)
+        join = RangeJoin(self.how, BLOCK_VALUES, context)
+        return items.flat_map(join, lambda rows: self.apply(rows, context))
 
 
 def _product(key: Any, lefts: Iterable[Any], blocks: Iterable[list[Any]]) -> Iterator[Pair]:
@@ -171,12 +182,9 @@ class LookupJoin(UsesSmallSide):
     how: How
     small_is_left: bool
     may_spill: bool = False
-    may_grow = shares = True
-    keeps_tables = True
-
-    @property
-    def mixes_files(self) -> bool:
-        return True
+    may_grow = True
+    aliasing = Aliasing.SHARED
+    on_tables = OnTables.GAINS
 
     @property
     def label(self) -> str:
@@ -205,19 +213,25 @@ class LookupJoin(UsesSmallSide):
                 case _:
                     raise not_a_pair("join", item)
 
-    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
-        small = self._small_side(tables.context)
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        if not isinstance(items, TableStream):
+            return self.apply(items, context)
+        small = self._small_side(context)
         pairs: ItemTable | None = getattr(small, "pairs", None)
         if pairs is None:
-            return tables.flat_map(functools.partial(self._with_rows, small), self.of_rows(tables))
-        budget_bytes = portion_bytes(tables.context.memory_bytes)
+            return items.flat_map(
+                functools.partial(self._with_rows, small), lambda rows: self.apply(rows, context)
+            )
+        budget_bytes = portion_bytes(context.memory_bytes)
 
         def join(table: ItemTable) -> Iterator[ItemTable]:
             matches = columnar.joins.look_up(table, pairs, self.how, budget_bytes)
             return map(Swap().of_table, matches) if self.small_is_left else matches
 
         # Each call groups the keys of the small side too, so it should get at least as many.
-        return tables.gather(FOLD_SHARE, pairs.size).flat_map(join, self.of_rows(tables))
+        return items.gather(FOLD_SHARE, pairs.size).flat_map(
+            join, lambda rows: self.apply(rows, context)
+        )
 
     def _with_rows(self, small: Any, table: ItemTable) -> list[ItemTable]:
         """A small side of rows will do where all pairs find the same: if it is empty, or if they
@@ -232,7 +246,7 @@ class LookupJoin(UsesSmallSide):
 class SmallSide(ExpectPairs):
     """The pairs that can match."""
 
-    keeps_tables = True
+    on_tables = OnTables.GAINS
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         for item in items:
@@ -248,7 +262,7 @@ class SmallSide(ExpectPairs):
 class Swap(Operation):
     """Makes a right join of the left join of the other side."""
 
-    keeps_tables = True
+    on_tables = OnTables.GAINS
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         return ((key, (left, right)) for key, (right, left) in items)
@@ -261,7 +275,7 @@ class Swap(Operation):
 class MarkKeys(Operation):
     """Pairs of each key and True, for `WithMatch`."""
 
-    keeps_tables = folds_tables = True
+    on_tables = OnTables.FOLDS
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         for item in items:
@@ -281,7 +295,7 @@ class WithMatch(Operation):
     """Of a left join with marked keys, the left pairs that have a match, or those that don't."""
 
     has_match: bool
-    keeps_tables = True
+    on_tables = OnTables.GAINS
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         return ((key, value) for key, (value, mark) in items if bool(mark) is self.has_match)

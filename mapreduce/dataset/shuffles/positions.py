@@ -10,7 +10,7 @@ No task knows how many items the others have. So there are three steps:
 
 import itertools
 import operator
-from abc import abstractmethod
+from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, NamedTuple
@@ -71,7 +71,7 @@ class _Run(NamedTuple):
     size_bytes: int
 
 
-class Place(UsesSmallSide):
+class Place(UsesSmallSide, ABC):
     """Begins the third step."""
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:

@@ -14,7 +14,16 @@ from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import by_ending, tabular
 from mapreduce.dataset.base import remembered
 from mapreduce.dataset.base.batch_formats import CONVERSIONS
-from mapreduce.dataset.base.operations import MOST_LINES, Call, Items, Operation, fail
+from mapreduce.dataset.base.operations import (
+    MOST_LINES,
+    Aliasing,
+    Call,
+    Items,
+    OnTables,
+    Operation,
+    TypesAround,
+    fail,
+)
 from mapreduce.dataset.verbs.functions import watched
 from mapreduce.engine.shuffle.columns import Results
 
@@ -82,19 +91,14 @@ class InBatches(Operation):
 class MapLists(Call, InBatches, MakesTimes):
     size: int
     budget_bytes: int = 0
-    may_grow = shares = True
+    may_grow = True
+    aliasing = Aliasing.SHARED
     method = "map_batches"
 
-    def apply(self, items: Items, context: Context) -> Items:
-        return self.typed(items, KnownTypes(), context)[0]
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        return remembered.beside_tables(types)
 
-    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
-        after = remembered.beside_tables(types)
-        return self._results(items, types, after, context), after
-
-    def _results(
-        self, items: Items, before: KnownTypes, after: KnownTypes, context: Context
-    ) -> Items:
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         """A table that is returned has its own types; other results keep those from before."""
         for batch in lists(items, self.size, self.budget_bytes):
             try:
@@ -102,9 +106,9 @@ class MapLists(Call, InBatches, MakesTimes):
             except Exception as error:
                 fail(self.function, error, batch, context, "batch")
             if table is None:
-                after.add(before.text)
+                types.after.add(types.before.text)
             else:
-                self._note(table, after, context)
+                self._note(table, types.after, context)
                 results = _tables().rows_of(table, in_pandas=self.in_pandas)
             yield from watched(results, self.function, batch, context, "batch")
 
@@ -117,22 +121,20 @@ class ToTables(InBatches):
     size: int
     budget_bytes: int = 0
     holds = False  # `plain` copies each row at once
-    keeps_tables = True
+    on_tables = OnTables.GAINS
 
-    def apply(self, items: Items, context: Context) -> Items:
-        return self.typed(items, KnownTypes(), context)[0]
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        def of_rows(items: Items) -> Items:
+            rows = (tabular.plain(tabular.as_row(item)) for item in items)
+            batches = lists(rows, self.size, self.budget_bytes)
+            return (_tables().table_of(batch, types.before.text) for batch in batches)
 
-    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
-        rows = (tabular.plain(tabular.as_row(item)) for item in items)
-        batches = lists(rows, self.size, self.budget_bytes)
-        return (_tables().table_of(batch, types.text) for batch in batches), types
+        def of_table(table: ItemTable) -> list[Any]:
+            return [_tables().table_of_columns(table.row(), types.before.text)]
 
-    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
-        def convert(table: ItemTable) -> list[Any]:
-            return [_tables().table_of_columns(table.row(), types.text)]
-
-        cut = tables.batch(self.size, self.budget_bytes)
-        return iter(cut.map(convert, lambda rows: self.typed(rows, types, tables.context)[0]))
+        if not isinstance(items, TableStream):
+            return of_rows(items)
+        return iter(items.batch(self.size, self.budget_bytes).map(of_table, of_rows))
 
 
 @dataclass(frozen=True)
@@ -160,14 +162,13 @@ class MapTables(Call, MakesTimes):
     def may_change(self) -> bool:
         return False  # a table can't be changed, and the other formats are copies
 
-    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
-        after = remembered.beside_tables(types)
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        return remembered.beside_tables(types)
 
-        def noted(table: Any) -> Any:
-            self._note(table, after, context)
-            return table
-
-        return map(noted, self.apply(items, context)), after
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        for table in self.apply(items, context):
+            self._note(table, types.after, context)
+            yield table
 
     def apply(self, items: Items, context: Context) -> Items:
         convert = functools.partial(CONVERSIONS[self.batch_format], in_pandas=self.in_pandas)

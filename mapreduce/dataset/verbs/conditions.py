@@ -13,7 +13,7 @@ from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.wanted import Wanted, mentions
-from mapreduce.dataset.base.operations import Items, Operation
+from mapreduce.dataset.base.operations import Items, OnTables, Operation, TypesAround
 from mapreduce.dataset.verbs import batches
 from mapreduce.errors import JobError
 
@@ -37,7 +37,8 @@ class Where(Operation):
     of their rows, with categories as their values."""
 
     condition: Any
-    holds = keeps_tables = True
+    holds = True
+    on_tables = OnTables.GAINS
 
     def __post_init__(self) -> None:
         try:
@@ -51,7 +52,7 @@ class Where(Operation):
     def label(self) -> str:
         text = " ".join(str(self.condition).split())
         text = text[1:-1] if text.startswith("(") else text
-        return f"filter({text[:LABEL_CHARACTERS]}{'...' * (len(text) > LABEL_CHARACTERS)})"
+        return f"filter({text[:LABEL_CHARACTERS]}{'...' if len(text) > LABEL_CHARACTERS else ''})"
 
     @property
     def reads_ahead(self) -> int:
@@ -62,11 +63,10 @@ class Where(Operation):
             return None
         return following._replace(conditions=f"{self.condition} {following.conditions}")
 
-    def apply(self, items: Items, context: Context) -> Items:
-        return self._of_rows(items, KnownTypes())
-
-    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
-        return self._of_rows(items, types), types
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        if isinstance(items, TableStream):
+            return self._of_tables(items, types.before)
+        return self._of_rows(items, types.before)
 
     def _of_rows(self, items: Items, types: KnownTypes) -> Items:
         from mapreduce.data.formats.arrow.row_tables import line_of, table_of  # it needs pyarrow
@@ -83,7 +83,7 @@ class Where(Operation):
             mask = columnar.filters.mask_of(self.condition, table, len(rows))
             yield from itertools.compress(batch, mask.to_pylist())
 
-    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+    def _of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
         from mapreduce.data.formats.arrow.row_tables import table_of_columns  # it needs pyarrow
 
         text = str(self.condition)

@@ -17,7 +17,12 @@ from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import as_row
 from mapreduce.data.formats.wanted import Wanted
-from mapreduce.dataset.base.operations import Items, Operation, label_of
+from mapreduce.dataset.base.operations import (
+    Items,
+    OnTables,
+    Operation,
+    label_of,
+)
 from mapreduce.engine.usercode import current
 from mapreduce.errors import JobError
 
@@ -61,7 +66,6 @@ class Typed(Operation):
     """True if a row with a field that does not fit is rejected, instead of an error."""
     columns: tuple[str, ...] = ()
     """Those of `read`, which are selected next. A row may lack them."""
-    only_passes_tables = True
 
     def __post_init__(self) -> None:
         if not isinstance(self.types, Mapping) or not all(map(callable, self.types.values())):
@@ -113,8 +117,10 @@ class Typed(Operation):
                 yield row
 
     @property
-    def keeps_tables(self) -> bool:
-        return all(kind in (*_PARSERS, str, float, Decimal) for kind in self.types.values())
+    def on_tables(self) -> OnTables:
+        return OnTables.PASSES.only_if(
+            all(kind in (*_PARSERS, str, float, Decimal) for kind in self.types.values())
+        )
 
     def of_table(self, table: ItemTable) -> ItemTable:
         row = dict(table.row(name for name in self.types if name not in self.columns))

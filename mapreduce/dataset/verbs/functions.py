@@ -5,7 +5,7 @@ add a call for each item.
 """
 
 import itertools
-from abc import abstractmethod
+from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator
 from types import CoroutineType, GeneratorType
 from typing import Any
@@ -14,7 +14,16 @@ from mapreduce.api import Context
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data.formats import tabular
 from mapreduce.dataset.base.category_orders import known_orders
-from mapreduce.dataset.base.operations import MOST_LINES, Call, Function, Items, fail, not_a_pair
+from mapreduce.dataset.base.operations import (
+    MOST_LINES,
+    Aliasing,
+    Call,
+    Function,
+    Items,
+    TypesAround,
+    fail,
+    not_a_pair,
+)
 from mapreduce.engine.usercode.returned import SAFE_TYPES, guarded
 from mapreduce.errors import JobError
 
@@ -28,7 +37,7 @@ def not_awaited(call: Call, coroutine: Any) -> JobError:
 
 
 class Map(Call):
-    reuses = True
+    aliasing = Aliasing.REUSED
     method = "map"
 
     def apply(self, items: Items, context: Context) -> Items:
@@ -44,7 +53,7 @@ class Map(Call):
 
 
 class MapValues(Call):
-    reuses = True
+    aliasing = Aliasing.REUSED
     method = "map_values"
 
     def apply(self, items: Items, context: Context) -> Items:
@@ -79,22 +88,24 @@ class Filter(Call):
             yield item
 
 
-class ReturnsMany(Call):
+class ReturnsMany(Call, ABC):
     """Its function returns any number of items, which may be the rows of a table."""
 
-    may_grow = shares = True
+    may_grow = True
+    aliasing = Aliasing.SHARED
 
-    def apply(self, items: Items, context: Context) -> Items:
-        return self.typed(items, KnownTypes(), context)[0]
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        return KnownTypes(types)
 
-    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
-        orders = KnownTypes()
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        orders: set[str] = set()
 
         def note(results: Any) -> None:
-            if tabular.is_table(results) and orders.text.count("\n") < MOST_LINES:
-                orders.add(known_orders(results))
+            if tabular.is_table(results) and len(orders) <= MOST_LINES:
+                orders.add(text := known_orders(results))
+                types.after.add(text)
 
-        return self.results(items, note, context), KnownTypes(types, orders)
+        return self.results(items, note, context)
 
     @abstractmethod
     def results(self, items: Items, note: Function, context: Context) -> Items:

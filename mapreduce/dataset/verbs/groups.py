@@ -18,7 +18,15 @@ from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.once import Once
 from mapreduce.dataset.base import remembered
-from mapreduce.dataset.base.operations import Call, Function, Items, Operation, fail
+from mapreduce.dataset.base.operations import (
+    Call,
+    Function,
+    Items,
+    OnTables,
+    Operation,
+    TypesAround,
+    fail,
+)
 from mapreduce.dataset.verbs.functions import ReturnsMany, items_in
 from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 from mapreduce.engine.usercode.returned import SAFE_TYPES
@@ -50,8 +58,8 @@ class Aggregate(Operation):
         return types
 
     @property
-    def keeps_tables(self) -> bool:
-        return bool(self.key_fields)  # as for `count_by`
+    def on_tables(self) -> OnTables:
+        return OnTables.GAINS.only_if(self.key_fields)  # as for `count_by`
 
     def of_table(self, keys: KeyRange) -> ItemTable:
         pairs, groups = keys.grouped()
@@ -105,7 +113,7 @@ class Keys(Operation):
 
 
 class AllValues(Operation):
-    keeps_tables = True
+    on_tables = OnTables.GAINS
 
     def apply(self, items: Items, context: Context) -> Items:
         return itertools.chain.from_iterable(map(operator.itemgetter(1), items))
@@ -114,11 +122,14 @@ class AllValues(Operation):
         """The same results, from pairs that are sorted but not grouped."""
         return map(operator.itemgetter(1), pairs)
 
-    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        if not isinstance(items, TableStream):
+            return self.apply(items, context)
+
         def values(keys: KeyRange) -> Iterator[ItemTable]:
             return (pairs.values for pairs in keys.in_order())
 
-        return tables.flat_map(values, self.of_rows(tables))
+        return items.flat_map(values, lambda rows: self.apply(rows, context))
 
 
 class OwnValues(AllValues):
@@ -132,7 +143,7 @@ class OwnValues(AllValues):
 
 
 class FirstValues(Operation):
-    keeps_tables = True
+    on_tables = OnTables.GAINS
 
     def apply(self, items: Items, context: Context) -> Items:
         return (next(values) for _, values in items)
@@ -142,7 +153,7 @@ class FirstValues(Operation):
 
 
 class FirstPairs(Operation):
-    keeps_tables = True
+    on_tables = OnTables.GAINS
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         return ((key, next(values)) for key, values in items)

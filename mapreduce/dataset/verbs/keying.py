@@ -5,16 +5,16 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from mapreduce.api import Context, Pair
-from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import columnar
-from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, Same
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.base.fields import Field, key_in, names_in
 from mapreduce.dataset.base.operations import (
     Function,
     Items,
+    OnTables,
     Operation,
+    TypesAround,
     check_function,
     fail,
     label_of,
@@ -53,8 +53,9 @@ class KeyBy(Operation):
             yield key, item
 
     @property
-    def keeps_tables(self) -> bool:
-        return isinstance(self.key, Field) and self.method != "group_by"  # whose lists have rows
+    def on_tables(self) -> OnTables:
+        """The lists of `group_by` have rows."""
+        return OnTables.GAINS.only_if(isinstance(self.key, Field) and self.method != "group_by")
 
     def of_table(self, table: ItemTable) -> ItemTable:
         return table.with_layout((key_in(table, self.key), table.layout))
@@ -63,7 +64,9 @@ class KeyBy(Operation):
 class FirstBy(KeyBy):
     """For `distinct`. Of a table it returns only what the combiner would keep."""
 
-    folds_tables = True
+    @property
+    def on_tables(self) -> OnTables:
+        return OnTables.FOLDS.only_if(isinstance(self.key, Field))
 
     def of_table(self, table: ItemTable) -> ItemTable:
         return columnar.groups.first_pairs(super().of_table(table))
@@ -72,7 +75,9 @@ class FirstBy(KeyBy):
 class CountBy(KeyBy):
     """Pairs of the key of an item and 1."""
 
-    folds_tables = True
+    @property
+    def on_tables(self) -> OnTables:
+        return OnTables.FOLDS.only_if(isinstance(self.key, Field))
 
     def wanted(self, following: Wanted | None) -> Wanted | None:
         names = names_in(self.key)
@@ -107,7 +112,7 @@ class OwnKeys(KeyBy):
 class OneKey(Operation):
     """Pairs that all meet in one group."""
 
-    keeps_tables = True
+    on_tables = OnTables.GAINS
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         return zip(itertools.repeat(0), items)
@@ -137,10 +142,7 @@ class ExpectPairs(Operation):
 class Unchanged(Operation):
     """For items that are already what a shuffle takes or gives."""
 
-    keeps_tables = only_passes_tables = True
+    on_tables = OnTables.PASSES
 
-    def apply(self, items: Items, context: Context) -> Items:
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         return items
-
-    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
-        return tables

@@ -15,7 +15,13 @@ from mapreduce.data.formats.tabular import Row, as_row
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.base import remembered
 from mapreduce.dataset.base.fields import key_columns
-from mapreduce.dataset.base.operations import Items, Operation, label_of
+from mapreduce.dataset.base.operations import (
+    Items,
+    OnTables,
+    Operation,
+    TypesAround,
+    label_of,
+)
 from mapreduce.dataset.verbs.groups import FirstValues
 from mapreduce.errors import JobError
 from mapreduce.values.portable_hash import order
@@ -51,7 +57,7 @@ class Select(Operation):
     """Rows with only these fields, in this order."""
 
     names: tuple[str, ...]
-    keeps_tables = only_passes_tables = True
+    on_tables = OnTables.PASSES
 
     @property
     def label(self) -> str:
@@ -90,7 +96,9 @@ class SelectOrNone(Select):
         unseen = set(self.names)
         return itertools.chain(self._select(items, unseen), _warn_of(unseen, context))
 
-    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        if not isinstance(items, TableStream):
+            return self.apply(items, context)
         unseen = set(self.names)
 
         def select(table: ItemTable) -> ItemTable:
@@ -99,8 +107,8 @@ class SelectOrNone(Select):
             row = row | {name: columnar.arrays.nulls(table.size) for name in lacking}
             return self.of_table(table.with_layout(row))
 
-        parts = tables.map(select, lambda rows: self._select(rows, unseen)).parts
-        return TableStream(itertools.chain(parts, _warn_of(unseen, tables.context)), tables.context)
+        parts = items.map(select, lambda rows: self._select(rows, unseen)).parts
+        return TableStream(itertools.chain(parts, _warn_of(unseen, context)), context)
 
     def _select(self, items: Items, unseen: set[str]) -> Items:
         names = self.names
@@ -132,7 +140,7 @@ def of_columns(columns: Iterable[str] | None) -> list[SelectOrNone]:
 @dataclass(frozen=True)
 class Drop(Operation):
     names: tuple[str, ...]
-    keeps_tables = only_passes_tables = True
+    on_tables = OnTables.PASSES
 
     @property
     def label(self) -> str:
@@ -160,7 +168,7 @@ class Rename(Operation):
 
     names: Mapping[str, str]
     """Old -> new."""
-    keeps_tables = only_passes_tables = True
+    on_tables = OnTables.PASSES
 
     @property
     def label(self) -> str:
@@ -214,7 +222,7 @@ class _RowKey(tuple[Any, ...]):
 class DistinctKeys(Operation):
     """Pairs of each item and 1. A dict, which can't be a key, gets a stand-in."""
 
-    keeps_tables = folds_tables = True
+    on_tables = OnTables.FOLDS
 
     @property
     def label(self) -> str:

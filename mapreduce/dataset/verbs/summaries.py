@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Context
-from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable
@@ -18,7 +17,9 @@ from mapreduce.dataset.base.operations import (
     Call,
     Function,
     Items,
+    OnTables,
     Operation,
+    TypesAround,
     check_function,
     fail,
     label_of,
@@ -54,12 +55,14 @@ class Top(Operation):
         yield from (item for _, item in largest[: self.count])
 
     @property
-    def keeps_tables(self) -> bool:
-        return isinstance(self.key, Field)
+    def on_tables(self) -> OnTables:
+        return OnTables.GAINS.only_if(isinstance(self.key, Field))
 
-    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
-        largest = tables.gather(FOLD_SHARE).reduce(self.of_table)
-        return largest.map(lambda table: table, self.of_rows(tables))
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        if not isinstance(items, TableStream):
+            return self.apply(items, context)
+        largest = items.gather(FOLD_SHARE).reduce(self.of_table)
+        return largest.map(lambda table: table, lambda rows: self.apply(rows, context))
 
     def of_table(self, table: ItemTable) -> ItemTable:
         keys = table.with_layout(key_in(table, self.key, allows_nan=True))
@@ -99,14 +102,11 @@ class FoldItems(Call):
 class CountItems(Operation):
     """One item: the number of items."""
 
-    keeps_tables = True
+    on_tables = OnTables.GAINS
 
     def wanted(self, following: Wanted | None) -> Wanted:
         return Wanted(())
 
-    def apply(self, items: Items, context: Context) -> Items:
-        yield sum(1 for _ in items)
-
-    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
-        parts = tables.parts
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        parts = items.parts if isinstance(items, TableStream) else [items]
         yield sum(one.size if isinstance(one, ItemTable) else sum(1 for _ in one) for one in parts)

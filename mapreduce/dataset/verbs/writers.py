@@ -16,7 +16,7 @@ from mapreduce.data.formats.separators import separator
 from mapreduce.data.formats.tabular import as_row, fields_of, flat, plain
 from mapreduce.data.locations import KEYS
 from mapreduce.data.row_loops import has_plain_values
-from mapreduce.dataset.base.operations import Items, Operation
+from mapreduce.dataset.base.operations import Items, OnTables, Operation
 from mapreduce.dataset.base.records import Pack
 from mapreduce.dataset.verbs.keying import ExpectPairs
 from mapreduce.engine.shuffle.columns import Copies, TextLines
@@ -47,8 +47,8 @@ class Rows(Operation):
                 yield None, plain(item if convert is None else convert(item))
 
     @property
-    def keeps_tables(self) -> bool:
-        return self.takes_tables or self.convert is as_row
+    def on_tables(self) -> OnTables:
+        return OnTables.GAINS.only_if(self.takes_tables or self.convert is as_row)
 
     def of_table(self, table: ItemTable) -> ItemTable:
         if self.convert is not as_row and type(table.layout) is not dict:

@@ -14,7 +14,7 @@ import pytest
 from mapreduce import Dataset
 from mapreduce.data.formats.parquet.writing import ParquetEncoder
 from mapreduce.dataset.base import operations
-from mapreduce.dataset.plan import chains
+from mapreduce.dataset.plan import table_path
 from mapreduce.dataset.shuffles import joins
 from mapreduce.engine.shuffle import runs
 from mapreduce.engine.shuffle.tables import item_collector, key_ranges
@@ -190,7 +190,7 @@ def make_memory_tiny(patch: pytest.MonkeyPatch) -> None:
 def test_tables_give_what_rows_give(seed, tmp_path, monkeypatch):
     monkeypatch.setattr(joins, "BLOCK_VALUES", 3)
     with monkeypatch.context() as patch:
-        patch.setattr(chains, "_gains_from_tables", lambda operations: False)
+        patch.setattr(table_path, "gains_from_tables", lambda operations: False)
         expected, failed = outcome(seed, tmp_path, "by rows")
     if seed % 2:
         make_memory_tiny(monkeypatch)

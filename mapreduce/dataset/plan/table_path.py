@@ -1,0 +1,30 @@
+"""Where the items of a chain are in tables. Tasks follow this rule, and `explain` shows it.
+
+Tables begin at a source or at `ToRows`, but only if an operation gains from them before they end.
+They end at the first operation that makes rows.
+"""
+
+import itertools
+from collections.abc import Sequence
+
+from mapreduce.dataset.base.operations import OnTables, Operation
+from mapreduce.dataset.verbs.batches import ToRows
+
+
+def keeps_tables(operation: Operation) -> bool:
+    return operation.on_tables is not OnTables.MAKES_ROWS
+
+
+def gains_from_tables(operations: Sequence[Operation]) -> bool:
+    """True if the first of these operations should get tables."""
+    on_tables = itertools.takewhile(keeps_tables, operations)
+    return any(operation.on_tables is not OnTables.PASSES for operation in on_tables)
+
+
+def begins_tables(operations: Sequence[Operation], at: int) -> bool:
+    """True if the operation `at` passes on the tables that a function has returned."""
+    if not isinstance(operations[at], ToRows):
+        return False
+    following = operations[at + 1 :]
+    # Tables are gathered, which would call the user's function for batches that nobody needs.
+    return gains_from_tables(following) and not any(later.stops_early for later in following)
