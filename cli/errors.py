@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from dynamo import ending
+from dynamo.cli import streams
 from dynamo.errors import DynamoError, RequestError
 from mapreduce.terminal import safe_text
 
@@ -71,6 +72,7 @@ class CommandGroup(click.Group):
         return name, command, rest
 
     def main(self, *args: Any, **extra: Any) -> Any:
+        streams.complete_short_writes()
         with ending.by_signal():
             return super().main(*args, **extra)
 
