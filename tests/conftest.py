@@ -3,6 +3,7 @@
 import gc
 import os
 import re
+import signal
 import sys
 from collections import Counter
 from collections.abc import Generator, Iterator
@@ -43,7 +44,21 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--spawn", action="store_true", help="treat all tests as marked `spawns`")
 
 
+def _reset_signals() -> None:
+    """Let the processes that tests start get all signals, however the suite was started.
+
+    `nohup` ignores SIGHUP, and `&` in a script SIGINT and SIGQUIT. Children inherit an ignored
+    signal, but no handler: with one that does nothing, the suite still survives its terminal."""
+    others = signal.SIGHUP, signal.SIGQUIT, signal.SIGTERM
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGINT, *others])
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    for number in others:
+        if signal.getsignal(number) == signal.SIG_IGN:
+            signal.signal(number, lambda number, frame: None)
+
+
 def pytest_sessionstart(session: pytest.Session) -> None:
+    _reset_signals()
     parents = session.config.stash[PARENTS] = forks.Parents()
     session.config.add_cleanup(parents.close)
     if sys.platform == "linux" and not session.config.getoption("spawn"):
