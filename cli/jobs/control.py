@@ -12,7 +12,7 @@ from typing import Any
 import click
 
 from dynamo.cli.options import config_option, open_cluster, open_master, open_store
-from dynamo.cli.plain_options import details_option, json_option
+from dynamo.cli.plain_options import json_option
 from dynamo.cli.views import job_view, servers_view, show
 from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError
@@ -27,7 +27,8 @@ POLL_S = 0.2
 @click.command()
 @click.argument("name", required=False)
 @click.option("--wait", is_flag=True, help="Wait until the job has ended.")
-@details_option
+@click.option("--details", is_flag=True,
+              help="Also name the job's keys in the store; with --wait, show all.")  # fmt: skip
 @json_option
 @config_option
 def status(
@@ -54,8 +55,10 @@ def status(
 
         wait_and_tell(open_cluster(config, may_be_down=True), name, details, as_json=as_json)
         return
-    record = open_master(config).job_status(name)
-    show.answer(as_json, record, job_view.details(of_reply(record)))
+    reply = open_master(config).job_status(name)
+    record = of_reply(reply)
+    lines = job_view.details(record) + (job_view.keys(record) if details else [])
+    show.answer(as_json, reply, lines)
 
 
 @click.command()

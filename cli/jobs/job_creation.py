@@ -13,7 +13,9 @@ import click
 import msgspec
 
 from dynamo.cli.errors import CommandError
+from dynamo.cli.jobs import stored_source
 from dynamo.cli.jobs.job_description import describe
+from dynamo.cli.jobs.stored_source import StoredSource
 from dynamo.cli.jobs.waiting import Start, wait_and_tell
 from dynamo.cli.views import show
 from dynamo.errors import DynamoError, RequestError
@@ -42,12 +44,14 @@ class Arguments(msgspec.Struct, frozen=True):
     """Absolute path -> SHA-256, for the source, side files, programs and modules."""
     secrets: tuple[str, ...] = ()
     """The variables that were given with a value. They are not in `options`, which all can read."""
+    stored_digest: str = ""
+    """The SHA-256 of a source from the store; "" for a local one."""
 
 
 def described(
     to: Connections,
     name: str,
-    source: Path | None,
+    source: Path | StoredSource | None,
     inputs: tuple[str, ...],
     output: str,
     options: dict[str, Any],
@@ -69,21 +73,23 @@ def described(
     env = variables.parsed(options.get("env", ()))
     options = {**options, "env": tuple(name for name in env if env[name] is None)}
     options["own_inputs"] = own_inputs
+    stored = source if isinstance(source, StoredSource) else None
     arguments = Arguments(
         folder=str(Path.cwd()),
-        source=None if source is None else str(source),
+        source=None if source is None else str(stored.path if stored else source),
         inputs=inputs,
         output=output,
         options={key: value for key, value in options.items() if value not in (None, (), {})},
         digests={str(path): transfers.digest(path) for path in _local_files(spec, source)},
         secrets=tuple(name for name in env if env[name] is not None),
+        stored_digest=stored.digest if stored else "",
     )
     job.spec = msgspec.structs.replace(spec, arguments=msgspec.json.encode(arguments))
     return job
 
 
-def _local_files(spec: JobSpec, source: Path | None) -> Iterator[Path]:
-    if source is not None:
+def _local_files(spec: JobSpec, source: Path | StoredSource | None) -> Iterator[Path]:
+    if isinstance(source, Path):
         yield source.absolute()
     for path in (Path(side.path) for side in spec.files + spec.modules if side.content is None):
         if path.is_dir():
@@ -121,11 +127,7 @@ def _upload_summary(uploaded: Sequence[input_copies.Copy], there: int) -> str:
 def unchanged(to: Connections, name: str, reuse_options: Sequence[str]) -> Start:
     """Start a job as it was created, and report files that have changed since."""
     arguments = _arguments(to, name)
-    changed = [
-        safe_name(Path(path).name)
-        for path, digest in (arguments.digests if arguments else {}).items()
-        if Path(path).is_file() and transfers.digest(Path(path)) != digest
-    ]
+    changed = [safe_name(path.name) for path in _changed_files(to, arguments)] if arguments else []
 
     def start(gives_up: outages.GivesUp) -> None:
         to.master.run_job(name, reuse_options)
@@ -139,6 +141,23 @@ def unchanged(to: Connections, name: str, reuse_options: Sequence[str]) -> Start
     return start
 
 
+def _changed_files(to: Connections, given: Arguments) -> Iterator[Path]:
+    if given.source and given.stored_digest:
+        with contextlib.suppress(DynamoError):  # the job does not need the file any more
+            if stored_source.read(to.store, Path(given.source)).digest != given.stored_digest:
+                yield Path(given.source)
+    for path, digest in given.digests.items():
+        if Path(path).is_file() and transfers.digest(Path(path)) != digest:
+            yield Path(path)
+
+
+def check_local_source(to: Connections, name: str, what: str) -> None:
+    """Refuse `what` if the job was created from a source in the store."""
+    given = _arguments(to, name)
+    if given and given.source and given.stored_digest:
+        raise stored_source.refusal(Path(given.source), what)
+
+
 def updated(to: Connections, name: str, reuse_options: Sequence[str]) -> Start:
     """Create a job again, from its files as they are now, and start it."""
     job = described_again(to, name)
@@ -148,7 +167,7 @@ def updated(to: Connections, name: str, reuse_options: Sequence[str]) -> Start:
 
 def described_again(to: Connections, name: str) -> Submission:
     """A job with its files as they are now. --reuse-despite-changes was meant for the changes of
-    that time, so only --reuse is left of it."""
+    that time, so only --reuse is left of it. The source comes from where it came before."""
     to.master.job_status(name)  # raises if there is no such job
     given = _arguments(to, name)
     if given is None:
@@ -156,7 +175,8 @@ def described_again(to: Connections, name: str) -> Submission:
             f"job {name!r} was not created by a command, so its files are not known; "
             f"`mapreduce new_job {name} --replace` creates it again"
         )
-    source = None if given.source is None else Path(given.source)
+    path = None if given.source is None else Path(given.source)
+    source = stored_source.take(to.store, path) if path and given.stored_digest else path
     stored = _stored(to, name)  # with tokens, for which the master keeps the values
     kept = [f"{secret}={stored.env[secret]}" for secret in given.secrets if stored]
     options = {**given.options, "env": (*given.options.get("env", ()), *kept)}

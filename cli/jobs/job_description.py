@@ -17,8 +17,11 @@ import msgspec
 
 from dynamo.cli.jobs import executable_description
 from dynamo.cli.jobs.job_options import flag_of, in_bytes
+from dynamo.cli.jobs.stored_source import StoredSource, refusal
 from dynamo.errors import DynamoError, RequestError
 from dynamo.store import Store
+from mapreduce.data import formats
+from mapreduce.data.formats.pickled import WritePickle
 from mapreduce.data.inputs import InputSpec
 from mapreduce.engine.plan.options import JobOptions, StepOptions, names
 from mapreduce.engine.plan.specs import Code, JobSpec, StepSpec
@@ -31,7 +34,7 @@ from mapreduce.features.environments.masked_output import masked_output
 
 def describe(
     name: str,
-    source: Path | None,
+    source: Path | StoredSource | None,
     inputs: tuple[str, ...],
     output: str,
     store: Store | None = None,
@@ -48,8 +51,10 @@ def describe(
         spec = executable_description.executables(inputs, output, given)
         return _changed(spec, name, given), b""
     executable_description.check_for_source(given)
+    if isinstance(source, StoredSource):
+        return _of_stored(name, source, inputs, output, given), source.code
     code, defined = _read(source)
-    if source_check.JOB in defined and "mapper" not in given:
+    if _is_complete(defined, given):
         code_spec = Code(filename=str(source), job=source_check.JOB)
         env = variables.resolved(given.get("env", ()))
         with variables.applied(env), masked_output(env):
@@ -90,6 +95,25 @@ def default_name(source: Path | None, options: Mapping[str, Any]) -> str:
     """
     stem = source.stem if source else executable_description.job_name(options)
     return re.sub(r"[^A-Za-z0-9._-]+", "-", stem).strip("-._")[:100] or "job"
+
+
+def _is_complete(defined: Collection[str], given: Mapping[str, Any]) -> bool:
+    """True if a source that defines these names stands for its `job`, not for its classes."""
+    return source_check.JOB in defined and "mapper" not in given
+
+
+def _of_stored(
+    name: str, source: StoredSource, inputs: tuple[str, ...], output: str, given: dict[str, Any]
+) -> JobSpec:
+    """The job of a source that must not run here."""
+    path, code = source
+    if _is_complete(source_check.names_in(code, str(path)), given):
+        raise refusal(path, "a file that defines `job` runs on this machine, so it")
+    spec = _changed(_one_step(code, path, inputs, output, given), name, given)
+    if isinstance(formats.writing(spec.output_format), WritePickle):  # a job's owner trusts them
+        raise refusal(path, "pickled output can run code where it is read, so it")
+    source_check.check_classes(code, spec)
+    return spec
 
 
 def _read(source: Path) -> tuple[bytes, list[str]]:

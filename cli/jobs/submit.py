@@ -1,8 +1,10 @@
 """The commands of `mapreduce` that create and run jobs on the cluster."""
 
 import contextlib
+import glob
 import itertools
 import pdb
+import shlex
 import signal
 import tempfile
 from pathlib import Path
@@ -12,10 +14,11 @@ import click
 
 from dynamo import ending, keyfiles
 from dynamo.cli.errors import CommandError, with_notes
-from dynamo.cli.jobs import job_creation
+from dynamo.cli.jobs import job_creation, stored_source
 from dynamo.cli.jobs.job_description import default_name, source_in
 from dynamo.cli.jobs.job_options import JobCommand, dry_run_option, reuse_flags
-from dynamo.cli.options import config_option, open_cluster, open_master, open_store
+from dynamo.cli.jobs.waiting import Interrupted
+from dynamo.cli.options import config_option, open_cluster
 from dynamo.cli.plain_options import details_option, local_files
 from dynamo.cli.store import file_transfer
 from dynamo.cli.views import job_view, show
@@ -44,7 +47,7 @@ trust_option = click.option(
 @click.argument("source", required=False, shell_complete=local_files)
 @click.option("--input", "inputs", multiple=True, metavar="/PATH",
               help="A file, folder or glob in the store, keys:PREFIX, or a URL.")  # fmt: skip
-@click.option("--output", required=True, metavar="/PATH",
+@click.option("-o", "--output", required=True, metavar="/PATH",
               help="A new folder for the result, or keys:PREFIX.")  # fmt: skip
 @click.option("--replace", is_flag=True,
               help="Replace the job NAME if there is one and it is not running. Its output "
@@ -70,9 +73,13 @@ def new_job(
     and writes lines `key TAB value`; a reducer program reads these sorted by key. Files named in
     the programs' command lines are sent with the job.
 
+    If SOURCE is an absolute path and no local file, it is taken from the store. Such a source never
+    runs on this machine, so it must have classes and no `job`.
+
     \b
     Examples:
       mapreduce new_job wc examples/wordcount.py --input /books --output /out/wc --reducers 4
+      mapreduce new_job wc /src/wordcount.py --input /books -o /out/wc
       mapreduce new_job pr examples/pagerank.py --input /links --output /out/pr --set rounds=10
       mapreduce new_job wc --mapper ./map.awk --reducer ./sum.awk --input /books --output /out/wc
     """
@@ -82,10 +89,27 @@ def new_job(
             f"{source!r} is not a Python file; name the input of programs with --input"
         )
     to = open_cluster(config)
-    job = job_creation.described(to, name, path, inputs, output, options, replace=replace)
-    job_creation.upload(job)
-    job.create()
+    found = stored_source.local_or_stored(to.store, path)
+    try:
+        job = job_creation.described(to, name, found, inputs, output, options, replace=replace)
+        job_creation.upload(job)
+        job.create()
+    except RequestError as error:
+        for given in (*inputs, *(own for _, own in options["own_inputs"])):
+            _suggest_upload(error, given)
+        raise
     click.echo(f"job {name} is ready; start it with `mapreduce run_job {name} --wait`")
+
+
+def _suggest_upload(error: RequestError, given: str) -> None:
+    """Add a note to an error about an input, if that input is on this machine."""
+    is_named = any(repr(form) in str(error) for form in (given, given.rstrip("/")))
+    if is_named and any(glob.iglob(given)):  # noqa: PTH207
+        local = shlex.quote(given) if Path(given).exists() else given  # the shell expands a glob
+        error.add_note(
+            f"{given} is on this machine: store it with `dynamo put -r {local} /NAME` and give "
+            "--input /NAME, or use `mapreduce submit`, which uploads local inputs"
+        )
 
 
 @click.command(name="run_job")
@@ -131,6 +155,8 @@ def run_job(
         record = of_reply(to.master.job_status(name))
         _check_own(record, "--update runs and sends the local files that it names")
     reuse_options = [option for option, is_given in reuse.items() if is_given]
+    if dry_run:
+        job_creation.check_local_source(to, name, "--dry-run")
     if dry_run and update:
         job = job_creation.described_again(to, name)
         job.spec = records.with_reuse(job.spec, reuse_options)
@@ -179,7 +205,9 @@ def replay(
     from mapreduce.runners.cluster.replay import replay as pairs_of
     from mapreduce.runners.cluster.replay import variables_here
 
-    record = of_reply(open_master(config).job_status(name))
+    to = open_cluster(config)
+    record = of_reply(to.master.job_status(name))
+    job_creation.check_local_source(to, name, "replay runs code on this machine, so it")
     if not trust:
         _check_own(record, "replay runs its code in this process, with your key")
     task_name, count = parse_task(task), 0
@@ -187,12 +215,12 @@ def replay(
         click.echo(f"this is {task} of step 1; that of step 2 is 2/{task}", err=True)
     env: dict[str, str] = {}
     try:
-        with open_store(config) as store, data_output() as output:
-            env = variables_here(records.read_spec(store, record.name)[0])
+        with data_output() as output:
+            env = variables_here(records.read_spec(to.store, record.name)[0])
             # The masking ends before the debugger begins.
             with (
                 masked_output(env),
-                contextlib.closing(pairs_of(store, record, task_name)) as pairs,
+                contextlib.closing(pairs_of(to.store, record, task_name)) as pairs,
             ):
                 for key, value in itertools.islice(pairs, limit):
                     click.echo(f"{_shown(key)}\t{_shown(value)}", output)
@@ -280,7 +308,8 @@ def submit(
     INPUT is a local file, folder or glob, a path in the store, which begins with /, keys:PREFIX, or
     a URL. An absolute path that exists both on this machine and in the store is refused.
 
-    Relative paths that SOURCE itself names as inputs are local too.
+    Relative paths that SOURCE itself names as inputs are local too. SOURCE may be in the store, as
+    for new_job.
 
     Each local file is uploaded to /uploads/DIGEST/NAME, where DIGEST is computed from its contents.
     So only new and changed files are uploaded, and a changed file gets a new path. The copies
@@ -301,16 +330,25 @@ def submit(
     if fetch:
         _check_fetch(output, fetch, replace)
     to = open_cluster(config)
+    found = stored_source.local_or_stored(to.store, source)
+    if dry_run and isinstance(found, stored_source.StoredSource):
+        raise stored_source.refusal(found.path, "--dry-run")
     given = words if source is None else words[1:]
     local = local_inputs.among(to.store, [*given, *(path for _, path in options["own_inputs"])])
-    job = job_creation.described(to, name, source, given + stored, output, options, local, replace)
+    job = job_creation.described(to, name, found, given + stored, output, options, local, replace)
     if not job.local.paths:  # for a dry run, which the master does not check
         job.check()
     job_creation.upload(job)
     if dry_run:
         _print_preview(job.preview())
         return
-    job_creation.run_and_wait(to, name, details, job.start)
+    try:
+        job_creation.run_and_wait(to, name, details, job.start)
+    except Interrupted:
+        if fetch:
+            command = shlex.join(["dynamo", "get", "-r", output, "-o", str(fetch)])
+            click.echo(f"`{command}` fetches its output when it has succeeded", err=True)
+        raise
     if fetch:
         _fetch(to, name, fetch)
 
@@ -330,11 +368,6 @@ def _check_fetch(output: str, target: Path, replace: bool) -> None:
 
 def _fetch(to: Connections, name: str, target: Path) -> None:
     record = of_reply(to.master.job_status(name))
-    if record.state != "succeeded":
-        if record.state == "running":
-            command = f"dynamo get -r {record.output} -o {target}"
-            click.echo(f"`{command}` fetches its output when it has succeeded", err=True)
-        return
     target.mkdir(parents=True, exist_ok=True)
     # An older output stays until all of the new one is here.
     with tempfile.TemporaryDirectory(prefix="_", dir=target) as new:

@@ -25,13 +25,20 @@ Start = Callable[[outages.GivesUp], object]
 """A function that starts a job."""
 
 
+class Interrupted(click.exceptions.Exit):
+    """Ctrl-C has ended the waiting. The job has no output yet, so a script must not go on."""
+
+    def __init__(self) -> None:
+        super().__init__(1)
+
+
 def wait_and_tell(
     to: Connections, name: str, details: bool, start: Start | None = None, *, as_json: bool = False
 ) -> None:
     """Start a job, or join one that is running, wait for its end and print a summary.
 
     Ctrl-C, SIGTERM and SIGHUP stop the waiting, not the job. A second Ctrl-C kills the job, after a
-    question."""
+    question. Returns only if the job has succeeded."""
     with ending.held_back([signal.SIGTERM, signal.SIGHUP]) as signals, ctrl_c() as presses:
 
         def detached() -> bool:
@@ -39,18 +46,23 @@ def wait_and_tell(
 
         if start:
             start(lambda lost_s: detached())
+        else:
+            _warn_if_new(polling.wait(to, name, timeout_s=0, detached=detached, is_known=False))
         record = polling.wait(
             to, name, progress=True, printed=True, detached=detached, is_known=start is not None
         )
+        if record.state is JobState.NEW:
+            raise Interrupted
         if not record.state.ended:
             _print_how_to_return(name)
             again = not signals and _pressed_again(presses)
     if not record.state.ended:
         if again and click.confirm(f"kill job {name}?", err=True):
             click.echo(what_killing_did(to.master.interrupt_job(name)))
-        return
+        raise Interrupted
     record = msgspec.structs.replace(record, inline_output=msgspec.UNSET)
-    show.answer(as_json, msgspec.to_builtins(record), job_view.at_the_end(record, details))
+    lines = job_view.at_the_end(record, details) + (job_view.keys(record) if details else [])
+    show.answer(as_json, msgspec.to_builtins(record), lines)
     if record.state is not JobState.SUCCEEDED:
         raise CommandError(f"job {name} {record.state}{_how_to_continue(record)}")
 
@@ -87,6 +99,12 @@ def what_killing_did(reply: Record) -> str:
 def _how_to_continue(record: JobRecord) -> str:
     command = f"mapreduce run_job {record.name} --wait --reuse"
     return f"; its finished work is kept: `{command}` continues" if record.has_kept_work else ""
+
+
+def _warn_if_new(record: JobRecord) -> None:
+    if record.state is JobState.NEW:
+        command = f"mapreduce run_job {record.name}"
+        click.echo(f"job {record.name} was never started; waiting for `{command}`", err=True)
 
 
 def _print_how_to_return(name: str) -> None:

@@ -102,6 +102,22 @@ def details(record: JobRecord) -> list[str]:
     return lines
 
 
+def keys(record: JobRecord) -> list[str]:
+    """Where a job of a cluster is in the store."""
+    from mapreduce.engine.plan import store_keys  # slow to import
+
+    named = {
+        store_keys.code(record.name, record.revision): "its code",
+        store_keys.spec(record.name, record.revision): "its inputs and options",
+        store_keys.status(record.name): "its state",
+    }
+    if record.run:
+        named[f"{store_keys.run_keys(record.run)}*"] = "the plans and logs of this run"
+        named[f"{store_keys.pieces(record.run)}*"] = "its pieces above 4 KiB, while it runs"
+    width = max(map(len, named))
+    return _titled("keys", (f"{key:<{width}}  {what}" for key, what in named.items()))
+
+
 def _findings(record: JobRecord, counters: Mapping[str, int], is_short: bool) -> list[str]:
     lines = []
     if record.set_aside:

@@ -107,15 +107,17 @@ def watch(
     read: Callable[[], Found],
     view: Callable[[Found], View],
     value: Callable[[Found], object] | None = None,
-    is_last: Callable[[Found], bool] = lambda found: False,
+    is_last: Callable[[Found], bool] | None = None,
 ) -> None:
     """Read again every second, until Ctrl-C or `is_last`. Draws each view in the place of the one
-    before, or with `value` prints lines of JSON."""
-    with contextlib.suppress(KeyboardInterrupt), _screen(view, value) as update:
+    before, or with `value` prints lines of JSON. Ctrl-C is a success only without `is_last`: a
+    script that waits for the end must not go on."""
+    normal_ends = () if is_last else (KeyboardInterrupt,)
+    with contextlib.suppress(*normal_ends), _screen(view, value) as update:
         while True:
             found = read()
             update(found)
-            if is_last(found):
+            if is_last and is_last(found):
                 return
             time.sleep(EVERY_S)
 

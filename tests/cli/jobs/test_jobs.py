@@ -245,7 +245,7 @@ def test_a_job_can_be_killed(mapreduce: Call, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("number", "exit_code"), [(signal.SIGINT, 0), (signal.SIGTERM, -signal.SIGTERM)]
+    ("number", "exit_code"), [(signal.SIGINT, 1), (signal.SIGTERM, -signal.SIGTERM)]
 )
 def test_a_signal_ends_the_waiting_and_not_the_job(
     mapreduce: Call, config: ClusterConfig, tmp_path: Path, number: int, exit_code: int
@@ -269,6 +269,30 @@ def test_a_signal_ends_the_waiting_and_not_the_job(
         done(mapreduce("kill_job", "long"))
         wait_until(lambda: "killed" in mapreduce("status", "long").stdout, "the job's end")
         done(mapreduce("rm", "long", "--output"))
+
+
+@pytest.mark.slow
+def test_waiting_for_a_new_job_names_run_job_and_goes_on(mapreduce: Call) -> None:
+    done(new_job(mapreduce, "forgotten", WORDCOUNT))
+    command = [sys.executable, "-m", "dynamo.cli.mapreduce", "status", "forgotten", "--wait"]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as waiting:
+        warning = waiting.stderr.readline()
+        done(mapreduce("run_job", "forgotten"))
+        waiting.communicate(timeout=DEADLINE_S)
+    done(mapreduce("rm", "forgotten", "--output"))
+    assert "`mapreduce run_job forgotten`" in warning
+    assert waiting.returncode == 0
+
+
+@pytest.mark.slow
+def test_new_job_suggests_a_put_for_a_local_input(mapreduce: Call, tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("books").mkdir()
+    Path("books/a.txt").write_text("a")
+    create = "new_job", "local", WORDCOUNT, "-o", "/out/local", "--input"
+    for given in ("books", "books/", "./books/a.txt", "books/*.txt", f"{tmp_path}/books/"):
+        failed(mapreduce(*create, given), 2, "store it with `dynamo put -r ")
+    assert "dynamo put" not in mapreduce(*create, "/absent").stderr
 
 
 def _running_maps(mapreduce: Call, job: str) -> int:

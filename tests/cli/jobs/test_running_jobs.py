@@ -161,7 +161,7 @@ def test_a_second_ctrl_c_kills_the_job_after_asking(
             read_until(terminal, "kill job hangs? [y/N]")
             os.write(terminal, b"y\n")
             read_until(terminal, "job hangs was killed")
-            assert waiting.wait(DEADLINE_S) == 0
+            assert waiting.wait(DEADLINE_S) == 1
     finally:
         os.close(terminal)
     assert [r["state"] for r in listed(mapreduce, "--name", "hangs")] == ["killed"]

@@ -180,7 +180,7 @@ def test_ctrl_c_ends_the_waiting_and_a_running_job_is_not_replaced(
         waiting.send_signal(signal.SIGINT)
         _, errors = waiting.communicate(timeout=DEADLINE_S)
     try:
-        assert waiting.returncode == 0, errors
+        assert waiting.returncode == 1, errors
         assert "job first continues" in errors
         assert "`dynamo get -r /out/first -o counted` fetches its output" in errors
         failed(mapreduce(*submit, "--replace"), 2, "'first' is running and can't be replaced")

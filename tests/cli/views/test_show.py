@@ -77,3 +77,12 @@ def test_a_table_needs_no_library() -> None:
         [sys.executable, "-c", code], capture_output=True, text=True, check=True
     )
     assert output.stdout == "a\nb\nset()\n"
+
+
+def test_ctrl_c_fails_only_a_watch_that_waits_for_an_end() -> None:
+    def interrupted() -> list[str]:
+        raise KeyboardInterrupt
+
+    show.watch(interrupted, list, list)
+    with pytest.raises(KeyboardInterrupt):
+        show.watch(interrupted, list, list, is_last=bool)

@@ -1,0 +1,68 @@
+"""A job's source file that is in the store.
+
+Any user can replace such a file, so it never runs on the client's machine, and its imports don't
+choose local files to send. The client only parses it, and hands the job a copy.
+"""
+
+import hashlib
+import os
+import shlex
+from pathlib import Path
+from typing import NamedTuple
+
+import click
+
+from dynamo import files
+from dynamo.errors import FileMissing, RequestError
+from dynamo.store import VALUE_LIMIT_BYTES, Store
+from mapreduce.errors import SourceError
+from mapreduce.terminal import safe_name
+
+
+class StoredSource(NamedTuple):
+    path: Path
+    code: bytes
+
+    @property
+    def digest(self) -> str:
+        return hashlib.sha256(self.code).hexdigest()
+
+
+def local_or_stored(store: Store, path: Path | None) -> Path | StoredSource | None:
+    """What the argument SOURCE names. A local file wins."""
+    if path is None or not path.is_absolute() or os.path.lexists(path):
+        return path
+    try:
+        return take(store, path)
+    except FileMissing:
+        raise SourceError(
+            f"{path}: No such file on this machine or in the store; SOURCE must be the Python "
+            "file with the job's classes"
+        ) from None
+
+
+def take(store: Store, path: Path) -> StoredSource:
+    """`read`, and tell the user."""
+    source = read(store, path)
+    click.echo(f"took the source {safe_name(str(path))} from the store", err=True)
+    return source
+
+
+def read(store: Store, path: Path) -> StoredSource:
+    """Raises `FileMissing`, or `SourceError` for a file that is too large for a job's code."""
+    manifest = files.stat(store, str(path))
+    if manifest.size_bytes > VALUE_LIMIT_BYTES:
+        raise SourceError(
+            f"{path} has {manifest.size_bytes:,} bytes; SOURCE must be a Python file of at most "
+            f"{VALUE_LIMIT_BYTES:,}"
+        )
+    return StoredSource(path, b"".join(files.read_range(store, manifest, 0, manifest.size_bytes)))
+
+
+def refusal(path: Path, what: str) -> RequestError:
+    """The error for `what`, which only a local source may do."""
+    download = shlex.join(["dynamo", "get", str(path), "-o", path.name])
+    return RequestError(
+        f"{what} needs a local source, but {path} is in the store, where other users can replace "
+        f"it: download it with `{download}`, read it, and create the job from that file"
+    )
