@@ -14,7 +14,7 @@ from dynamo.cli.ui import command as ui_command
 from dynamo.config import ENVIRONMENT, ClusterConfig, load
 from dynamo.errors import DynamoError, RequestError
 from mapreduce.cluster.launch import cluster_keys, worker_counts
-from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server, servers
 
 DRAIN_S = 30.0
 """How long tasks may take to end on a worker that is removed; then they run again elsewhere."""
@@ -103,12 +103,13 @@ def up(
 def down(labels: tuple[str, ...], host: str | None, over_ssh: bool, config: ClusterConfig) -> None:
     """Stop the servers that `mapreduce up` started on this machine, or only SERVER. Data is kept.
 
-    SERVER is the name of a server's log file: node-n1, master-m1, worker-w1.
+    SERVER is a name in cluster.ini, such as n1. If two servers have that name, add the kind:
+    node-n1, master-m1, worker-w1.
 
     \b
     Examples:
       mapreduce down
-      mapreduce down worker-w2
+      mapreduce down n2 worker-w2
       mapreduce down --host 10.0.0.5
       mapreduce down --ssh
     """
@@ -118,9 +119,25 @@ def down(labels: tuple[str, ...], host: str | None, over_ssh: bool, config: Clus
         return
     if host is not None:
         config.host(host)
-    ClusterProcesses(config).down(click.echo, host, labels)
+    processes = ClusterProcesses(config)
+    known = list(dict.fromkeys([*servers(config), *processes.running()]))
+    processes.down(click.echo, host, [_label(name, known) for name in labels])
     if not labels:
         worker_counts.forget(config, host)
+
+
+def _label(name: str, known: list[Server]) -> str:
+    """The label of the server that `name` means; otherwise `name` itself, after a warning."""
+    labels = [server.label for server in known]
+    meant = [name] if name in labels else [one.label for one in known if one.name == name]
+    if len(meant) == 1:
+        return meant[0]
+    problem = "several servers are" if meant else "no server is"
+    choices = ", ".join(meant or labels)
+    click.echo(
+        f"warning: {problem} called {name!r}, so it is ignored; choose from {choices}", err=True
+    )
+    return name
 
 
 def _warn_of_open_servers(config: ClusterConfig) -> None:

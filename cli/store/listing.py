@@ -78,6 +78,11 @@ def ls(
             found = list(entries(store, listed))
             show.answer(as_json, found if limit is None else {"entries": found, "after": last}, ())
             return
+        first = list(itertools.islice(listed, 1))
+        if not first and not after and prefix.startswith("/"):
+            keys_too = "`dynamo ls ''` lists all keys, not only files"
+            click.echo(f"no file begins with {safe_name(prefix)}; {keys_too}", err=True)
+        listed = itertools.chain(first, listed)
         if long:
             show.echo([show.table(CELLS, entries(store, listed))])
         else:

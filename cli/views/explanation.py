@@ -1,6 +1,8 @@
 """What `dynamo explain` shows: the replicas of one key side by side, as plain values or text."""
 
+import math
 import shlex
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
@@ -43,6 +45,7 @@ def explain(
         "partitions": len(ring.owners),
         "epoch": ring.epoch,
         "preference_list": list(answers),
+        "fallbacks": sorted(set(ring.owners) - set(answers)),
         "read_quorum": ring.r,
         "agree": all(r["state"] == State.CURRENT and not r["contradicts"] for r in replicas),
         "replicas": replicas,
@@ -86,6 +89,7 @@ def _held(copy: Siblings) -> dict[str, Any]:
                 "tombstone": version.value is None,
                 "size_bytes": len(version.value or b""),
                 "written_at": version.written_at,
+                "expires_at": version.expires_at or None,
             }
             for version in copy.versions
         ],
@@ -148,7 +152,7 @@ def view(explained: Mapping[str, Any]) -> Iterator[str | show.Table]:
 
 def lines(explained: Mapping[str, Any]) -> Iterator[str]:
     """What the replicas have, why they differ, and what can be done about it."""
-    for lines_of in (context_lines, reason_lines, hint_lines, verdict_lines):
+    for lines_of in (context_lines, expiry_lines, reason_lines, hint_lines, verdict_lines):
         yield from lines_of(explained)
 
 
@@ -176,6 +180,15 @@ def context_lines(explained: Mapping[str, Any]) -> Iterator[str]:
         yield f"context of {', '.join(nodes)}: {text}"
 
 
+def expiry_lines(explained: Mapping[str, Any]) -> Iterator[str]:
+    """The time to live of each current version that has one, by this machine's clock."""
+    for version in explained["merged"]["versions"]:
+        if expires_at := version["expires_at"]:
+            left_s = expires_at - time.time()
+            left = f"{show.duration(left_s)}, until" if left_s > 0 else "expired at"
+            yield f"time to live of {version['dot']}: {left} {show.moment(expires_at)}"
+
+
 def reason_lines(explained: Mapping[str, Any]) -> Iterator[str]:
     """Why replicas differ; replicas with the same reason share a line."""
     nodes: dict[tuple[str, str], list[str]] = {}
@@ -187,7 +200,14 @@ def reason_lines(explained: Mapping[str, Any]) -> Iterator[str]:
 
 
 def hint_lines(explained: Mapping[str, Any]) -> Iterator[str]:
-    """The hints that other nodes hold for replicas that were down."""
+    """The hints that other nodes hold for replicas that were down, or why there can be none."""
+    states = {replica["state"] for replica in explained["replicas"]}
+    may_lack = states & {SILENT, State.BEHIND, State.EMPTY}
+    if may_lack and not explained["hints"] and not explained["fallbacks"]:
+        yield (
+            "no hint: every node is a replica of this key, so none is left to hold one; "
+            "anti-entropy and read repair deliver missed writes"
+        )
     for hint in explained["hints"]:
         node, owner = hint["node"], hint["for"]
         dots = (("the delete " if v["tombstone"] else "") + v["dot"] for v in hint["versions"])
@@ -230,6 +250,9 @@ def _outcome(merged: Mapping[str, Any]) -> str:
         return "the key was never written"
     if not live:
         return "the key is deleted"
+    live = [one for one in live if (one["expires_at"] or math.inf) > time.time()]
+    if not live:
+        return "the value has expired"
     sizes = " and ".join(show.size(version["size_bytes"]) for version in live)
     if len(live) == 1:
         return f"one value of {sizes}"

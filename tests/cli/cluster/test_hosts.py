@@ -94,6 +94,22 @@ def test_each_host_starts_and_stops_its_own_servers(
         mapreduce(path, "down")
 
 
+@pytest.mark.slow
+def test_down_takes_a_name_that_only_one_server_has(tmp_path: Path) -> None:
+    path = write_config(tmp_path, nodes=2, workers=1).path
+    text = path.read_text().replace("[node n1]", "[node n1]\ndata = elsewhere")
+    path.write_text(text.replace("[worker w1]", "[worker n1]"))
+    try:
+        done(mapreduce(path, "up"))
+        warnings = done(mapreduce(path, "down", "n1", "n3")).stderr
+        assert "several servers are called 'n1'" in warnings
+        assert "no server is called 'n3'" in warnings
+        assert len(running(path)) == 4
+        assert done(mapreduce(path, "down", "n2")).output == "node n2 stopped\n"
+    finally:
+        mapreduce(path, "down")
+
+
 # As many workers as wanted -----------------------------------------------------------------------
 
 

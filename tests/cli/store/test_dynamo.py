@@ -407,3 +407,13 @@ def test_a_command_says_at_once_that_no_node_listens(tmp_path: Path) -> None:
     assert re.fullmatch(
         r"Error: no store node listens at .*; start them with `mapreduce up`\n", result.stderr
     )
+
+
+def test_ls_without_files_says_how_to_list_keys(dynamo: Dynamo) -> None:
+    done(dynamo("put", "colour", "green"))
+    listed = done(dynamo("ls"))
+    assert listed.stdout == ""
+    assert "`dynamo ls ''` lists all keys" in listed.stderr
+    assert done(dynamo("ls", "")).output == "colour\n"
+    done(dynamo("put", "-", "/a", stdin=b"a"))
+    assert done(dynamo("ls")).output == "/a\n"

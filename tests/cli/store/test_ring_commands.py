@@ -162,6 +162,27 @@ def test_copies_that_substitutes_keep_are_named() -> None:
     ]
 
 
+def test_a_cluster_without_a_fallback_says_why_it_has_no_hint() -> None:
+    answers = SECOND, SECOND, Unreachable("nothing listens")
+    [line] = explanation.hint_lines(explain(*answers))
+    assert line.startswith("no hint: every node is a replica")
+    assert not list(explanation.hint_lines(explain(SECOND, SECOND, SECOND)))
+    larger = ring_of(claim(members(4), 8, 3))
+    explained = explanation.explain("my key", larger, dict(zip(members(3), answers)), {})
+    assert not list(explanation.hint_lines(explained))
+
+
+@pytest.mark.parametrize(
+    ("now", "left", "outcome"), [(70, "30.00 s", "of 5 B"), (101, "expired at", "has expired")]
+)
+def test_a_time_to_live_is_shown(monkeypatch, now: int, left: str, outcome: str) -> None:
+    monkeypatch.setattr("time.time", lambda: now)
+    copy = FIRST._replace(versions=(FIRST.versions[0]._replace(expires_at=100.0),))
+    _, expiry, verdict = explanation.lines(explain(copy, copy, copy))
+    assert expiry.startswith(f"time to live of n1-a-1:1: {left}")
+    assert verdict.endswith(outcome)
+
+
 def test_replicas_without_an_answer() -> None:
     silent, damaged = Unreachable("nothing listens at 127.0.0.1:1"), CorruptData("checksum")
     explained = explain(SECOND, silent, damaged)
