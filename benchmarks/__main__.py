@@ -39,7 +39,7 @@ BENCHMARKS = {
     "words": "word count in four styles, beside a program by hand, a Unix pipeline and others",
     "sums": "a sum for each key of a Parquet file of 100 million rows, beside DuckDB",
     "aggregate": "sums and counts by a field of 20 million Parquet rows, beside DuckDB",
-    "questions": "twelve questions to Parquet tables, beside Dask, Polars and DuckDB",
+    "questions": "questions to tables in Parquet and CSV, beside Dask, Polars and DuckDB",
     "sort": "a million records in order, beside the same",
     "streaming": "executables in one map and one reduce task, beside cat | map | sort | reduce",
     "index": "an inverted index, beside the same",

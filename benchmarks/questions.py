@@ -1,4 +1,4 @@
-"""Questions to Parquet tables: `Dataset` beside Dask's DataFrame, Polars and DuckDB.
+"""Questions to tables in Parquet and CSV: `Dataset` beside Dask's DataFrame, Polars and DuckDB.
 
 `python -m benchmarks.questions --help` has the options.
 """
@@ -13,7 +13,8 @@ from benchmarks import cache, questions_data
 from benchmarks.contest import ROUNDS, Answer, Contestant, play, python, ratio, read_once
 
 ROWS = 4_000_000
-QUESTIONS = {
+SALES_ROWS = 2_000_000
+OF_PARQUET = {
     "integers": "sum of integers by 100 strings",
     "floats": "mean of floats by 100 integers",
     "two_keys": "sum of floats by date and string",
@@ -26,22 +27,36 @@ QUESTIONS = {
     "tpch1": "TPC-H 1",
     "tpch3": "TPC-H 3",
     "tpch6": "TPC-H 6",
-    "csv": "the mean of floats from CSV, by rows",
 }
+OF_CSV = {
+    "csv_sum": "CSV: sum of floats by 100 strings",
+    "csv_gzip": "CSV: the same from one .csv.gz",
+    "csv_wide": "CSV: the same from 100 columns",
+    "csv_to_parquet": "CSV to Parquet, all columns typed",
+    "sorted_to_csv": "CSV to CSV, sorted by a float",
+    "parquet_to_csv": "Parquet to CSV",
+}
+QUESTIONS = OF_PARQUET | OF_CSV
 PEERS = {"dask": "Dask", "polars": "Polars", "duckdb": "DuckDB"}
 AIM = 0.7
-"""For the geometric mean of ours ÷ Dask, without CSV. No question should take longer than Dask."""
+"""For the geometric mean of ours ÷ Dask, without CSV. No question should take longer than Dask,
+and those that write CSV 0.3 of its time."""
 
 
 def same_table(folder: Path) -> Answer:
-    """What the Parquet files below a folder hold, in any order. The others round while they add,
+    """What the files below a folder hold, in any order. The others round while they add,
     so numbers are compared as floats of 32 bits."""
     import duckdb
 
     with duckdb.connect() as database:
-        rows = database.read_parquet(f"{folder}/**/*.parquet", hive_partitioning=True)
+        if any(folder.glob("*.csv")):
+            rows = database.read_csv(f"{folder}/*.csv")
+        else:
+            rows = database.read_parquet(f"{folder}/**/*.parquet", hive_partitioning=True)
         fields = (
-            f'"{name}"' if str(kind) in ("VARCHAR", "DATE") else f'"{name}"::DOUBLE::FLOAT'
+            f'"{name}"::VARCHAR'
+            if str(kind).startswith(("VARCHAR", "DATE", "TIMESTAMP"))
+            else f'"{name}"::DOUBLE::FLOAT'
             for name, kind in sorted(zip(rows.columns, rows.types))
         )
         return rows.aggregate(f"count(*), sum(hash({', '.join(fields)}))").fetchall()[0]
@@ -50,6 +65,9 @@ def same_table(folder: Path) -> Answer:
 def data_for(name: str, scale: float) -> Path:
     if name.startswith("tpch"):
         return cache.made(f"tpch-{scale}", lambda path: questions_data.write_tpch(path, scale))
+    if name in OF_CSV:
+        rows = round(SALES_ROWS * scale)
+        return cache.made(f"sales-{rows}", lambda path: questions_data.write_sales(path, rows))
     rows = round(ROWS * scale)
     return cache.made(f"visits-{rows}", lambda path: questions_data.write_visits(path, rows))
 
@@ -72,7 +90,8 @@ def main(
         seconds = statistics.median(one.seconds for one in ours)
         peak_mib = max(one.peak_bytes for one in ours) >> 20
         rows.append(_row(f"{QUESTIONS[name]} | {seconds:.1f} | {peak_mib}", ratios))
-        of_parquet += [ratios] * (name != "csv")
+        if name in OF_PARQUET:
+            of_parquet.append(ratios)
     means = list(map(statistics.geometric_mean, zip(*of_parquet)))
     print(*rows, _row(f"geometric mean for Parquet (aim: {AIM} of Dask) | |", means), sep="\n")
 

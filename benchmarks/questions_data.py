@@ -1,5 +1,6 @@
-"""The tables of `questions`: visits in the manner of H2O's db-benchmark, and three of TPC-H."""
+"""The tables of `questions`: visits as in H2O's db-benchmark, an export of sales, and TPC-H."""
 
+import gzip
 import shutil
 import subprocess
 import sysconfig
@@ -8,7 +9,6 @@ from pathlib import Path
 import numpy
 import pyarrow
 import pyarrow.compute
-import pyarrow.csv
 import pyarrow.parquet
 
 FILES = 8
@@ -17,15 +17,14 @@ VISITS_OF_A_USER = 20
 
 
 def write_visits(folder: Path, rows: int) -> None:
-    """`visits` with nine columns, the same as CSV, a `payment` for each, and their `shops`."""
+    """`visits` with nine columns, a `payment` for each, and their `shops`."""
     random = numpy.random.default_rng(1)
-    for name in ("visits", "visits.csv", "payments", "shops"):
+    for name in ("visits", "payments", "shops"):
         (folder / name).mkdir(parents=True, exist_ok=True)
     ids, paid = (numpy.array_split(random.permutation(rows), FILES) for _ in range(2))
     for number in range(FILES):
         visits = _visits(random, ids[number], users=max(1, rows // VISITS_OF_A_USER))
         pyarrow.parquet.write_table(visits, folder / f"visits/{number}.parquet")
-        pyarrow.csv.write_csv(visits, folder / f"visits.csv/{number}.csv")
         size = len(paid[number])
         cards = _names("card", random.integers(0, 20, size))
         payments = pyarrow.table({"id": paid[number], "card": cards, "tip": random.random(size)})
@@ -48,6 +47,45 @@ def _visits(random: numpy.random.Generator, ids: numpy.ndarray, users: int) -> p
             "items": random.integers(1, 16, size),
             "stars": random.integers(1, 6, size),
             "price": random.random(size) * 100,
+        }
+    )
+
+
+def write_sales(folder: Path, rows: int) -> None:
+    """An export with quotes, gaps, dates and times: `sales.csv`, also compressed and as Parquet,
+    and `wide.csv` with a tenth of the rows and 100 columns."""
+    random = numpy.random.default_rng(1)
+    (folder / "sales").mkdir(parents=True, exist_ok=True)
+    with (folder / "sales.csv").open("w") as narrow, (folder / "wide.csv").open("w") as wide:
+        for number, ids in enumerate(numpy.array_split(numpy.arange(rows), FILES)):
+            sales = _sales(random, ids)
+            pyarrow.parquet.write_table(sales, folder / f"sales/{number}.parquet")
+            sales.to_pandas().to_csv(narrow, index=False, header=not number)
+            some = sales[: len(sales) // 10]
+            for column in range(some.num_columns, 100):
+                some = some.append_column(f"c{column}", [random.integers(0, 10**6, len(some))])
+            some.to_pandas().to_csv(wide, index=False, header=not number)
+    with (
+        (folder / "sales.csv").open("rb") as plain,
+        gzip.open(f"{plain.name}.gz", "w", 6) as packed,
+    ):
+        shutil.copyfileobj(plain, packed)
+
+
+def _sales(random: numpy.random.Generator, ids: numpy.ndarray) -> pyarrow.Table:
+    size = len(ids)
+    notes = pyarrow.array(["none", "gift", "paid, not sent", 'a 5" screen', "by post"])
+    seconds = random.integers(1_710_000_000, 1_720_000_000, size)
+    return pyarrow.table(
+        {
+            "id": ids,
+            "day": pyarrow.array(random.integers(19_800, 19_830, size, "int32"), pyarrow.date32()),
+            "paid": pyarrow.array(seconds * 10**6, pyarrow.timestamp("us")),
+            "town": _names("town", random.integers(0, 100, size)),
+            "person": _names("person", random.integers(0, 100_000, size)),
+            "items": random.integers(1, 16, size),
+            "price": pyarrow.array(random.integers(1, 10_000, size) / 100, mask=ids % 20 == 7),
+            "note": notes.take(random.integers(0, len(notes), size)),
         }
     )
 

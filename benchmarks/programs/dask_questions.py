@@ -6,6 +6,8 @@ from datetime import date
 import dask
 import dask.dataframe as dd
 
+from benchmarks.programs.sql_questions import CSV_FILES
+
 
 def of_visits(name, folder):
     visits = dd.read_parquet(f"{folder}/visits")
@@ -29,9 +31,18 @@ def of_visits(name, folder):
             return with_dates(folder).sort_values("price")
         case "partitions":
             return with_dates(folder)
-        case "csv":
-            rows = dd.read_csv(f"{folder}/visits.csv/*.csv")
-            return rows.groupby("aisle").agg({"price": "mean"}).reset_index()
+
+
+def of_sales(name, folder):
+    if name == "parquet_to_csv":
+        return dd.read_parquet(f"{folder}/sales")
+    path = f"{folder}/{CSV_FILES[name]}"
+    if name == "csv_to_parquet":
+        return dd.read_csv(path, parse_dates=["day", "paid"]).astype({"day": "date32[pyarrow]"})
+    sales = dd.read_csv(path, blocksize=None if name == "csv_gzip" else "default")
+    if name == "sorted_to_csv":
+        return sales.sort_values("price")
+    return sales.groupby("town").agg({"price": "sum"}).reset_index()
 
 
 def with_dates(folder, table="visits"):
@@ -89,7 +100,11 @@ def tpch6(folder):
 def answer(name, output, folder):
     tpch = {"tpch1": tpch1, "tpch3": tpch3, "tpch6": tpch6}
     with dask.config.set(scheduler="threads", num_workers=2):
-        rows = tpch[name](folder) if name in tpch else of_visits(name, folder)
+        of_tables = of_sales if "csv" in name else of_visits
+        rows = tpch[name](folder) if name in tpch else of_tables(name, folder)
+        if name.endswith("to_csv"):
+            rows.to_csv(f"{output}/part-*.csv", index=False)
+            return
         rows.to_parquet(output, write_index=False, partition_on=["day"] * (name == "partitions"))
 
 

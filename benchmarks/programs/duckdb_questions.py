@@ -13,7 +13,8 @@ def answer(name, output, folder):
         for table, files in tables_of(name, folder).items():
             database.execute(f"CREATE VIEW {table} AS FROM '{files}'")
         Path(output).mkdir()
-        target = f"'{output}/part-0.parquet'"
+        ending = "csv" if name.endswith("to_csv") else "parquet"
+        target = f"'{output}/part-0.{ending}'"
         if name == "partitions":
             target = f"'{output}' (FORMAT parquet, PARTITION_BY (day))"
         database.execute(f"COPY ({SQL[name]}) TO {target}")

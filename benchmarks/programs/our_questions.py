@@ -1,7 +1,9 @@
 """The questions of `benchmarks.questions` as datasets: QUESTION OUTPUT FOLDER."""
 
 import sys
+from datetime import date, datetime
 
+from benchmarks.programs.sql_questions import CSV_FILES
 from mapreduce import Dataset
 
 BATCH_ROWS = 1 << 17
@@ -30,9 +32,19 @@ def of_visits(name, folder):
             return visits.sort("price")
         case "partitions":
             return visits
-        case "csv":
-            rows = Dataset.read(f"{folder}/visits.csv", types={"aisle": int, "price": float})
-            return rows.aggregate("aisle", price=("price", "mean"))
+
+
+def of_sales(name, folder):
+    if name == "parquet_to_csv":
+        return Dataset.read(f"{folder}/sales")
+    path = f"{folder}/{CSV_FILES[name]}"
+    if name == "csv_to_parquet":
+        types = {"id": int, "day": date, "paid": datetime, "items": int, "price": float}
+        return Dataset.read(path, types=types)
+    sales = Dataset.read(path, types={"price": float})
+    if name == "sorted_to_csv":
+        return sales.sort("price")
+    return sales.aggregate("town", price=("price", "sum"))
 
 
 def with_cost(frame):
@@ -45,7 +57,9 @@ def answer(name, output, folder, **options):
 
         rows = getattr(our_tpch, name)(folder)
     else:
-        rows = of_visits(name, folder)
+        rows = of_sales(name, folder) if "csv" in name else of_visits(name, folder)
+    if name.endswith("to_csv"):
+        return rows.write(output, format="csv", **options)
     partition_by = "day" if name == "partitions" else ()
     return rows.write(output, format="parquet", partition_by=partition_by, **options)
 

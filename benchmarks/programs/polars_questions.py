@@ -1,20 +1,24 @@
 """The questions of `benchmarks.questions` for Polars: QUESTION OUTPUT FOLDER."""
 
+import functools
 import os
 import sys
 
-from benchmarks.programs.sql_questions import SQL, tables_of
+from benchmarks.programs.sql_questions import CSV_FILES, SQL, tables_of
 
 
 def answer(name, output, folder):
     os.environ["POLARS_MAX_THREADS"] = "2"
     import polars
 
-    scan = polars.scan_csv if name == "csv" else polars.scan_parquet
+    scan_csv = functools.partial(polars.scan_csv, try_parse_dates=name == "csv_to_parquet")
+    scan = scan_csv if name in CSV_FILES else polars.scan_parquet
     tables = {table: scan(files) for table, files in tables_of(name, folder).items()}
     rows = polars.SQLContext(tables).execute(SQL[name])
     if name == "partitions":
         rows.collect().write_parquet(output, partition_by="day", compression="snappy")
+    elif name.endswith("to_csv"):
+        rows.sink_csv(f"{output}/part-0.csv", mkdir=True)
     else:
         rows.sink_parquet(f"{output}/part-0.parquet", mkdir=True, compression="snappy")
 

@@ -3,6 +3,11 @@ derived from that benchmark's specification (tpc.org); the results are not offic
 
 from itertools import pairwise
 
+CSV_FILES = {
+    **dict.fromkeys(["csv_sum", "csv_to_parquet", "sorted_to_csv"], "sales.csv"),
+    "csv_gzip": "sales.csv.gz",
+    "csv_wide": "wide.csv",
+}
 SQL = {
     "integers": "SELECT town, sum(items) AS items FROM visits GROUP BY town",
     "floats": "SELECT aisle, avg(price) AS price FROM visits GROUP BY aisle",
@@ -14,7 +19,13 @@ SQL = {
     "large_join": "SELECT visits.*, card, tip FROM visits JOIN payments USING (id)",
     "sort": "SELECT * FROM visits ORDER BY price",
     "partitions": "SELECT * FROM visits",
-    "csv": "SELECT aisle, avg(price) AS price FROM lines GROUP BY aisle",
+    **dict.fromkeys(
+        ["csv_sum", "csv_gzip", "csv_wide"],
+        "SELECT town, sum(price) AS price FROM sales GROUP BY town",
+    ),
+    "csv_to_parquet": "SELECT * FROM sales",
+    "sorted_to_csv": "SELECT * FROM sales ORDER BY price",
+    "parquet_to_csv": "SELECT * FROM sales",
     "tpch1": """
         SELECT l_returnflag, l_linestatus, count(*) AS count_order,
             sum(l_quantity) AS sum_qty, sum(l_extendedprice) AS sum_base_price,
@@ -41,8 +52,8 @@ SQL = {
 
 def tables_of(name, folder):
     """The name and the files of each table in a question."""
-    if name == "csv":
-        return {"lines": f"{folder}/visits.csv/*.csv"}
+    if name in CSV_FILES:
+        return {"sales": f"{folder}/{CSV_FILES[name]}"}
     words = SQL[name].split()
     tables = (table for word, table in pairwise(words) if word in ("FROM", "JOIN"))
     return {table: f"{folder}/{table}/*.parquet" for table in tables}

@@ -13,7 +13,7 @@ from tests.integration.job_cluster import JobCluster
 from tests.spark import needs_spark, stop_java
 
 pytestmark = pytest.mark.slow
-OF_PARQUET = [name for name in questions.QUESTIONS if name != "csv"]
+OF_PARQUET = list(questions.OF_PARQUET)
 
 
 @pytest.fixture(scope="module")
@@ -48,6 +48,8 @@ def test_our_answer_is_that_of_duckdb(name, folder, tmp_path, monkeypatch):
 def test_the_peers_give_that_answer_too(peer, name, tmp_path, monkeypatch):
     monkeypatch.setenv("POLARS_MAX_THREADS", "2")  # so that it is restored
     questions_data.write_visits(folder := tmp_path / "in", 2000)
+    if name in questions.OF_CSV:
+        questions_data.write_sales(folder, 10_000)
     if name.startswith("tpch"):
         questions_data.write_tpch(folder, 0.002)
     peer.answer(name, tmp_path / "peer", folder)
