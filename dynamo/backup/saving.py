@@ -49,11 +49,15 @@ BATCH_BYTES = 16 << 20
 SAMPLE_EACH = 128
 """Listings have no sizes, so one of this many values is read ahead to choose a batch's size."""
 
+_RECORDS = catalog_keys.LEASES, catalog_keys.BEATS, catalog_keys.SHARED, catalog_keys.DELETED
 _PASSING = re.compile(
-    rf"piece:|{catalog_keys.RECORDS}|({people.KEY}|{folders.SIZES})\Z|"
+    r"piece:\{[^:]+:\d{5,}\}:\d{5,}\.\d+\.\d+:\d{5,}\Z|"
+    r"piece:(deleting|dropping|cache:(entry|use|run)):|"
+    rf"{'|'.join(_RECORDS)}|({people.KEY}|{folders.SIZES})\Z|"
     r"job:\.workers\Z|job:[^:]+\.backup:"
 )
-"""Keys that mean something only in the running cluster."""
+"""Keys that mean something only in the running cluster. Only our own forms: a user's key may begin
+alike, as piece:rook does."""
 
 
 class Source(NamedTuple):

@@ -22,6 +22,8 @@ from dynamo.files.catalog import moves
 from dynamo.files.catalog.collector import Collector
 from dynamo.store import MemoryStore
 from dynamo.values import versions
+from mapreduce.engine.plan import store_keys
+from mapreduce.features.reuse.cluster import entries
 from tests.dynamo.backup.stores import MIB, back_up, check, contents, fill, local, restore, write
 
 pytestmark = pytest.mark.slow
@@ -109,12 +111,23 @@ def test_a_restore_has_all_values_siblings_times_and_files(full, folder):
 
 def test_the_clusters_own_keys_are_not_saved(folder):
     store = MemoryStore()
-    store.multi_put(dict.fromkeys(["access:people", "piece:{a}:1", "job:.workers", "kept"], b"x"))
+    pieces = store_keys.block("wc.1", 2, 3, 1, 0, 0), entries.ENTRIES, entries.USES, entries.RUNS
+    pending = store_keys.PENDING_DELETIONS, store_keys.PENDING_DROPS
+    store.multi_put(
+        dict.fromkeys(["access:people", *pieces, *pending, "job:.workers", "kept"], b"x")
+    )
     write(store, "/gone", bytes(5000))
     files.remove(store, "/gone")
     assert [(one.first, one.keys) for one in back_up(store, folder).backup.segments] == [
         ("kept", 1)
     ]
+
+
+def test_keys_that_only_begin_like_the_clusters_own_are_saved(folder):
+    keys = ["piece:rook", "piece:{game:1}:rook", "piece:cache:7", "file-meta:a.jpg", "job:cook"]
+    store = MemoryStore()
+    store.multi_put(dict.fromkeys(keys, b"x"))
+    assert sum(one.keys for one in back_up(store, folder).backup.segments) == len(keys)
 
 
 def test_what_has_expired_since_is_not_restored(folder):
