@@ -25,7 +25,7 @@ from mapreduce.engine.runs.run import Run
 from mapreduce.engine.runs.subjob import Layout, Subjob
 from mapreduce.features.environments import variables
 from mapreduce.features.outcomes import CodePrint, FullResult, StepPrints
-from mapreduce.features.reuse.versions import FileVersion
+from mapreduce.features.reuse.versions import FileVersion, derived_for
 
 HARMLESS = {
     *("max_attempts", "time_limit_s", "memory_limit_bytes", "priority", "max_running"),
@@ -98,6 +98,9 @@ def recipe(
     read = zip(run.inputs(step), run.plan.input_steps(step))
     of_splits = {f"the option {name}": fields[name] for name in sorted(OF_SPLITS)}
     of_splits["the list of inputs"] = [_of_input(one, writer) for one, writer in read]
+    of_splits["the layout of the input, such as the type of a partition column,"] = [
+        sorted(file.derived) for file in files.values()
+    ]
     versions: dict[str, list[str]] = {}
     for file in files.values():
         versions.setdefault(file.name, []).append(file.version)
@@ -166,7 +169,8 @@ def _first_file(run: Run, step: int, files: Mapping[str, FileVersion]) -> dict[s
     path, file = next(iter(files.items()))
     names = [one.format for one in run.inputs(step)]
     may_be_parquet = any(name.startswith("parquet") for name in (*names, format_of(path)))
-    return {"the first input file": (file.version, names)} if may_be_parquet else {}
+    first = file.version, sorted(file.derived), names
+    return {"the first input file": first} if may_be_parquet else {}
 
 
 def _writes_parquet(run: Run, step: int) -> bool:
@@ -211,9 +215,14 @@ class TaskPrints:
     def matches_files(self) -> bool:
         """True if the splits were planned from the same files that the recipe names."""
         slices = (part for split in self._layout.splits for part in split.slices)
-        own = {part.path: part.version for part in slices if self._writers[part.input] is None}
-        listed = {path: file.planned for path, file in self._files.items()}
-        return own.items() <= listed.items() if self._reads_some else own == listed
+        own = {
+            (part.path, part.version, derived_for(part))
+            for part in slices
+            if self._writers[part.input] is None
+        }
+        files = self._files.items()
+        listed = {(path, file.planned, one) for path, file in files for one in file.derived}
+        return own <= listed if self._reads_some else own == listed
 
     def maps(self, code: StepPrints) -> list[str]:
         common = digest("map", self._recipe.of_maps.digest, self._shared)
@@ -256,5 +265,4 @@ class TaskPrints:
 
 def _extent(part: Slice) -> tuple[object, ...]:
     """All of a slice but its file, and where that is stored."""
-    unnamed = replace(part, path="", version="", nodes=(), input=0, in_ranges=False)
-    return astuple(unnamed)
+    return part.start, part.stop, part.starts_record, derived_for(part)

@@ -11,9 +11,12 @@ import functools
 import hashlib
 import os
 import re
+from collections import defaultdict
 from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
+
+from msgspec.structs import astuple, replace
 
 from dynamo.files.manifest import SEALED
 from dynamo.store import Store
@@ -43,6 +46,15 @@ class FileVersion(NamedTuple):
     """For `Items`: the start of a slice -> a version of that slice alone."""
     is_output: bool = False
     """True for a local file that a job has written: see `mapreduce.features.reuse.rewritten`."""
+    derived: frozenset[str] = frozenset()
+    """`derived_for` its slices."""
+
+
+def derived_for(part: Slice) -> str:
+    """What planning tells a task about a file, such as the types of its partition columns. That may
+    follow from files which are not read. All fields count but the slice's place and version."""
+    uncut = replace(part, start=0, stop=0, starts_record=True)
+    return ascii(astuple(replace(uncut, path="", version="", nodes=(), input=0, in_ranges=False)))
 
 
 def of_step(
@@ -70,7 +82,10 @@ def of_step(
             split_bytes=_UNCUT_BYTES,
             combine_files=not keeps_empty,
         )
-    slices = {part.path: part for split in splits for part in split.slices}
+    slices, derived = {}, defaultdict(set)
+    for part in (part for split in splits for part in split.slices):
+        slices[part.path] = part
+        derived[part.path].add(derived_for(part))
 
     @functools.cache
     def is_shared(given: InputSpec, source: Source) -> bool:
@@ -83,7 +98,7 @@ def of_step(
 
     found = {}
     for path, part in slices.items():
-        file = _of_file(own[part.input], part, began_ns)
+        file = _of_file(own[part.input], part, began_ns)._replace(derived=frozenset(derived[path]))
         if part.source == "range" and path.startswith(ITEMS):
             file = file._replace(blocks=item_versions.of_blocks(store, run, path))
         elif part.source == "local" and not own[part.input].is_copy:

@@ -76,3 +76,21 @@ def test_the_note_says_why_a_new_file_runs_the_later_ones_again():
         lines = Dataset.read("in").map(lambda line: {"task": line})
         result = lines.write("out", overwrite=True, reuse=True, task_per_file=True, runner="inline")
     assert "2 tasks had to run: in/a is new, later tasks have new numbers" in str(result.notes)
+
+
+@pytest.mark.parametrize(("added", "expected"), [("3", ("2", 0)), ("x", ("'2'", 1))])
+def test_a_partition_that_is_not_read_counts_only_if_it_changes_a_type(added, expected):
+    shops = Dataset.read("t", partitions={"shop": 2}).map(lambda row: repr(row["shop"]))
+    for shop, result in ("2", ("2", 1)), (added, expected):
+        Path(f"t/shop={shop}").mkdir(parents=True)
+        Path(f"t/shop={shop}/a.jsonl").write_text("{}")
+        assert written(shops) == result
+
+
+def test_a_mark_that_changes_how_a_file_is_read_counts():
+    Path("t").mkdir()
+    Path("t/part-00000.tsv").write_text("a\n1\n\n2\n")
+    rows = Dataset.read("t").map(lambda row: row["a"] or "-")
+    assert written(rows) == ("12", 1)
+    Path("t/_SUCCESS").touch()
+    assert written(rows) == ("1-2", 1)
