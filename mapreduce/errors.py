@@ -220,6 +220,8 @@ class PieceLost(DynamoError):
             f"the output of map task {map_index} is lost: {reason}; it has to run again"
         )
         self.map_index = map_index
+        self.map_indexes = {map_index}
+        """Internal: all map tasks whose pieces the reduce task misses."""
 
 
 class ParameterMissing(KeyError):

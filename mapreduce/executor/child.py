@@ -222,8 +222,9 @@ class Child:
             with task_limits.memory(subjob.spec.memory_limit_bytes):
                 result = self._result(subjob, task_spec, meter)
         except PieceLost as error:
-            lost = TaskId(task_spec.attempt.task.job, "map", error.map_index)
-            return Outcome(attempt=task_spec.attempt, error=str(error), lost=(lost,))
+            job = task_spec.attempt.task.job
+            lost = tuple(TaskId(job, "map", index) for index in sorted(error.map_indexes))
+            return Outcome(attempt=task_spec.attempt, error=str(error), lost=lost)
         except LoadedOnce:
             return Outcome(attempt=task_spec.attempt, spent=True)
         except BaseException as error:

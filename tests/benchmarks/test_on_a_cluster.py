@@ -10,6 +10,7 @@ from benchmarks import (
     deaths,
     jobs,
     large_plan,
+    lost_pieces,
     pieces,
     real_sorts,
     releases,
@@ -22,6 +23,7 @@ from benchmarks import (
 )
 from benchmarks.cluster import cluster
 from benchmarks.contest import Contestant, any_order, in_order
+from mapreduce import Cluster
 
 pytestmark = pytest.mark.slow
 
@@ -34,6 +36,15 @@ ABSENT = Contestant("absent", ("nothing",), ("no_such_program",))
 def running():
     with cluster(masters=1, workers=1, slots=2) as running:
         yield running
+
+
+def test_maps_whose_pieces_are_lost_run_again_together(running, monkeypatch):
+    monkeypatch.setattr(lost_pieces, "MAPS", 20)
+    lost_pieces.run(running, loses=True)
+    with Cluster(running.config.path) as ours:
+        [status] = [one.status() for one in ours.jobs("sizes*")]
+    assert status.map.lost_attempts == 20
+    assert status.reduce.lost_attempts <= 2 * lost_pieces.REDUCERS
 
 
 def test_tiny_jobs_give_what_they_should_and_each_step_is_timed(running, monkeypatch):

@@ -6,16 +6,18 @@ calls.
 """
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
-from dynamo.errors import DynamoError
-from dynamo.store import Store
+from dynamo.errors import BatchFailed, CorruptData, DynamoError, QuorumFailed
+from dynamo.store import Reading, Store
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.engine.shuffle.blocks import is_intact
+from mapreduce.engine.shuffle.piece_reader import windows
 from mapreduce.engine.shuffle.pieces import PIECE_TTL_S, BlockId, Fetch, Piece
+from mapreduce.errors import PieceLost
 
 _SINK_BYTES = 4 << 20
 
@@ -65,7 +67,8 @@ class PieceSink:
 
 def make_fetch(store: Store, job: str) -> Fetch:
     """Make a function that reads blocks: first from one replica, then missing and corrupt ones
-    from a quorum, then from all replicas. Those that are corrupt everywhere are returned, too."""
+    from a quorum, then from all replicas. Those that are corrupt everywhere are returned, too, or
+    count as missing if the store withholds them."""
 
     def fetch(wanted: Sequence[BlockId]) -> list[bytes | None]:
         keys = [store_keys.block_key(job, piece, index) for piece, index in wanted]
@@ -78,7 +81,7 @@ def make_fetch(store: Store, job: str) -> Fetch:
         for read in (_read_blocks, _read_from_all_replicas):
             if bad := [key for key, data in blocks.items() if data is None or not is_intact(data)]:
                 blocks.update(read(store, bad))
-        return [blocks[key] for key in keys]
+        return [blocks.get(key) for key in keys]
 
     return fetch
 
@@ -86,16 +89,48 @@ def make_fetch(store: Store, job: str) -> Fetch:
 def _read_blocks(
     store: Store, keys: Sequence[str], r: int | None = None
 ) -> dict[str, bytes | None]:
-    return {key: reading.value for key, reading in store.multi_get(keys, r=r).items()}
+    """Keys whose copies are corrupt are left out. Raises if nodes can't be reached."""
+    try:
+        readings = store.multi_get(keys, r=r)
+    except BatchFailed as error:
+        if not all(map(_is_corruption, error.failed.values())):
+            raise
+        readings = _readings_in(error)
+    return {key: reading.value for key, reading in readings.items()}
+
+
+def _is_corruption(error: DynamoError) -> bool:
+    """With several replicas a get waits for a repair, and only its reason tells why it failed."""
+    if isinstance(error, QuorumFailed):
+        return not error.silent and error.reason.startswith("corrupt on ")
+    return isinstance(error, CorruptData)
+
+
+def _readings_in(error: BatchFailed) -> dict[str, Reading]:
+    return {key: one for key, one in error.done.items() if isinstance(one, Reading)}
 
 
 def _read_from_all_replicas(store: Store, keys: Sequence[str]) -> dict[str, bytes | None]:
-    """Read the first intact value on any replica. Keys with a replica that does not answer are left
+    """Read an intact value from any replica. Keys with a replica that does not answer are left
     out: their map task can run again."""
-    blocks: dict[str, bytes | None] = {}
-    for key in keys:
-        replicas = len(store.locate(key)) or 1
-        with contextlib.suppress(DynamoError):
-            if intact := [data for data in store.get(key, r=replicas).values if is_intact(data)]:
-                blocks[key] = intact[0]
-    return blocks
+    try:
+        readings = store.multi_get(keys, r=len(store.locate(keys[0])) or 1)
+    except DynamoError as error:
+        readings = _readings_in(error) if isinstance(error, BatchFailed) else {}
+    return {key: data for key, one in readings.items() for data in one.values if is_intact(data)}
+
+
+@contextlib.contextmanager
+def reporting_all_losses(pieces: Iterable[Piece], fetch: Fetch) -> Iterator[None]:
+    """If a piece is lost in the block, check all others. A power failure takes many, and the reduce
+    task would start again for each."""
+    try:
+        yield
+    except PieceLost as error:
+        lost = error.map_indexes
+        with contextlib.suppress(DynamoError):  # unreachable pieces are not lost
+            for window in windows(piece for piece in pieces if piece.map_index not in lost):
+                for (piece, _), data in zip(window, fetch(window)):
+                    if data is None or not is_intact(data):
+                        lost.add(piece.map_index)
+        raise

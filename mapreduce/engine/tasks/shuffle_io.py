@@ -28,7 +28,7 @@ from mapreduce.engine.shuffle.pieces import KEPT_PIECE_TTL_S, PIECE_TTL_S, Group
 from mapreduce.engine.shuffle.tables.item_collector import ItemCollector
 from mapreduce.engine.tasks import output_types, piece_fetcher
 from mapreduce.engine.tasks.attempt_context import AttemptContext
-from mapreduce.engine.tasks.piece_store import PieceSink, make_fetch
+from mapreduce.engine.tasks.piece_store import PieceSink, make_fetch, reporting_all_losses
 from mapreduce.engine.usercode import calling, error_context
 from mapreduce.engine.usercode.executables.running import ExecutableTask
 from mapreduce.engine.usercode.executables.streaming import Executable
@@ -141,6 +141,7 @@ def fetch_groups(task: AttemptContext, gather: Gather) -> Iterator[Group]:
         task.context.input_types.add(column_types)
     with_pairs = (piece for piece in fetched.pieces if piece.records or not piece.column_types)
     fetched = fetched._replace(pieces=tuple(with_pairs))
+    task.context.ending.enter_context(reporting_all_losses(fetched.pieces, fetched.fetch))
     task.counters.update(
         reduce_input_records=sum(piece.records for piece in fetched.pieces),
         reduce_input_bytes=sum(piece.size_bytes for piece in fetched.pieces),

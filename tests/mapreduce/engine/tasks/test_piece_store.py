@@ -1,12 +1,16 @@
 """Pieces go through the store in few calls, and a damaged copy is not the end of them."""
 
+import random
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from dynamo.store import MemoryStore, Reading, Written
+from dynamo.errors import BatchFailed
+from dynamo.net.client import Client
+from dynamo.store import MemoryStore, Reading, Store, Written
+from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.engine.shuffle import grouped
@@ -14,8 +18,10 @@ from mapreduce.engine.shuffle.pairs.collector import Collector
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pieces import Piece
-from mapreduce.engine.tasks.piece_store import PieceSink, make_fetch
+from mapreduce.engine.tasks.piece_store import PieceSink, make_fetch, reporting_all_losses
 from mapreduce.errors import PieceLost
+from tests.running import running
+from tests.waiting import wait_until
 
 
 class Counting(MemoryStore):
@@ -35,7 +41,7 @@ class Counting(MemoryStore):
 
 
 def mapped(
-    store: MemoryStore, index: int, pairs: Any, partitions: int, attached_bytes: int = 0
+    store: Store, index: int, pairs: Any, partitions: int, attached_bytes: int = 0
 ) -> tuple[Piece, ...]:
     sink = PieceSink(store, AttemptId(TaskId("job", "map", index), 1))
     collector = Collector(PieceWriter(index, 1, sink.put), Partitioning(partitions))
@@ -43,7 +49,7 @@ def mapped(
     return sink.finish(collector.finish(), attached_bytes)
 
 
-def reduced(store: MemoryStore, pieces: Iterable[Piece], tmp_path: Path) -> dict[Any, list[Any]]:
+def reduced(store: Store, pieces: Iterable[Piece], tmp_path: Path) -> dict[Any, list[Any]]:
     groups = grouped(pieces, make_fetch(store, "job"), scratch=tmp_path)
     return {key: list(values) for key, values in groups}
 
@@ -117,3 +123,41 @@ def test_what_no_replica_has_whole_is_lost_with_its_map_task(tmp_path: Path) -> 
     with pytest.raises(PieceLost, match="fails its checksum") as caught:
         reduced(store, pieces, tmp_path)
     assert caught.value.map_index == 7
+
+
+def lost_maps(store: Store, pieces: list[Piece], tmp_path: Path) -> set[int]:
+    with pytest.raises(PieceLost) as caught, reporting_all_losses(pieces, make_fetch(store, "job")):
+        reduced(store, pieces, tmp_path)
+    return caught.value.map_indexes
+
+
+def test_all_missing_and_damaged_pieces_are_found_in_few_calls(tmp_path: Path) -> None:
+    store = Counting()
+    pieces = [piece for index in range(300) for piece in mapped(store, index, [("a", 1)], 1)]
+    keys = [store_keys.block_key("job", piece, 0) for piece in pieces]
+    store.multi_delete(keys[::2])
+    store.put(keys[-1], b"damaged")
+    store.calls = 0
+    assert lost_maps(store, pieces, tmp_path) == {*range(0, 300, 2), 299}
+    assert store.calls < 10
+
+
+@pytest.mark.faults
+@pytest.mark.parametrize("nodes", [1, pytest.param(3, marks=pytest.mark.long)])
+def test_corrupt_copies_are_lost_and_unreachable_ones_are_not(nodes: int, tmp_path: Path) -> None:
+    config = write_config(tmp_path, nodes=nodes, masters=0, workers=0)
+    pairs = [("a", random.Random(1).randbytes(400_000))]
+
+    def copies() -> list[Path]:
+        return [one for one in tmp_path.rglob("*") if 400_000 < one.stat().st_size < 410_000]
+
+    with running(config) as cluster, Client(config.node_addresses.values(), timeout_s=3) as store:
+        pieces = [piece for index in range(2) for piece in mapped(store, index, pairs, 1)]
+        wait_until(lambda: len(copies()) == 2 * nodes, "all copies")
+        for copy in copies():
+            copy.write_bytes(copy.read_bytes()[::-1])
+        pieces += [piece for index in range(2, 12) for piece in mapped(store, index, [("a", 1)], 1)]
+        assert lost_maps(store, pieces, tmp_path) == {0, 1}
+        cluster.down(say=lambda line: None)
+        with pytest.raises(BatchFailed):
+            reduced(store, pieces, tmp_path)
