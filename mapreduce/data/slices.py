@@ -85,6 +85,9 @@ class Slice(msgspec.Struct, frozen=True, array_like=True):
     names are internal."""
     name: str = ""
     """Only for the format "files": the key of its record. Such a file is not decompressed."""
+    stand_in: bytes = b""
+    """A Parquet file without rows, which is read in the place of this file. It has the columns of a
+    Delta table without data files, and `path` is the last file of that table's log."""
 
     def shows(self, column: str) -> bool:
         """False for a column of the file that is not one of its table."""

@@ -21,9 +21,10 @@ from lzma import LZMAError
 from pathlib import Path
 from typing import IO, Any, cast
 
+import mapreduce.data.inputs.overlooked as overlooked
 import mapreduce.data.inputs.seekable as seekable
 from mapreduce.data.codecs import SHORT_TARS, Archive, archive_of, decompress
-from mapreduce.data.inputs.naming import is_hidden
+from mapreduce.data.inputs.naming import is_hidden, may_be_overlooked
 from mapreduce.data.inputs.seekable import SeekableFile, Window
 from mapreduce.errors import BadRecord
 
@@ -41,28 +42,35 @@ _UNREADABLE = (
 )
 
 
-def unpacked(kind: Archive, path: str, content: Iterable[bytes]) -> Contents:
+def unpacked(
+    kind: Archive, path: str, content: Iterable[bytes], warn: Callable[[str], None]
+) -> Contents:
     """The files in the archive at `path` that are not hidden. `content` is a `SeekableFile` or
-    just blocks. It is already decompressed, except for short suffixes such as .tgz.
+    just blocks. It is already decompressed, except for short suffixes such as .tgz. `warn` is
+    told of hidden files that look like data.
 
     Raises `BadRecord` if the archive is corrupt or cut off. An empty file counts as an archive
     without files.
     """
     if codec := SHORT_TARS.get(Path(path.lower()).suffix):
         content = decompress(codec, content, path)
-    hidden, has_files = "", False
+    hidden, data, extensions = "", [], set()
     with _unpack_errors(path):
         for name, opened in _READERS[kind](content):
             if is_hidden(inside := _normalized(name)):
                 hidden = inside
+                if may_be_overlooked(inside):
+                    data.append(inside)
                 continue
-            has_files = True
+            extensions.add(overlooked.extension(inside))
             yield inside, _read(f"{path}/{inside}", opened) if callable(opened) else opened
-    if hidden and not has_files:
+    if hidden and not extensions:
         raise BadRecord(
             f"everything in {path!r} is hidden, such as {hidden!r}: names that begin with . or _ "
             "are skipped; rename the files and pack them again"
         )
+    if data := overlooked.without_notes(data, extensions):
+        warn(overlooked.in_archive(path, data))
 
 
 def _read(path: str, opened: Callable[[], IO[bytes]]) -> Iterator[bytes]:

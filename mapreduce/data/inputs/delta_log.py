@@ -66,6 +66,7 @@ class _Version(NamedTuple):
     configuration: Mapping[str, str]
     partition_columns: Collection[str]
     columns: Collection[str]
+    stand_in: bytes = b""
 
 
 class Current(NamedTuple):
@@ -75,12 +76,17 @@ class Current(NamedTuple):
     """Relative to the table's folder."""
     columns: tuple[str, ...]
     """As in `Slice.delta_columns`."""
+    stand_in: bytes
+    """As in `Slice`; b"" if the table has files, or without the package."""
+    last_entry: str
+    """The name of the log's last file."""
 
 
 def current(table: str, log: Log) -> Current | None:
     """The data files of the table in the folder `table`; None if the log has no version. Raises
     `JobError` if these files, read as plain Parquet, would not give the table's rows."""
-    if not any(_COMMIT.fullmatch(name) or _CHECKPOINT.fullmatch(name) for name in log):
+    entries = [name for name in log if _COMMIT.fullmatch(name) or _CHECKPOINT.fullmatch(name)]
+    if not entries:
         return None
     has_package = all(map(importlib.util.find_spec, ("deltalake", "pyarrow")))
     try:
@@ -92,7 +98,7 @@ def current(table: str, log: Log) -> Current | None:
     if need := _unmet_need(version):
         raise JobError(f"the Delta table {table!r} has {need}, which can't be read here: {_COPY}")
     columns = tuple(name for name in version.columns if name.startswith("_"))
-    return Current({file.path for file in version.files}, columns)
+    return Current({file.path for file in version.files}, columns, version.stand_in, max(entries))
 
 
 def _unmet_need(version: _Version) -> str:
@@ -188,7 +194,14 @@ def _replayed(table: str, log: Log) -> _Version:
             metadata.configuration,
             metadata.partition_columns,
             columns,
+            b"" if paths else _without_rows(opened.schema().to_arrow(), metadata.partition_columns),
         )
+
+
+def _without_rows(schema: Any, partition_columns: Collection[str]) -> bytes:
+    from mapreduce.data.formats.parquet.opening import empty_file  # it needs pyarrow
+
+    return empty_file(schema, partition_columns)
 
 
 def _copied(log: Log, folder: Path) -> list[Path]:

@@ -2,6 +2,7 @@
 
 Of a Delta table, a folder or a glob names only the files of the current version (`delta_log`).
 The files of the other two are all read, with a warning. A file that is named alone is just a file.
+A Delta table without data files is an input without rows: see `Slice.stand_in`.
 
 A table is recognized by its metadata, which we look for in the folder that the input names and in
 the folders of its Parquet files. A folder such as tenant=north may be a partition or a table, so we
@@ -30,10 +31,43 @@ def find(
 ) -> list[InputFile]:
     """Like `InputSource.find`, without the files that a Delta table has dropped. `is_parquet` is
     True if files may be Parquet whatever their names are."""
+    try:
+        files = _current_files(source, kind, path, split_bytes, is_parquet)
+    except InputMissing:
+        if (empty := empty_table(source, kind, path)) is None:
+            raise
+        return empty
+    return files or empty_table(source, kind, path) or []
+
+
+def empty_table(source: InputSource, kind: Source, path: str) -> list[InputFile] | None:
+    """What there is to read if `path` is a Delta table without data files; else None."""
+    if not _may_have_tables(kind, path):
+        return None
+    try:
+        log = {
+            one.name: one for one in source.find(f"{path.rstrip('/')}/_delta_log/", _UNCUT_BYTES)
+        }
+    except JobError:  # a web server may refuse what it lacks
+        return None
+    table = log and _Tables(source, kind, next(iter(log.values()))).delta(f"{path.rstrip('/')}/")
+    if not table or table.files:
+        return None
+    entry = log.get(table.last_entry)
+    return [entry._replace(stand_in=table.stand_in)] if entry and table.stand_in else []
+
+
+def _may_have_tables(kind: Source, path: str) -> bool:
+    is_chained = is_url(path) and len(links(path)) > 1
+    return not (kind in ("key", "range") or is_chained or uploads.is_list(path))
+
+
+def _current_files(
+    source: InputSource, kind: Source, path: str, split_bytes: int, is_parquet: bool
+) -> list[InputFile]:
     files = list(source.find(path, split_bytes))
     data = [one for one in files if one.name and (is_parquet or one.name.endswith(".parquet"))]
-    is_chained = is_url(path) and len(links(path)) > 1
-    if not data or kind in ("key", "range") or is_chained or uploads.is_list(path):
+    if not data or not _may_have_tables(kind, path):
         return files
     tables = _Tables(source, kind, data[0])
     folders = {tables.top, *(_without_partitions(tables.folder_of(one)) for one in data)}
@@ -94,9 +128,9 @@ class _Tables:
         self, folders: Collection[str], data: Sequence[InputFile]
     ) -> dict[str, delta_log.Current]:
         """The Delta tables in `folders`, or in the partition folders around the `data`."""
-        found = {one: own for one in sorted(folders) if (own := self._delta(one))}
+        found = {one: own for one in sorted(folders) if (own := self.delta(one))}
         for folder in sorted(self._partitions_to_try(data, tuple(found))):
-            if not folder.startswith(tuple(found)) and (own := self._delta(folder)):
+            if not folder.startswith(tuple(found)) and (own := self.delta(folder)):
                 found[folder] = own
         return found
 
@@ -109,7 +143,7 @@ class _Tables:
         logs = (one for root in roots for one in self._find(root, "**/_delta_log/*"))
         return (around - below) | {self.folder_of(one).removesuffix("_delta_log/") for one in logs}
 
-    def _delta(self, folder: str) -> delta_log.Current | None:
+    def delta(self, folder: str) -> delta_log.Current | None:
         found = {one.name: one for one in self._find(folder, "_delta_log/")}
         if any(".checkpoint." in name for name in found):
             sidecars = self._find(folder, f"_delta_log/{delta_log.SIDECARS}/")

@@ -81,7 +81,10 @@ def select(
         selected = [name for name in names if not is_hidden(name)]
     is_empty_output = SUCCESS in names and all(name.startswith("_") for name in names)
     if selected or (is_empty_output and not pattern):
-        overlooked.note(path, pattern, _overlooked(set(names).difference(selected), parts))
+        left_out = sorted(set(names).difference(selected))
+        data = [name for name in left_out if may_be_overlooked(name, parts)]
+        read = map(overlooked.extension, selected)
+        overlooked.note(path, pattern, overlooked.without_notes(data, read))
         return selected
     if hidden := next((n for n in names if _matches(n.split("/"), parts, fnmatchcase)), None):
         raise InputMissing(
@@ -92,10 +95,10 @@ def select(
     raise InputMissing(path, remedy)
 
 
-def _overlooked(left_out: Iterable[str], pattern: Sequence[str]) -> list[str]:
-    paths = (name.split("/") for name in sorted(left_out))
-    data = (path for path in paths if overlooked.looks_like_data(path[-1]))
-    return ["/".join(path) for path in data if _matches(path, pattern, fits_as_data)]
+def may_be_overlooked(path: str, pattern: Sequence[str] = ("**",)) -> bool:
+    """True if a hidden file looks like data, and only its name keeps a glob from matching it."""
+    names = path.split("/")
+    return overlooked.looks_like_data(names[-1]) and _matches(names, pattern, fits_as_data)
 
 
 def fits_as_data(name: str, part: str) -> bool:

@@ -2,17 +2,21 @@
 
 Their names begin with _ and have an extension, which the markers of jobs lack: `_SUCCESS`,
 Parquet's `_metadata`. All sources choose their files with `naming.select`, which calls `note`.
+Only the task that unpacks an archive sees its members.
 """
 
 import contextlib
 import posixpath
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextvars import ContextVar
 
+from mapreduce.data.codecs import codec_of
 from mapreduce.data.outputs.parts import is_part
 
 _DATA = re.compile(r"_(?!(lock|backup|temporary)-|SUCCESS\.).*\.\w+")
+_OF_NOTES = frozenset([".txt", ".md", ".rst", ".log", ".json", ".yaml", ".yml", ".toml", ".xml"])
+"""The extensions of files that often describe the data beside them."""
 
 
 def looks_like_data(name: str) -> bool:
@@ -21,6 +25,35 @@ def looks_like_data(name: str) -> bool:
     [True, False, False, False]
     """
     return _DATA.fullmatch(name) is not None and not is_part(name)
+
+
+def extension(path: str) -> str:
+    """In lower case, and without that of a codec."""
+    plain = posixpath.splitext(path)[0] if codec_of(path) else path
+    return posixpath.splitext(plain)[1].lower()
+
+
+def without_notes(names: Sequence[str], read: Iterable[str]) -> list[str]:
+    """The hidden files that are worth a warning, given the extensions of those that are `read`.
+
+    >>> without_notes(["_README.txt", "_1.JSON.gz", "_DSC1.nef"], [".json"])
+    ['_1.JSON.gz', '_DSC1.nef']
+    """
+    of_notes = _OF_NOTES.difference(read if names else ())
+    return [name for name in names if extension(name) not in of_notes]
+
+
+def in_archive(path: str, names: Sequence[str]) -> str:
+    """The warning for members of an archive."""
+    return (
+        f"in the archive {path!r} the job {_leaves_out(names)}: to read such members, also of "
+        "other archives, rename them, or unpack them and give a glob such as _*"
+    )
+
+
+def _leaves_out(names: Sequence[str]) -> str:
+    more = f" and {len(names) - 1:,} more" if names[1:] else ""
+    return f"leaves out {names[0]!r}{more}, as names that begin with _ are hidden"
 
 
 class Overlooked(dict[tuple[str, str], list[str]]):
@@ -33,11 +66,8 @@ class Overlooked(dict[tuple[str, str], list[str]]):
         ends = {"/".join(parts[start:]) for parts in paths for start in range(len(parts))}
         for (given, pattern), names in self.items():
             if left := [name for name in names if name not in ends]:
-                more = f" and {len(left) - 1:,} more" if left[1:] else ""
-                yield (
-                    f"the input {given!r} leaves out {left[0]!r}{more}, as names that begin with _ "
-                    f"are hidden: to read them, also give {_glob_for(given, pattern, left[0])!r}"
-                )
+                glob = _glob_for(given, pattern, left[0])
+                yield f"the input {given!r} {_leaves_out(left)}: to read them, also give {glob!r}"
 
 
 def _glob_for(given: str, pattern: str, name: str) -> str:

@@ -1,6 +1,6 @@
 """Reads the slices of all sources."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 import msgspec
 
@@ -37,25 +37,40 @@ def reading(part: Slice, name: str) -> ReadFormat:
 
 
 def files_of(
-    part: Slice, reader: Reader, read_format: ReadFormat, folder: str = ""
+    part: Slice,
+    reader: Reader,
+    read_format: ReadFormat,
+    folder: str = "",
+    warn: Callable[[str], None] = lambda text: None,
 ) -> Iterator[tuple[Slice, Reader]]:
     """The slice itself, or for an archive a slice for each file in it. Read these in order, each
-    before the next. Their paths begin with that of the archive. `folder` is that of the reader."""
+    before the next. Their paths begin with that of the archive. `folder` is that of the reader.
+    `warn` is told of hidden files in an archive."""
     kind = archive_of(file_name(part.path))
-    if kind is None or getattr(read_format, "keeps_archives", False):
+    if part.stand_in:
+        path, size_bytes = f"{part.path}/empty.parquet", len(part.stand_in)
+        yield (
+            msgspec.structs.replace(part, path=path, stop=size_bytes),
+            BlocksReader(iter([part.stand_in])),
+        )
+    elif kind is None or getattr(read_format, "keeps_archives", False):
         yield part, reader
     elif kind == "zip" and part.source == "local":
         with open_unchanged(part, folder) as local:
-            yield from _files_in(kind, part, seekable.of_file(local))
+            yield from _files_in(kind, part, seekable.of_file(local), warn)
     elif kind == "zip" and part.in_ranges:
         with seekable.of_slice(part, reader) as file:
-            yield from _files_in(kind, part, file)
+            yield from _files_in(kind, part, file, warn)
     else:
-        yield from _files_in(kind, part, reader.read(part, 0, part.stop))
+        yield from _files_in(kind, part, reader.read(part, 0, part.stop), warn)
 
 
 def _files_in(
-    kind: Archive, part: Slice, content: Iterable[bytes], depth: int = 1
+    kind: Archive,
+    part: Slice,
+    content: Iterable[bytes],
+    warn: Callable[[str], None],
+    depth: int = 1,
 ) -> Iterator[tuple[Slice, Reader]]:
     from mapreduce.data.inputs.archives import unpacked
 
@@ -64,14 +79,14 @@ def _files_in(
             f"{part.path!r} is nested too deeply: the limit is {ARCHIVE_DEPTH} archives inside "
             "each other; unpack the outer ones"
         )
-    for name, stored in unpacked(kind, part.path, content):
+    for name, stored in unpacked(kind, part.path, content, warn):
         path = f"{part.path}/{name}"
         member = msgspec.structs.replace(part, path=path, start=0, stop=0, splittable=False)
         inner = archive_of(name)
         if inner == "zip":  # it may be seekable
-            yield from _files_in(inner, member, stored, depth + 1)
+            yield from _files_in(inner, member, stored, warn, depth + 1)
         elif inner:
-            yield from _files_in(inner, member, decompressed(name, stored), depth + 1)
+            yield from _files_in(inner, member, decompressed(name, stored), warn, depth + 1)
         else:
             yield member, BlocksReader(decompressed(name, stored))
 

@@ -40,7 +40,8 @@ class InputFile(NamedTuple):
     missing: Missing = COMPLETE
     table_format: str = ""
     delta_columns: tuple[str, ...] | None = None
-    """These two are as in `Slice`."""
+    stand_in: bytes = b""
+    """These three are as in `Slice`."""
 
     @property
     def size_bytes(self) -> int:

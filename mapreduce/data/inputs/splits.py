@@ -32,7 +32,7 @@ from mapreduce.data.inputs.split_sizes import (
 )
 from mapreduce.data.locations import Files, file_name, source_of
 from mapreduce.data.slices import InputSpec, Slice, Source, Split
-from mapreduce.errors import JobError
+from mapreduce.errors import InputMissing, JobError
 
 _SURROGATE = re.compile("[\ud800-\udfff]")
 
@@ -166,7 +166,12 @@ def check(kind: Files, inputs: Sequence[InputSpec], store: Store) -> None:
     sources = Sources(store)
     for spec in inputs:
         formats.reading(spec.format)
-        next(iter(sources[source_of(kind, spec.path)].find(spec.path, 1)), None)
+        source = source_of(kind, spec.path)
+        try:
+            next(iter(sources[source].find(spec.path, 1)), None)
+        except InputMissing:
+            if lake_tables.empty_table(sources[source], source, spec.path) is None:
+                raise
 
 
 def _check_sizes(split_bytes: int, least_split_bytes: int) -> Sizes:
@@ -208,7 +213,9 @@ def _choose_files(
         input_format, offset = formats.reading(spec.format), 0
         is_chosen = hive.chooser(spec.partitions, (file.path for file in files))
         for number, file in enumerate(files):
-            if not is_chosen(file.path):
+            if file.stand_in and not spec.format.startswith(("parquet", "auto")):
+                continue
+            if not (file.stand_in or is_chosen(file.path)):
                 left_out.setdefault(index, []).append(file.path)
                 continue
             read_format = input_format.of_file(file.path)
@@ -222,7 +229,9 @@ def _choose_files(
             name = file.name or plain.rpartition("/")[2]
             names[name] += 1
             name = f"{name} {names[name]}"
-            in_ranges = file.in_ranges and not codec_of(plain) and not archive_of(plain)
+            in_ranges = file.in_ranges and not (
+                codec_of(plain) or archive_of(plain) or file.stand_in
+            )
             splittable = source == "range" or (read_format.splittable and in_ranges)
             is_divided = is_divided and in_ranges
             yield _Found(file, name, source, index, splittable, is_divided, number, offset)
@@ -264,6 +273,7 @@ def _make_slice(found: _Found, start: int, stop: int, input_format: str) -> Slic
         in_ranges=file.in_ranges,
         table_format=file.table_format,
         delta_columns=file.delta_columns,
+        stand_in=file.stand_in,
         name=(file.name or file_name(file.path).rpartition("/")[2]) if is_named else "",
     )
 

@@ -119,7 +119,7 @@ class StoreSource:
     ) -> InputFile:
         path, (gap_start, gap_stop) = entry.path, entry.missing
         file = self._input_file(name, path, manifest) if manifest else InputFile(path, name, "", ())
-        file = file._replace(delta_columns=entry.delta_columns)
+        file = file._replace(delta_columns=entry.delta_columns, stand_in=entry.stand_in)
         if entry.missing == COMPLETE:
             return file
         rest = Extent(file.size_bytes, file.size_bytes + gap_stop - gap_start)

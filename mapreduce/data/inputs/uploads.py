@@ -33,7 +33,8 @@ class ListedFile(msgspec.Struct, frozen=True, array_like=True):
     path: str
     missing: Missing = COMPLETE
     delta_columns: tuple[str, ...] | None = None
-    """As in `Slice`. The log of a table is not uploaded."""
+    stand_in: bytes = b""
+    """These two are as in `Slice`. The cluster does not replay the log of an uploaded table."""
 
 
 def is_stored(missing: Missing) -> bool:

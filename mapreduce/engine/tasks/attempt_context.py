@@ -11,6 +11,7 @@ from dynamo.store import Store
 from mapreduce.api import Context, Step
 from mapreduce.data.formats import Batch
 from mapreduce.data.inputs import Files, InputSpec
+from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.specs import MapOutputUpdate, MapTask, SubjobSpec, TaskSpec, slices_of
 from mapreduce.engine.shuffle.ordering import Ordering
 from mapreduce.engine.shuffle.pieces import Group
@@ -89,6 +90,7 @@ class AttemptContext:
     progress: ReduceProgress = field(default_factory=ReduceProgress)
     heavy_keys: Iterable[tuple[Any, float]] = ()
     """Keys of a total order that are too large for one partition, with their share of all pairs."""
+    notes: list[Note] = field(default_factory=list)
 
     @property
     def map_task(self) -> MapTask:

@@ -108,6 +108,7 @@ def run_attempt(
         seconds=time.perf_counter() - started,
         waited_seconds=task.waited_s,
         notes=output_types.warnings(task)
+        + notes.distinct(task.notes)
         + notes.of_rows(task.context.reasons_for_rows)
         + notes.of_context(task.context.warnings, task.context.shared_warnings),
         is_async=task.context.is_async,

@@ -13,6 +13,7 @@ from mapreduce.data.formats.wanted import Wanted
 from mapreduce.data.inputs import Reader, Slice, Split
 from mapreduce.data.inputs.reader import AnyReader, Fetched, Sources
 from mapreduce.data.locations import ITEMS
+from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.specs import INTERMEDIATE_FORMAT
 from mapreduce.engine.shuffle import sampling
 from mapreduce.engine.tasks import partition_values, pickled_input
@@ -73,7 +74,11 @@ def read_batches(
     task.context.measured = progress.progress
     progress.prepare(split.slices)  # fetches the manifests of the files
     reader: Reader = Fetched(progress, fetched) if fetched else progress
-    last_name = ""
+    last_name, folder = "", task.environment.folder
+
+    def warn(text: str) -> None:  # a run shows one note of a subject, and may read many archives
+        task.notes.append(Note(topic="warning", text=text, subject="hidden members"))
+
     for part in split.slices:
         name = pickled_input.UNTRUSTED_FORMAT if part.path in untrusted else input_format
         if name != last_name:  # a split may have thousands of small files
@@ -81,7 +86,7 @@ def read_batches(
             read_file = (
                 table_reader(read_format) if as_tables else _choose_reader(read_format, wanted)
             )
-        for file, its_reader in inputs.files_of(part, reader, read_format, task.environment.folder):
+        for file, its_reader in inputs.files_of(part, reader, read_format, folder, warn):
             task.context.input = file.path
             for batch in read_file(file, its_reader):
                 if batch.column_types:

@@ -95,14 +95,15 @@ def find(
     copies: dict[str, Copy] = {}
     lists: dict[str, bytes] = {}
     equals: Counter[str] = Counter()
-    for text, (folder, members, columns) in groups.items():
+    for text, (folder, members, listed) in groups.items():
         entries = {}
         for name, file in members.items():
             if (real := real_path(file)) not in copies:
                 digest = digests.get(unnamed[real].source, "")
                 path = _path_of_copy(folder or "", name, digest, equals)
                 copies[real] = replace(unnamed[real], path=path)
-            entry = uploads.ListedFile(copies[real].path, copies[real].missing, columns.get(name))
+            copy, own = copies[real], listed[name]
+            entry = uploads.ListedFile(copy.path, copy.missing, own.delta_columns, own.stand_in)
             entries["" if folder is None else name] = entry
         if folder is None and entry.missing == COMPLETE:
             paths[text] = entry.path

@@ -14,7 +14,8 @@ from dynamo.store import Store
 from mapreduce.data.inputs import lake_tables, overlooked
 from mapreduce.data.inputs.local_files import LocalSource
 from mapreduce.data.inputs.naming import split_glob
-from mapreduce.data.inputs.store import paths_of
+from mapreduce.data.inputs.sources import InputFile
+from mapreduce.data.inputs.store import StoreSource, paths_of
 from mapreduce.data.locations import KEYS, RANGE, is_open_file, is_url
 from mapreduce.errors import InputMissing
 
@@ -28,8 +29,8 @@ class Group(NamedTuple):
     """The name of the local folder; None for a single file."""
     files: dict[str, Path]
     """The files by their names in the folder, in the order in which a job reads them."""
-    delta_columns: dict[str, tuple[str, ...] | None]
-    """See `Slice`, by the same names."""
+    listed: dict[str, InputFile]
+    """By the same names."""
 
 
 def among(store: Store, given: Iterable[str]) -> list[str]:
@@ -76,7 +77,7 @@ def _is_in(store: Store, path: str) -> bool:
     try:
         return bool(paths_of(store, path))
     except InputMissing:
-        return False
+        return lake_tables.empty_table(StoreSource(store), "store", path) is not None
 
 
 def groups(given: Iterable[str]) -> dict[str, Group]:
@@ -93,9 +94,10 @@ def group(given: str) -> Group:
     found = lake_tables.find(LocalSource(), "local", given, 1, is_parquet=True)
     if found and found[0].table_format:  # the tasks can't tell, as only these files are uploaded
         log.warning("%s: %s", given, lake_tables.warning(found[0].table_format))
-    files = {file.name or Path(given).name: Path(file.path) for file in found}
+    listed = {file.name or Path(given).name: file for file in found}
+    files = {name: Path(file.path) for name, file in listed.items()}
     if Path(given).is_file():
-        return Group(None, files, {})
+        return Group(None, files, listed)
     folder, _ = split_glob(given, os.path.lexists)
     name = Path(os.path.abspath(folder)).name  # noqa: PTH100  # a link keeps its name
-    return Group(name, files, {file.name: file.delta_columns for file in found})
+    return Group(name, files, listed)

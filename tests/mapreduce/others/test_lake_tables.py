@@ -1,14 +1,16 @@
 """Delta tables against what deltalake reads, and the folders of Iceberg and Hudi."""
 
 import json
+import os
 import sys
 
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from dynamo import files
 from dynamo.store import MemoryStore
-from mapreduce import Dataset
+from mapreduce import Cluster, Dataset
 from mapreduce.data import inputs
 from mapreduce.errors import JobError
 from mapreduce.runners.cluster import input_copies, local_inputs
@@ -133,6 +135,49 @@ def test_a_log_may_begin_with_a_checkpoint(table, changed, monkeypatch):
 def test_a_table_may_have_no_rows(table):
     deltalake.DeltaTable(table).delete()
     assert read(table) == []
+
+
+@pytest.fixture(params=["new", "emptied"])
+def empty(request, table):
+    if request.param == "emptied":
+        deltalake.DeltaTable(table).delete()
+        return table
+    schema = pa.Table.from_pylist(ROWS).schema
+    deltalake.DeltaTable.create(table.with_name("new"), schema, partition_by=["town"])
+    return table.with_name("new")
+
+
+@pytest.mark.parametrize("options", [{}, {"format": "parquet"}, {"partitions": {"town": "Rome"}}])
+def test_an_empty_table_tells_its_types(empty, options, tmp_path):
+    Dataset.read(empty, **options).sort("id").write(tmp_path / "out", format="parquet", **INLINE)
+    assert pq.read_table(tmp_path / "out") == pa.Table.from_pylist(ROWS)[:0]
+
+
+def test_an_empty_table_has_no_records_in_any_way(empty, monkeypatch):
+    assert (
+        read(f"file://{empty}") == read(empty, format="files") == read(empty, columns=["id"]) == []
+    )
+    monkeypatch.setitem(sys.modules, "deltalake", None)
+    assert empty.name != "new" or read(empty) == []
+
+
+@pytest.mark.slow
+def test_a_cluster_reads_an_empty_table_from_here_and_from_its_store(empty, common_cluster):
+    with Cluster(common_cluster.path) as cluster:
+        for path in filter(lambda path: path.is_file(), empty.rglob("*")):
+            with path.open("rb") as file:
+                files.write(cluster.store, f"/lake/{path.relative_to(empty.parent)}", file)
+        for given in os.path.relpath(empty), f"/lake/{empty.name}":
+            out = Dataset.read(given).write("/out.parquet", overwrite=True, cluster=cluster)
+            content = b"".join(files.read(cluster.store, f"/out.parquet/{out.parts[0]}"))
+            assert pq.read_table(pa.BufferReader(content)) == pa.Table.from_pylist(ROWS)[:0]
+
+
+def test_a_table_that_has_lost_all_its_files_is_not_empty(table):
+    for path in list(table.rglob("*.parquet")):
+        path.unlink()
+    with pytest.raises(JobError):
+        read(table)
 
 
 def test_files_that_were_never_committed_are_left_out(table, either_way):

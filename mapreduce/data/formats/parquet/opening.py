@@ -2,7 +2,7 @@
 
 import contextlib
 import io
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -72,6 +72,20 @@ def local_rows(path: Path, columns: list[str]) -> Iterator[dict[str, Any]]:
     with ParquetFile(path, page_checksum_verification=True) as file:
         for batch in file.iter_batches(columns=columns):
             yield from batch.to_pylist()
+
+
+def empty_file(arrow_schema: Any, partition_columns: Iterable[str]) -> bytes:
+    """A file without rows. Its partition columns are as if folders had given them: the last ones,
+    and integers or strings."""
+    import pyarrow
+    from pyarrow.parquet import ParquetWriter
+
+    fields = {field.name: field for field in pyarrow.schema(arrow_schema)}
+    for name in partition_columns:
+        is_integer = pyarrow.types.is_integer(fields.pop(name).type)
+        fields[name] = pyarrow.field(name, "int32" if is_integer else "string")
+    ParquetWriter(file := io.BytesIO(), pyarrow.schema(fields.values())).close()
+    return file.getvalue()
 
 
 def groups_in(file: Any, part: Slice) -> Iterator[tuple[int, range]]:
