@@ -75,7 +75,7 @@ install-large: $(LARGE)  ## The same, with Sphinx, PySpark and ONNX Runtime
 core: $(CORE)  ## Compile the core of the shuffle again if its sources changed, and say whether it is used
 	@$(BIN)/mapreduce --version
 
-demo: $(CORE)  ## Start a cluster, count the words of Python's own library on it, check the answer, stop it
+demo: $(CORE)  ## On five nodes: put a key, hand off a hint, run a job, kill another, and check it all
 	$(BIN)/python -m examples.demo
 
 docs: $(SPHINX)  ## The manual as a site with search, in build/site; a warning or a dead link fails
@@ -147,10 +147,10 @@ fuzz-core: $(DEVELOPERS)  ## Its first part: the compiled core under AddressSani
 	rm -rf build/fuzz && mkdir -p build/fuzz && cp -RP cli dynamo mapreduce tests setup.py build/fuzz
 	find build/fuzz -name '*.so' -delete
 	cd build/fuzz && CC=gcc CFLAGS='$(if $(SHORT),-O0,-O1) $(SANITIZERS)' LDFLAGS='$(SANITIZERS)' \
-		$(abspath $(BIN))/python setup.py --quiet build_ext --inplace
+		'$(abspath $(BIN))/python' setup.py --quiet build_ext --inplace
 	cd build/fuzz && LD_PRELOAD="$$(gcc -print-file-name=libasan.so)" \
 		ASAN_OPTIONS=detect_leaks=0 PYTHONMALLOC=malloc FUZZ_EXAMPLES=$(EXAMPLES) \
-		$(abspath $(BIN))/python $(FUZZ) --strict-skips --capture=sys tests/fuzz/test_core.py \
+		'$(abspath $(BIN))/python' $(FUZZ) --strict-skips --capture=sys tests/fuzz/test_core.py \
 		tests/mapreduce/engine/shuffle/test_core.py tests/mapreduce/data/test_row_loops.py \
 		-k 'not other_sources' $(if $(SHORT),-m 'hypothesis and not long')
 

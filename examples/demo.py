@@ -1,189 +1,251 @@
-"""The demo: runs a job on a cluster that it starts, and checks the output.
+"""The demo: a key, a hint, a job and a killed job, on a cluster that it starts.
 
     python demo.py
 
-`make demo` runs it in a checkout. Three store nodes (N=3, R=2, W=2, with fsync), a master and three
-workers run on loopback, in a temporary folder. The source files of Python's standard library are
-put into the store, the example wordcount counts their words, and the output is compared with a
-sequential count. With the extra `ui`, a dashboard shows all this in a browser. Everything is
-stopped at the end, also after an error or Ctrl-C.
+`make demo` runs it in a checkout. Each step prints the commands that a user would type, runs them,
+and checks what it claims. Five store nodes, a master and five workers run on loopback, in a
+temporary folder. With the extra `ui`, a dashboard shows them in a browser. Everything is stopped at
+the end, also after an error or Ctrl-C.
 """
 
 import contextlib
-import signal
+import json
+import os
+import re
+import shutil
+import subprocess
 import sys
 import sysconfig
 import tempfile
-import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 
-import click
-
-from dynamo import files, keyfiles
-from dynamo.cli import options
-from dynamo.cli.jobs import job_creation, waiting
-from dynamo.cli.jobs.examples import EXAMPLES
-from dynamo.cli.options import open_store
+from dynamo import config, ending
 from dynamo.cli.ui import command as ui_command
-from dynamo.cli.views import job_view, show
-from dynamo.config import ClusterConfig
-from dynamo.ending import held_back
-from dynamo.errors import DynamoError
-from dynamo.store import Store
-from mapreduce.cluster.launch.cluster_keys import SETTING
+from mapreduce.cluster.launch import processes
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
-from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
-from mapreduce.features.report.record import JobRecord
-from mapreduce.runners.cluster import polling, transfers
 
-WORDCOUNT = EXAMPLES / "wordcount.py"
-FILES = 600
-NOT_READ = {"site-packages", "dist-packages", "test", "tests", "idle_test"}
-JOB, INPUT, OUTPUT = "wordcount", "/python", "/out/wordcount"
+DEADLINE_S = 180.0
+"""For each command and each condition; generous, as the machine may be busy."""
+POLL_S = 1.0
+REDUCERS = 2
+
+
+class Failed(Exception):
+    """A command has failed, or a claim is false."""
+
+
+class Shell:
+    """Runs command lines in `folder`, with the cluster.ini there and never the user's own."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self._env = {name: v for name, v in os.environ.items() if not name.startswith("DYNAMO_")}
+        self._env["PATH"] = os.pathsep.join([sysconfig.get_path("scripts"), *os.get_exec_path()])
+
+    def show(self, command: str, only: str = ".", limit: int | None = None) -> str:
+        """`run`, and print the command with its first `limit` lines that match `only`."""
+        print(f"$ {command}", flush=True)
+        output = self.run(command)
+        for line in [line for line in output.splitlines() if re.search(only, line)][:limit]:
+            print(line, flush=True)
+        return output
+
+    def run(self, command: str) -> str:
+        """The standard output of a command."""
+        with ending.held_back():  # the cluster can't be stopped while `mapreduce up` runs
+            done = subprocess.run(
+                command, shell=True, cwd=self.folder, env=self._env, stdin=subprocess.DEVNULL,
+                capture_output=True, encoding="utf-8", timeout=DEADLINE_S, check=False,
+            )  # fmt: skip
+        if done.returncode:
+            raise Failed(f"`{command}` failed:\n{done.stdout}{done.stderr}")
+        return done.stdout
+
+    def ask(self, command: str) -> Any:
+        return json.loads(self.run(f"{command} --json"))
 
 
 def main() -> int:
-    """Run the demo; 0 if the output is right, 1 if not or if something failed."""
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # clean up after SIGTERM too
-    began = time.monotonic()
+    """Run the demo; 0 if all its claims are true, otherwise 1."""
     try:
-        with tempfile.TemporaryDirectory(prefix="dynamo-demo-") as folder:
-            config = write_config(Path(folder), slots=1, settings=SETTING + dashboard_setting())
-            assert config.keys
-            with running(config), keyfiles.used(config.keys / keyfiles.SERVER_KEY):
-                show_link(config, "watch it in a browser")
-                right = count_words(config)
-                if sys.stdin.isatty() and show_link(config, "it runs until you press Enter"):
-                    with contextlib.suppress(KeyboardInterrupt, EOFError):
-                        input()
-    except KeyboardInterrupt:
-        return _failed("stopped by Ctrl-C")
-    except (DynamoError, OSError, click.ClickException) as error:
-        return _failed(error.message if isinstance(error, click.ClickException) else str(error))
-    print(f"\n{time.monotonic() - began:.1f} s in total; all processes are stopped")
-    return 0 if right else 1
+        with ending.by_signal(), temporary_shell() as shell:
+            print("# Five store nodes, each with a worker beside it. Long outputs are shortened.")
+            link = start_cluster(shell, nodes=5)
+            owners = put_and_get(shell)
+            hand_off_a_hint(shell, owners[1])
+            count_words(shell)
+            kill_a_job(shell)
+            if link and is_in_the_foreground():
+                with contextlib.suppress(KeyboardInterrupt, EOFError):
+                    input(f"\nThe dashboard runs until you press Enter: {link}\n")
+    except (KeyboardInterrupt, Failed, OSError, subprocess.TimeoutExpired) as error:
+        print(f"demo: {str(error) or 'stopped by Ctrl-C'}", file=sys.stderr)
+        return 1
+    print("\nAll servers are stopped. To type this yourself: docs/guides/getting-started.md")
+    return 0
 
 
-@contextmanager
-def running(config: ClusterConfig) -> Iterator[ClusterProcesses]:
-    """Run all servers of `config` during the block."""
-    cluster = ClusterProcesses(config)
-    try:
-        cluster.up(lambda line: print(f"  {line}"))
-        yield cluster
-    finally:
-        with held_back():
-            cluster.down(lambda line: None)
+# The steps ---------------------------------------------------------------------------------------
 
 
-def dashboard_setting() -> str:
-    """The line of cluster.ini for a dashboard; "" if its packages are not installed."""
-    return f"\nui = 127.0.0.1:{free_ports(1)[0]}" if ui_command.is_installed() else ""
+def put_and_get(shell: Shell) -> list[str]:
+    """Returns the preference list of the key."""
+    print("\n# 1. A key is stored on the three nodes of its preference list.")
+    shell.show("dynamo put colour green")
+    value = shell.show("dynamo get colour")
+    owners = shell.show("dynamo locate colour").split()
+    check(value == "green" and len(set(owners)) == 3, "the value is back, and has three owners")
+    return owners
 
 
-def show_link(config: ClusterConfig, what: str) -> bool:
-    """Print the address of the job's page; False if no dashboard runs."""
-    link = ui_command.running_link(config, config.ui) if config.ui else ""
-    if link:
-        print(f"\n{what}: {link.replace('/?', f'/jobs/{JOB}?')}\n", flush=True)
-    return bool(link)
+def hand_off_a_hint(shell: Shell, owner: str) -> None:
+    def has_hint() -> bool:
+        hints = shell.ask("dynamo explain colour")["hints"]
+        return any(hint["for"] == owner and is_red(hint) for hint in hints)
+
+    def is_delivered() -> bool:
+        key = shell.ask("dynamo explain colour")
+        return key["agree"] and is_red(key["merged"]) and not key["hints"]
+
+    def is_red(copy: dict[str, Any]) -> bool:
+        return [version["size_bytes"] for version in copy["versions"]] == [len("red")]
+
+    print(f"\n# 2. Hinted handoff: while {owner} is dead, another node takes its writes.")
+    shell.show(f"kill -9 {process_of(shell, owner).pid}    # {owner}")
+    shell.show("dynamo put colour red")
+    wait_until(has_hint, f"a hint for {owner}")
+    shell.show("dynamo explain colour", only=r"^replica|^n\d  |hint")
+    shell.show("mapreduce up", only="answers")
+    wait_until(is_delivered, "the delivery of the hint")
+    shell.show("dynamo explain colour", only=f"^{owner} |agree")
+    print(f"RIGHT: the hint is delivered: {owner} has the new value, and no get has repaired it")
 
 
-def count_words(config: ClusterConfig) -> bool:
-    """Put the files into the store, run the job and check its output; True if it is right."""
-    uploads = library_uploads()
-    size_mib = sum(one.size_bytes for one in uploads) / (1 << 20)
-    with open_store(config) as store:
-        _timed(
-            f"put {len(uploads)} files of Python's library, {size_mib:.1f} MiB, into the store",
-            lambda: transfers.upload(store, uploads),
-        )
-        record = run_job(config)
-        show.echo(job_view.details(record))
-        if record.state != "succeeded":
-            return False
-        expected = sequential_count(one.source for one in uploads)
-        return compare(output_lines(store), expected)
-
-
-def library_uploads() -> list[transfers.Upload]:
-    """About 600 source files of Python's own library, and their paths in the store."""
-    library = Path(sysconfig.get_path("stdlib"))
-    found = sorted(
-        path
-        for path in library.rglob("*.py")
-        if not any(
-            part in NOT_READ or part.startswith("_")  # hidden files, which jobs leave out
-            for part in path.relative_to(library).parts
-        )
+def count_words(shell: Shell) -> None:
+    print("\n# 3. A job counts the words of Python's library. Its code and data are in the store.")
+    expected = copy_library(shell.folder / "python")
+    shell.show("mapreduce examples held_wordcount > words.py")
+    shell.show("dynamo put words.py /src/words.py")
+    shell.show("dynamo put -r python/ /python")
+    start_held_job(shell, "wc", "/python")
+    shell.show("dynamo ls job:wc:")
+    code = shell.run("dynamo get job:wc:code")
+    pieces = shell.show("dynamo ls piece:", limit=3).split()
+    check(
+        code == (shell.folder / "words.py").read_text() and bool(pieces),
+        f"the code is a key, and so are {len(pieces)} blocks of pieces from maps to reducers",
     )
-    return [
-        transfers.Upload(
-            path, f"{INPUT}/{path.relative_to(library).as_posix()}", path.stat().st_size
-        )
-        for path in found[:FILES]
-    ]
+    shell.show("rm hold")
+    shell.show("mapreduce status wc --wait --details", only=r"^job|^  (map|reduce|output) ")
+    maps = shell.ask("mapreduce status wc")["map"]
+    local = maps["localities"].get("node", 0)
+    print(f"# {local} of {maps['total']} maps ran node-local: beside a replica of their input.")
+    compare(shell.show("mapreduce output wc", only=r"^(def|class|self)\t"), expected)
 
 
-def run_job(config: ClusterConfig, during: Callable[[], None] = lambda: None) -> JobRecord:
-    """Create and start the job, and wait for its end. Calls `during` while it is running."""
-    to = options.open_cluster(config)
-    sizes = {"reducers": 4, "split_mib": 1}  # many tasks from little data
-    job_creation.described(to, JOB, WORDCOUNT, (INPUT,), OUTPUT, sizes).create()
-    with waiting.ctrl_c() as pressed:
-        to.master.run_job(JOB)
-        during()
-        record = polling.wait(to, JOB, progress=True, printed=True, detached=lambda: pressed() > 0)
-    if pressed():
-        raise KeyboardInterrupt
-    return record
+def kill_a_job(shell: Shell) -> None:
+    print("\n# 4. A second job would never end, as nobody removes its file.")
+    pids = start_held_job(shell, "stuck", "/python/typing.py")
+    shell.show("mapreduce status stuck", only="^job|held")
+    pieces = shell.run("dynamo ls 'piece:{stuck'").split()
+    shell.show("mapreduce kill_job stuck")
+    wait_until(lambda: shell.ask("mapreduce status stuck")["state"] == "killed", "the job's end")
+    wait_until(lambda: not any(map(processes.start_time, pids)), "the end of its processes")
+    wait_until(lambda: not shell.run("dynamo ls piece:"), "the deletion of its pieces")
+    left = shell.show("dynamo ls piece:") + shell.show("dynamo ls /out/stuck")
+    check(bool(pieces) and not left, "its processes and pieces are gone, and it has no output")
 
 
-def sequential_count(paths: Iterable[Path]) -> Counter[str]:
-    """The expected counts."""
+def start_held_job(shell: Shell, name: str, path: str) -> list[int]:
+    """Run a job until its reducers wait, as pieces exist only during a run. Returns their
+    process ids."""
+
+    def held() -> list[int]:
+        status = shell.run(f"mapreduce status {name}")
+        if not status.startswith(f"job {name}: running"):
+            raise Failed(status)
+        return [int(pid) for pid in re.findall(r"held in process (\d+)", status)]
+
+    shell.show("touch hold    # the reducers wait while this file exists")
+    shell.show(
+        f"mapreduce new_job {name} /src/words.py --input {path} -o /out/{name} \\\n"
+        f'    --reducers {REDUCERS} --set hold="$PWD/hold"'
+    )
+    shell.show(f"mapreduce run_job {name}")
+    wait_until(lambda: len(held()) >= REDUCERS, "the reducers")
+    return held()
+
+
+# The cluster -------------------------------------------------------------------------------------
+
+
+@contextlib.contextmanager
+def temporary_shell() -> Iterator[Shell]:
+    """A shell in a new folder. A cluster that it starts is stopped after the block."""
+    with tempfile.TemporaryDirectory(prefix="dynamo-demo-") as folder:
+        try:
+            yield Shell(Path(folder))
+        finally:
+            with ending.held_back():
+                if (path := Path(folder, "cluster.ini")).exists():
+                    ClusterProcesses(config.load(path)).down(lambda line: None)
+
+
+def start_cluster(shell: Shell, nodes: int) -> str:
+    """Returns the link to the dashboard; "" if there is none."""
+    [port] = free_ports(1)  # first, so that `init` chooses others
+    shell.show(f"mapreduce init --nodes {nodes}", limit=1)
+    if ui_command.is_installed():
+        path, setting = shell.folder / "cluster.ini", f"ui = 127.0.0.1:{port}"
+        path.write_text(path.read_text().replace("[cluster]\n", f"[cluster]\n{setting}\n"))
+    return shell.show("mapreduce up", only="dashboard").partition("dashboard is at ")[2].strip()
+
+
+def process_of(shell: Shell, name: str) -> processes.Process:
+    running = ClusterProcesses(config.load(shell.folder / "cluster.ini")).running()
+    return next(process for server, process in running.items() if server.name == name)
+
+
+def is_in_the_foreground() -> bool:
+    """False without a terminal, and after `make demo &`, which reading from it would stop."""
+    try:
+        return os.tcgetpgrp(0) == os.getpgrp()
+    except OSError:
+        return False
+
+
+# The checks --------------------------------------------------------------------------------------
+
+
+def copy_library(folder: Path) -> Counter[str]:
+    """Copy the top-level modules of Python's library, about 4 MiB, and count their words."""
+    folder.mkdir()
     counts: Counter[str] = Counter()
-    for path in paths:
+    for path in Path(sysconfig.get_path("stdlib")).glob("[a-z]*.py"):
+        shutil.copyfile(path, folder / path.name)
         counts.update(path.read_bytes().decode().split())
     return counts
 
 
-def output_lines(store: Store) -> list[str]:
-    """All lines of the job's output."""
-    paths = [path for path in files.paths_under(store, OUTPUT) if not path.endswith("/_SUCCESS")]
-    data = b"".join(block for path in paths for block in files.read(store, path))
-    return data.decode().split("\n")[:-1]
-
-
-def compare(lines: Sequence[str], expected: Counter[str]) -> bool:
-    """Compare the output with the sequential count, and print the result."""
+def compare(output: str, expected: Counter[str]) -> None:
     wanted = sorted(f"{word}\t{count}" for word, count in expected.items())
-    right = sorted(lines) == wanted
-    total = sum(expected.values())
-    if not right:
-        differing = set(lines) ^ set(wanted)
-        print(f"\nWRONG: {len(differing):,} lines differ from the sequential count, such as:")
-        print("".join(f"  {line!r}\n" for line in sorted(differing)[:5]), end="")
-        return False
-    print(f"\nRIGHT: all {len(wanted):,} words and their {total:,} occurrences are as in a")
-    print("sequential count. The ten most frequent:")
-    for word, count in expected.most_common(10):
-        print(f"  {count:>8,}  {word}")
-    return True
+    words = f"all {len(expected):,} words and their {expected.total():,} occurrences"
+    check(sorted(output.splitlines()) == wanted, f"{words} are as in a sequential count")
 
 
-def _timed(what: str, action: Callable[[], object]) -> None:
-    began = time.monotonic()
-    action()
-    print(f"{what}: {time.monotonic() - began:.1f} s")
+def check(is_true: bool, claim: str) -> None:
+    if not is_true:
+        raise Failed(f"WRONG: it is not true that {claim}")
+    print(f"RIGHT: {claim}", flush=True)
 
 
-def _failed(reason: str) -> int:
-    print(f"demo: {reason}", file=sys.stderr)
-    return 1
+def wait_until(condition: Callable[[], bool], what: str) -> None:
+    if not processes.wait_for(condition, DEADLINE_S, POLL_S):
+        raise Failed(f"waited {DEADLINE_S:g} s in vain for {what}")
 
 
 if __name__ == "__main__":

@@ -5,24 +5,18 @@
 
 import shutil
 import signal
-import tempfile
-from pathlib import Path
 
 from playwright.sync_api import sync_playwright
 
 from docs._website import ROOT
-from dynamo.cli import options
-from dynamo.config import ClusterConfig
 from examples import demo
+from mapreduce import Cluster
 from mapreduce.cluster.launch import processes
-from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
-from mapreduce.cluster.launch.loopback import write_config
-from mapreduce.runners.cluster import transfers
 
 PICTURE = ROOT / "docs/_pictures/dashboard.png"
 WIDTH, HEIGHT = 1100, 1000
 MARGIN = 8
-VICTIM = "w2"
+JOB, VICTIM = "wordcount", "w2"
 DEADLINE_S = 120.0
 HIDDEN = "section:has(> h2 a[href^='/data/item'])"
 """The preview of the result, which names the temporary folder."""
@@ -32,24 +26,20 @@ def main() -> None:
     chromium = shutil.which("chromium") or shutil.which("google-chrome")
     if not chromium:
         raise SystemExit("the picture needs the browser chromium: apt-get install chromium")
-    with tempfile.TemporaryDirectory() as folder:
-        config = write_config(Path(folder), slots=1, settings=demo.dashboard_setting())
-        with demo.running(config) as cluster:
-            with options.open_store(config) as store:
-                transfers.upload(store, demo.library_uploads())
-            record = demo.run_job(config, during=lambda: kill_worker(config, cluster))
-            if record.state != "succeeded":
-                raise SystemExit(f"the job has not succeeded: {record.error}")
-            photograph(f"http://{config.ui}/jobs/{demo.JOB}", chromium)
+    with demo.temporary_shell() as shell:
+        link = demo.start_cluster(shell, nodes=3)
+        victim = demo.process_of(shell, VICTIM)
+        demo.copy_library(shell.folder / "python")
+        shell.run("dynamo put -r python/ /python && mapreduce examples wordcount > wc.py")
+        shell.run(f"mapreduce new_job {JOB} wc.py --input /python -o /out/{JOB} --reducers 4")
+        with Cluster(shell.folder / "cluster.ini") as cluster:
+            job = cluster.job(JOB)
+            job.run()
+            processes.wait_for(lambda: job.record()["map"]["done"] >= 4, DEADLINE_S)
+        victim.signal(signal.SIGKILL)
+        shell.run(f"mapreduce status {JOB} --wait")
+        photograph(link.replace("/?", f"/jobs/{JOB}?"), chromium)
     print(f"wrote {PICTURE}")
-
-
-def kill_worker(config: ClusterConfig, cluster: ClusterProcesses) -> None:
-    """Kill a worker when some maps are done."""
-    master = options.open_master(config)
-    [victim] = [process for server, process in cluster.running().items() if server.name == VICTIM]
-    processes.wait_for(lambda: master.job_status(demo.JOB)["map"]["done"] >= 4, DEADLINE_S)
-    victim.signal(signal.SIGKILL)
 
 
 def photograph(url: str, chromium: str) -> None:

@@ -14,14 +14,17 @@ import statistics
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
+from dynamo.config import ClusterConfig
+from dynamo.ending import held_back
 from dynamo.errors import DynamoError
-from examples.demo import running
 from examples.faces import photos, recognize
 from mapreduce import Cluster
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 
 MAPPERS = (1, 2, 4)
@@ -100,6 +103,18 @@ def alone(files: Sequence[Path], portrait: Path) -> list[str]:
             for face in finder.faces(recognize.decoded(file.read_bytes()))
         )
     ]
+
+
+@contextmanager
+def running(config: ClusterConfig) -> Iterator[None]:
+    """Run all servers of `config` during the block."""
+    cluster = ClusterProcesses(config)
+    try:
+        cluster.up(lambda line: print(f"  {line}"))
+        yield
+    finally:
+        with held_back():
+            cluster.down(lambda line: None)
 
 
 def on_the_cluster(cluster: Cluster, portrait: Path, mappers: int) -> list[str]:

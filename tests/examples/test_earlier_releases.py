@@ -71,7 +71,7 @@ def test_the_examples_that_need_photos_or_a_model_can_be_imported(
 ):
     (tmp_path / "examples").symlink_to(releases.earlier(commit, tmp_path_factory).examples)
     files = [*tmp_path.glob("examples/faces/[!_]*.py"), *tmp_path.glob("examples/emb*/[!_]*.py")]
-    files.remove(tmp_path / "examples/faces/experiment.py")  # it imports demo.py
+    files.remove(tmp_path / "examples/faces/experiment.py")  # it uses private modules
     modules = ", ".join(f"examples.{file.parent.name}.{file.stem}" for file in files)
     program = f"import sys; sys.path.insert(0, '.'); import {modules}"
     ended = releases.THIS.run(tmp_path, "python", "-c", program)

@@ -1,40 +1,78 @@
 """README and the first page of the manual: what they tell a newcomer to type works as it stands."""
 
+import doctest
 import re
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.examples.running import EXAMPLES, commands_of, on_a_cluster
+from dynamo.cli import dynamo, mapreduce
+from dynamo.config import load
+from examples.demo import Shell
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+from tests.cli.pages import blocks
+from tests.examples.running import EXAMPLES, on_a_cluster
+from tests.waiting import wait_until
 
 ROOT = EXAMPLES.parent
 SETS_UP = ("make ", ". .venv/", "pip install ")
+ONLY_LOOKS = ("dynamo explain ", "dynamo ls ")
+"""A reader repeats these commands until the cluster has caught up."""
 
 
-def steps(page: str) -> Iterator[str]:
-    """The page's commands and programs in their order, as lines for a shell. A program that begins
-    with the name of a file is saved there; others go on where the last one ended."""
+def steps(page: str) -> Iterator[tuple[str, str]]:
+    """The page's commands and programs in their order, as lines for a shell, with the output that
+    it shows. A program that begins with the name of a file is saved there; others go on where the
+    last one ended."""
     session = ""
-    for block in re.findall(r"^```.*?^```$", page, re.DOTALL | re.MULTILINE):
-        if block.startswith("```console"):
-            yield from (line for line in commands_of(block) if not line.startswith(SETS_UP))
-        elif block.startswith("```python"):
-            program = block.removeprefix("```python\n").removesuffix("```")
-            if name := re.match(r"# (\w+\.py)\n", program):
-                yield f"cat > {name[1]} <<'END'\n{program}END"
-            else:
-                session += program
-                yield f"cat > session.py <<'END'\n{session}END\npython session.py"
+    for language, text in blocks(page):
+        if language == "console":
+            yield from re.findall(r"(?m)^\$ (.*)\n((?:[^$].*\n)*)", text)
+        elif name := re.match(r"# (\w+\.py)\n", text):
+            yield f"cat > {name[1]} <<'END'\n{text}END", ""
+        else:
+            session += text
+            yield f"cat > session.py <<'END'\n{session}END\npython session.py", ""
+
+
+def is_as_shown(printed: str, shown: str) -> bool:
+    """Times differ from run to run, and ... stands for anything."""
+    expected = re.sub(r"\d+\.\d+ s\b", "...", shown.strip() or "...")
+    return doctest.OutputChecker().check_output(expected, printed.strip(), doctest.ELLIPSIS)
+
+
+@pytest.fixture
+def checkout(tmp_path: Path) -> Iterator[Path]:
+    for name in ("README.md", "LICENSE", "docs"):
+        (tmp_path / name).symlink_to(ROOT / name)
+    yield tmp_path
+    for path in [*tmp_path.glob("cluster.ini"), *tmp_path.glob("var/*/cluster.ini")]:
+        ClusterProcesses(load(path)).down(lambda line: None)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("page", ["README.md", "docs/guides/getting-started.md"])
-def test_the_commands_of_a_page_run_one_after_the_other(page: str, tmp_path: Path) -> None:
-    (tmp_path / "README.md").symlink_to(ROOT / "README.md")
-    (tmp_path / "docs").symlink_to(ROOT / "docs")
-    (tmp_path / "book.txt").write_text("to be or not to be\n")
-    printed = on_a_cluster(steps((ROOT / page).read_text()), tmp_path)
+def test_the_commands_of_a_page_run_one_after_the_other(page: str, checkout: Path) -> None:
+    (checkout / "examples").symlink_to(EXAMPLES)
+    (checkout / "book.txt").write_text("to be or not to be\n")
+    shell, preamble = Shell(checkout), "exec 2>&1\n"
+    for command, shown in steps((ROOT / page).read_text()):
+        if command.startswith(("export ", "unset ")):
+            preamble += f"{command}\n"
+        elif command.startswith(ONLY_LOOKS):
+            script = f"{preamble}{command}\ntrue"  # grep may find nothing yet
+            wait_until(lambda: is_as_shown(shell.run(script), shown), command)  # noqa: B023
+        elif not command.startswith(SETS_UP):
+            printed = shell.run(preamble + command)
+            assert is_as_shown(printed, shown), f"$ {command}\n{printed}"
+    assert list(checkout.glob("*/part-*"))
+
+
+@pytest.mark.slow
+@pytest.mark.long
+def test_the_examples_of_the_first_help_work_in_a_checkout(checkout: Path) -> None:
+    helps = f"{dynamo.main.help}\n{mapreduce.main.help}"
+    printed = on_a_cluster(re.findall(r"(?m)^ +((?:dynamo|mapreduce) .*)$", helps), checkout)
     assert any("succeeded" in line for line in printed)
-    assert list(tmp_path.glob("wc/part-*"))
-    assert list(tmp_path.glob("counted/part-*"))
+    assert list(checkout.glob("out/part-*"))
