@@ -21,6 +21,7 @@ BENCHMARKS = {
     "keys": "the store and a job with encrypted connections and without, in turns",
     "growth": "keys, a large file and many small ones: what ten times as much takes",
     "failures": "latency while a node is down and catches up; the time until it agrees again",
+    "serving": "an application's latency beside loaders, jobs, backups, joins and repair",
     "disks": "failures and latency while one of three disks is slow or hangs",
     "scale": "10, 100 and 1,000 nodes in the simulation: messages, and the time to agree",
     "scheduler": "the scheduler alone: events a second, and memory, up to 100,000 tasks",

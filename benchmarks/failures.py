@@ -14,6 +14,8 @@ import signal
 import threading
 import time
 from concurrent.futures import Future
+from functools import partial
+from itertools import dropwhile
 from typing import Any
 
 from benchmarks.cluster import Latencies, Running, closed_loops, cluster, median_and_tail
@@ -83,19 +85,31 @@ def _measure_catching_up(running: Running) -> None:
     )
 
 
-def _measure_anti_entropy(running: Running) -> None:
-    keys = [f"missed/{number:06d}" for number in range(COMPARED_KEYS)]
+def miss_keys(running: Running, count: int) -> list[str]:
+    """Kill a node, and put so many keys."""
+    keys = [f"missed/{number:06d}" for number in range(count)]
     _kill(running)
-    for start in range(0, COMPARED_KEYS, 10_000):
+    for start in range(0, count, 10_000):
         running.client.multi_put(dict.fromkeys(keys[start : start + 10_000], VALUE))
-    kept = _kept(running)
+    return keys
+
+
+def catch_up(running: Running, keys: list[str]) -> float:
+    """Start that node again; returns the seconds until it has the keys."""
     began = time.perf_counter()
     _start(running)
-    while not _has_all(running, keys):
+    lacking = keys[::SAMPLED_EVERY]
+    while lacking := list(dropwhile(partial(_has, running), lacking)):
         if time.perf_counter() - began > COMPARING_PATIENCE_S:
             raise SystemExit(f"{VICTIM} differs {COMPARING_PATIENCE_S:.0f} s after its start")
         time.sleep(0.1)
-    agreed_s = time.perf_counter() - began
+    return time.perf_counter() - began
+
+
+def _measure_anti_entropy(running: Running) -> None:
+    keys = miss_keys(running, COMPARED_KEYS)
+    kept = _kept(running)
+    agreed_s = catch_up(running, keys)
     rate = COMPARED_KEYS / agreed_s
     print(
         f"{COMPARED_KEYS:,} keys missed, {kept} hints kept: by comparing hash trees alone it has "
@@ -103,14 +117,11 @@ def _measure_anti_entropy(running: Running) -> None:
     )
 
 
-def _has_all(running: Running, keys: list[str]) -> bool:
-    """Whether the node that was down has a sample of them itself."""
+def _has(running: Running, key: str) -> bool:
+    """Whether the node that was down has the key itself."""
     address = {VICTIM: running.config.node_addresses[VICTIM]}
-    for key in keys[::SAMPLED_EVERY]:
-        copy = inspect.copies(key, address)[VICTIM]
-        if isinstance(copy, DynamoError) or copy.values != (VALUE,):
-            return False
-    return True
+    copy = inspect.copies(key, address)[VICTIM]
+    return not isinstance(copy, DynamoError) and copy.values == (VALUE,)
 
 
 def _kill(running: Running) -> None:

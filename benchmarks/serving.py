@@ -1,0 +1,222 @@
+"""An application's latency on a filled store, alone and beside bulk work.
+
+    python -m benchmarks.serving [--only load sort] [--scale 0.4] [--seconds 10] [--rounds 1]
+
+As in the Dynamo paper, the figure is a high percentile at a fixed rate. The application sends 100
+requests a second, half gets and half puts, for as long as its neighbour works. Each is timed from
+when it was due. All processes share this machine, so the fair control is `spin`: a busy process for
+each core, which does not touch the store. Three nodes with fsync, a master and a worker.
+
+The store is filled once; each neighbour begins with a copy of it.
+"""
+
+import argparse
+import base64
+import contextlib
+import os
+import random
+import shutil
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from benchmarks import failures
+from benchmarks.cluster import Latencies, Running
+from benchmarks.measured import ROOT
+from benchmarks.programs.neighbours import CONFIG, LINES, SPARE
+from dynamo import files
+from dynamo.config import load
+from dynamo.cpus import usable_cpus
+from dynamo.net.client import Client
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.cluster.launch.ports import free_ports
+
+RATE = 100
+KEYS, LINES_BYTES, MISSED_KEYS = 500_000, 280_000_000, 100_000
+"""At scale 1."""
+LEAD_S = 1.0
+"""The application runs so long before its neighbour begins."""
+CONTROLS = {"alone": "nothing", "spin": "busy processors"}
+NEIGHBOURS = {
+    **CONTROLS,
+    "upload": "an upload",
+    "backup": "a backup",
+    "scan": "`list` and `multi_get`",
+    "sort": "a sort",
+    "job": "a job with the output `keys:`",
+    "load": "`multi_put`",
+    "loaders": "eight of them at once",
+    "join": "a node that joins",
+    "return": "a node that has missed keys",
+}
+AIMS = "aims: 99% at most 3 times that beside busy processors; the neighbour at most 4 times slower"
+
+
+class Figures(NamedTuple):
+    median_ms: float
+    p99_ms: float
+    p99_9_ms: float
+    beside_s: float
+    """The neighbour's time beside the application."""
+    alone_s: float
+
+
+def main(arguments: Sequence[str] = ()) -> None:
+    options = _parser().parse_args(arguments)
+    found: dict[str, list[Figures]] = {name: [] for name in options.only}
+    with tempfile.TemporaryDirectory(prefix="benchmark-") as temporary:
+        folder = (options.folder or Path(temporary)).resolve() / f"serving-{options.scale:g}"
+        if not (folder / "filled").exists():
+            fill(folder, options.scale)
+        for _ in range(options.rounds):
+            for name, rounds in found.items():
+                rounds.append(measure(folder, name, options))
+                print(f"  {name}:", *(f"{one:.1f}" for one in rounds[-1]), file=sys.stderr)
+    report({name: Figures(*map(statistics.median, zip(*found[name]))) for name in found})
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("--only", nargs="+", choices=NEIGHBOURS, default=list(NEIGHBOURS))
+    parser.add_argument("--scale", type=float, default=1.0, help=f"1 stores {KEYS:,} keys")
+    parser.add_argument("--missed", type=int, default=MISSED_KEYS, help="keys, for `return`")
+    parser.add_argument("--seconds", type=float, default=20.0, help="for `alone` and `spin`")
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--target-ms", help="latency_target_ms of cluster.ini; 0 for off")
+    parser.add_argument("--folder", type=Path, help="keeps the filled store for the next run")
+    return parser
+
+
+def report(found: dict[str, Figures]) -> None:
+    print("| beside | median, ms | 99% | 99.9% | 99% ÷ busy | its time, s | alone, s | ratio |")
+    print("|---|---:|---:|---:|---:|---:|---:|---:|")
+    for name, one in found.items():
+        busy = f"{one.p99_ms / found['spin'].p99_ms:.1f}" if "spin" in found else ""
+        cells = [NEIGHBOURS[name], *(f"{ms:,.0f}" for ms in one[:3]), busy, "", "", ""]
+        if one.alone_s:
+            cells[5:] = (f"{s:.1f}" for s in (*one[3:], one.beside_s / one.alone_s))
+        print(f"| {' | '.join(cells)} |")
+    print(f"\n{AIMS}")
+
+
+def measure(folder: Path, name: str, options: argparse.Namespace) -> Figures:
+    alone_s = 0.0
+    if name not in CONTROLS:
+        with neighbour(folder, name, options) as (_, work):
+            alone_s = timed(work)
+    with neighbour(folder, name, options) as (client, work):
+        latencies, beside_s = serve(client, int(KEYS * options.scale), work)
+    median, p99, p99_9 = (1000 * latencies[int(len(latencies) * q)] for q in (0.5, 0.99, 0.999))
+    return Figures(median, p99, p99_9, beside_s, alone_s)
+
+
+def timed(work: Callable[[], object], after_s: float = 0.0) -> float:
+    time.sleep(after_s)
+    began = time.monotonic()
+    work()
+    return time.monotonic() - began
+
+
+def serve(client: Client, keys: int, work: Callable[[], object]) -> tuple[Latencies, float]:
+    """The sorted latencies beside `work`, and its seconds. Raises if a request fails."""
+    latencies: Latencies = []
+    requests: list[Future[Any]] = []
+
+    def note(due: float, request: "Future[Any]") -> None:
+        if due >= began + LEAD_S:
+            latencies.append(time.monotonic() - due)
+
+    with ThreadPoolExecutor(1) as thread:
+        began, working = time.monotonic(), thread.submit(timed, work, LEAD_S)
+        while not working.done():
+            due = began + len(requests) / RATE
+            time.sleep(max(due - time.monotonic(), 0.0))
+            if len(requests) % 2:
+                requests.append(client.get_async(f"user:{random.randrange(keys)}"))
+            else:
+                requests.append(client.put_async(f"cart:{len(requests)}", os.urandom(500)))
+            requests[-1].add_done_callback(partial(note, due))
+    for request in requests:
+        request.result()
+    return sorted(latencies), working.result()
+
+
+# The cluster and the neighbours ------------------------------------------------------------------
+
+
+def fill(folder: Path, scale: float) -> None:
+    print("  filling the store", file=sys.stderr)
+    shutil.rmtree(folder / "cluster", ignore_errors=True)
+    (folder / "cluster").mkdir(parents=True)
+    write_config(folder / "cluster", nodes=3, masters=1, workers=1)
+    lines = folder / "cluster" / LINES
+    lines.write_bytes(base64.encodebytes(os.urandom(int(LINES_BYTES * scale * 0.74))))
+    with _started(folder / "cluster") as running, lines.open("rb") as file:
+        running.client.multi_put({f"user:{n}": os.urandom(200) for n in range(int(KEYS * scale))})
+        files.write(running.client, "/lines", file)
+    (folder / "cluster").rename(folder / "filled")
+
+
+@contextlib.contextmanager
+def _started(folder: Path) -> Iterator[Running]:
+    config = load(folder / CONFIG)
+    servers = ClusterProcesses(config)
+    servers.up(say=lambda line: None)
+    try:
+        with Client([node.address for node in config.nodes[:3]]) as client:
+            client.get("warm")
+            yield Running(folder, config, servers, client)
+    finally:
+        servers.down(say=lambda line: None)
+
+
+@contextlib.contextmanager
+def neighbour(
+    folder: Path, name: str, options: argparse.Namespace
+) -> Iterator[tuple[Client, Callable[[], object]]]:
+    """A client of a copy of the filled cluster, and the work of a neighbour, ready to begin."""
+    shutil.rmtree(folder / "cluster", ignore_errors=True)
+    copy = shutil.copytree(folder / "filled", folder / "cluster")
+    text = (copy / CONFIG).read_text()
+    if options.target_ms:
+        text = text.replace("[cluster]", f"[cluster]\nlatency_target_ms = {options.target_ms}")
+    if name == "join":
+        text += f"[node {SPARE}]\naddress = 127.0.0.1:{free_ports(1)[0]}\n"
+    (copy / CONFIG).write_text(text)
+    os.sync()  # or the first commits would wait for the copy
+    with _started(copy) as running:
+        if name == "return":
+            missed = failures.miss_keys(running, options.missed)
+            yield running.client, partial(failures.catch_up, running, missed)
+        elif name in CONTROLS:
+            yield running.client, partial(spin if name == "spin" else time.sleep, options.seconds)
+        else:
+            yield running.client, partial(run_program, copy, name, options.scale)
+
+
+def spin(seconds: float) -> None:
+    program = f"import time\nend = time.time() + {seconds}\nwhile time.time() < end: pass"
+    for process in [
+        subprocess.Popen([sys.executable, "-c", program]) for _ in range(usable_cpus())
+    ]:
+        process.wait()
+
+
+def run_program(folder: Path, name: str, scale: float) -> None:
+    command = [sys.executable, "-m", "benchmarks.programs.neighbours", name, str(scale)]
+    environment = {**os.environ, "PYTHONPATH": str(ROOT)}
+    ended = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True)
+    if ended.returncode:
+        raise SystemExit(f"{name} failed:\n{ended.stderr[-4000:]}")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
