@@ -100,8 +100,9 @@ def stats(node: str | None, watch: bool, as_json: bool, config: ClusterConfig) -
 
     Latencies are of client requests in the last minute, from arrival at the node until the reply
     was ready. "commit ms" and "writes each" show the median and the 99th percentile of the duration
-    and size of commits to disk. Memory is without mapped files. With --watch --json, prints a line
-    of JSON each second.
+    and size of commits to disk. Memory is without mapped files. A line below the tables names each
+    node on which bulk work yields to an application; its waits are not in the latencies. With
+    --watch --json, prints a line of JSON each second.
 
     \b
     Examples:
@@ -128,6 +129,14 @@ def _view(found: Mapping[str, Any]) -> Iterator[str | show.Table]:
     for table in tables(node_view.answered(found)):
         yield table
         yield ""
+    for name, status in node_view.answered(found).items():
+        bulk = status.get("bulk_work")  # nodes of 0.3.0 have none
+        if bulk and (bulk["yields"] or bulk["waiting"]):
+            yield (
+                f"{name}: bulk work yields to an application (p99 "
+                f"{milliseconds(bulk['application_p99_ms'])} ms, target {bulk['target_ms']:g} ms); "
+                f"waiting requests: {bulk['waiting']:,}"
+            )
 
 
 def _watched(found: Mapping[str, Any]) -> Iterator[str | show.Table]:

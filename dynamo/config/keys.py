@@ -62,6 +62,13 @@ def seconds_or_never(text: str) -> float:
         raise ValueError("expected a number of seconds, or 0 for never") from None
 
 
+def milliseconds_or_off(text: str) -> float:
+    try:
+        return seconds_or_never(text)
+    except ValueError:
+        raise ValueError("expected a number of milliseconds, such as 100, or 0 for off") from None
+
+
 def percent(text: str) -> float:
     """The percentage as a fraction, up to 1."""
     match = re.fullmatch(r"([0-9]+(?:\.[0-9]+)?) ?%", text)
@@ -241,6 +248,12 @@ CLUSTER_KEYS = (
         seconds,
         "10",
         "seconds of silence after which a request fails",
+    ),
+    Key(
+        "latency_target_ms",
+        milliseconds_or_off,
+        "100",
+        "bulk work yields to keep 99% of an application's requests below this; 0: off",
     ),
     Key("fsync", yes_or_no, "yes", "yes: a put is on the disk before it is acknowledged"),
     Key("reserve_mb", count, "64", "MiB kept free on a node's disk; with less it adds no data"),

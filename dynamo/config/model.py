@@ -171,6 +171,8 @@ class ClusterConfig:
     """True if `path` is a key file. Then only the name, the timeout and the places of nodes and
     masters are the cluster's; all else is a default."""
     gateways: tuple[GatewayConfig, ...] = ()
+    latency_target_ms: float = 100.0
+    """Bulk work yields to keep 99% of an application's requests below this; 0: off."""
 
     def node(self, name: str) -> NodeConfig:
         """The store node `name`; raises `ConfigError` if there is none."""

@@ -26,7 +26,7 @@ keys for itself: see `dynamo.disk.ledger`.
 import struct
 from bisect import bisect_left, insort
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Literal, NamedTuple, Protocol
 
@@ -281,6 +281,19 @@ def until_corrupt(items: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes,
     """A scan that ends at the first corrupt data. The other replicas have the rest."""
     with suppress(CorruptData):
         yield from items
+
+
+def wrapping(
+    scan: Callable[[bytes, bytes], Iterable[tuple[bytes, bytes]]],
+    start: bytes,
+    middle: bytes,
+    stop: bytes,
+) -> Iterator[tuple[bytes, bytes]]:
+    """A scan that begins at `middle` and wraps around, for a sweep that deletes what it has read.
+    An engine steps over deleted keys one by one, so a scan from `start` would take longer with each
+    slice. Each half is read `until_corrupt`."""
+    yield from until_corrupt(scan(middle, stop))
+    yield from until_corrupt(scan(start, middle))
 
 
 class MemoryDisk:

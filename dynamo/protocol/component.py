@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
 from dynamo.disk.write_batch import WriteBatch
+from dynamo.protocol.admission.controller import Controller
 from dynamo.protocol.cluster.failure_detector import FailureDetector
 from dynamo.protocol.cluster.view import View
 from dynamo.protocol.messages import Envelope, Handlers
@@ -23,6 +24,7 @@ class NodeContext(NamedTuple):
     """This machine's clock, in seconds since 1970."""
     ids: Iterator[Callable[[], int]]
     """A range of request ids for each `Requester`."""
+    admission: Controller
 
 
 class Requester:
@@ -34,6 +36,7 @@ class Requester:
         self._staging = node.staging
         self._settings = node.settings
         self._members = node.members
+        self._admission = node.admission
         self._wall = node.wall
         self._next_id = next(node.ids)
 

@@ -253,6 +253,8 @@ class GetRingReply(Reply, frozen=True):
     """The node that answers. A client may know it by another address, that of a tunnel."""
     can_drop: bool = False
     """That node knows `DropEphemeral`; one of 0.2.0 does not."""
+    has_application: bool = False
+    """Bulk work may have to wait at that node: see `dynamo.protocol.admission`."""
 
     @property
     def ring(self) -> Ring:
@@ -507,7 +509,7 @@ class RequestLost(Reply, frozen=True):
 class Progress(Reply, frozen=True):
     """The request `id` is not answered yet because a link is slow, and bytes are moving on that.
     From the requester's own driver, or from a coordinator that waits for such a link. A node also
-    sends it after each slice of a drop."""
+    sends it after each slice of a drop, and while bulk work waits."""
 
 
 class ListCopies(Request, frozen=True):
@@ -704,6 +706,13 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True, gc=False):
     message: Message
     may_return: bool = False
     """The sender has another node for this request, so an overdue receiver is to give it back."""
+    is_application: bool = False
+    """Bulk work yields to this request: see `dynamo.protocol.admission`."""
+    may_wait_s: float = 0.0
+    """Marks a request as bulk work, which may wait so long before it is coordinated. If this is
+    less than the request's `timeout_s`, the wait counts towards the timeout."""
+    latency_s: float = 0.0
+    """From a node: the 99th percentile of an application that it knows of; 0.0 for none."""
 
     def reply(self, message: Message) -> "Envelope":
         """An envelope with `message` to the sender of this one."""
@@ -711,7 +720,7 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     def repeated(self) -> "Envelope":
         """This envelope as it must be delivered when it may have arrived before."""
-        return Envelope(self.sender, self.receiver, repeated(self.message), self.may_return)
+        return msgspec.structs.replace(self, message=repeated(self.message))
 
     def decline(self, reason: ErrorReason, detail: str) -> "Envelope":
         """The error reply to a request for which this node has done nothing, and will do

@@ -18,6 +18,9 @@ from typing import Any, NamedTuple, Protocol
 
 from dynamo.disk.contract import Disk, Write
 from dynamo.disk.write_batch import WriteBatch
+from dynamo.protocol.admission.bulk_queue import BulkQueue
+from dynamo.protocol.admission.controller import Controller
+from dynamo.protocol.admission.monitor import Monitor
 from dynamo.protocol.cluster.failure_detector import FailureDetector
 from dynamo.protocol.cluster.gossip import Gossiper, load
 from dynamo.protocol.cluster.view import View
@@ -30,6 +33,7 @@ from dynamo.protocol.messages import (
     FetchCopies,
     Gossip,
     Handlers,
+    Message,
     Prepare,
     Progress,
     Reply,
@@ -169,15 +173,17 @@ class Node:
         self._staging = staging = WriteBatch(disk, read_only=failed, full=full)
         self.view = view = View(name, load(staging) or initial)
         self.members = members = FailureDetector(name, view.members, settings, next(ids))
+        self.monitor = Monitor()
+        self.admission = admission = Controller(settings.latency_target_s)
         node = NodeContext(
-            view, staging, settings, members, incarnation, wall=lambda: self.wall, ids=ids
+            view, staging, settings, members, incarnation, lambda: self.wall, ids, admission
         )
 
         # What this node stores:
         self.bootstrap = bootstrap = Bootstrap(node)
-        self.trees = trees = Trees(staging)
+        self.trees = trees = Trees(staging, admission)
         bootstrap.on_complete.append(trees.outdate)
-        self.expiry = Expiry(staging, settings, node.wall)
+        self.expiry = Expiry(staging, settings, node.wall, admission)
         tombstones = Tombstones(staging)
         acks = Acknowledgements(lambda: self.now)
         self.replica = replica = Replica(node, trees, bootstrap, tombstones, self.expiry, acks)
@@ -235,6 +241,7 @@ class Node:
             antientropy.start_bootstrap(view.local_partitions, is_lost=True)
         self._drops = Drops(node, hints)
         self._deferred = Deferred(self.gossip.obstacle, settings.timeout_s)
+        self.bulk = BulkQueue(admission, settings, self.coordinator.handlers)
         self._ticking = self._tickers()
         self._handlers = self._handler_table()
 
@@ -248,7 +255,7 @@ class Node:
             writing = ()
         # Trees come last: they need all writes that the others have staged.
         serving = self.coordinator, self.proposer, self.members, self.gossip, self._deferred
-        return (*serving, *writing, self.trees)
+        return (self.bulk, *serving, *writing, self.trees)
 
     def _handler_table(self) -> Handlers:
         components = (
@@ -279,23 +286,38 @@ class Node:
         self.proposer.ended.clear()
         sent: list[Envelope] = []
         table = self.view.table
+        self.admission.update(self.monitor.latency_s(now))
         for envelope in self._deferred.ready(envelopes, now):
             if envelope.sender in self.view.table.removed:
                 sent += self._refuse_removed(envelope, now)
                 continue
             self.members.mark_alive(envelope)
-            sent += self._handlers[type(envelope.message)](envelope, now)
+            if envelope.latency_s:
+                self.monitor.hear(envelope, now)
+            if envelope.may_wait_s and self.bulk.takes(envelope):
+                sent += self.bulk.add(envelope, now)
+            else:
+                sent += self._handlers[type(envelope.message)](envelope, now)
         for component in self._ticking:
             if component.idle_until <= now:
                 sent += component.tick(now)
         if self.view.table is not table:
             sent += self.coordinator.on_ring_change(now)
-        return Step(*self._staging.take(), sent)
+        return Step(*self._staging.take(), self.monitor.tell(sent, now))
+
+    def on_answered(self, request: Envelope, reply: Message, took_s: float, now: float) -> None:
+        """The driver has sent the reply to a client's request, `took_s` after its arrival. Only the
+        driver knows the time in the inbox and in commits. `next_wake` may change."""
+        if request.is_application and self.admission.target_s:
+            self.monitor.on_answered(request.message, reply, took_s, now)
+        elif request.may_wait_s and self.admission.latency_s:
+            self.bulk.on_answered(request, reply, now)
 
     def give_back(self, now: float) -> list[Envelope]:
         """The commit of the last step is overdue: end the requests that `may_return`. Returns
         replies that need no commit; the driver sends those whose requests it has not answered."""
-        waiting = [self.coordinator.give_back(one, now) for one in self._deferred.take_returnable()]
+        returnable = self._deferred.take_returnable() + self.bulk.take_returnable()
+        waiting = [self.coordinator.give_back(one, now) for one in returnable]
         return self.coordinator.give_back_begun(now) + self.proposer.give_back() + waiting
 
     def _refuse_removed(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
@@ -318,6 +340,7 @@ class Node:
             "members": self.members.status(),
             "requests_in_flight": self.coordinator.pending_requests,
             "requests_in_flight_bytes": self.coordinator.held_bytes,
+            "bulk_work": self.bulk.status(),
             "hints": self.hints.status(wall),
             "anti_entropy": self.antientropy.status(now),
             "transfer": self.ownership.status(),

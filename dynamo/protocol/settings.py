@@ -61,6 +61,9 @@ class Settings:
     scrub_interval_s: float = 7 * 86400.0
     """How often the scrub reads all copies, checks their checksums and corrects their index
     entries; 0 for never."""
+    latency_target_s: float = 0.1
+    """Bulk work yields to keep the 99th percentile of an application's requests below this; 0 for
+    never."""
     reserved_keys: frozenset[str] = frozenset()
     """Small keys that operators need in order to help a full cluster. A full disk stores their
     values in its reserve."""

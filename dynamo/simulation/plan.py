@@ -45,6 +45,8 @@ SLOW_LINKS_EVERY = 13
 """In one seed of this many links are slow, unless it reaps tombstones."""
 SLOW_DISKS_EVERY = 17
 """The same for disks."""
+APPLICATION_EVERY = 6
+"""One seed in this many has an application, to which all other work yields."""
 
 
 def stream(seed: int, name: str) -> Random:
@@ -131,6 +133,8 @@ class Plan:
     outages: int = 0
     resets: float = 0.5
     """Share of requests to a node that is down which are reported as lost immediately."""
+    application: bool = False
+    """See `dynamo.simulation.application`. The requests of all other clients are bulk work then."""
     steady: bool = False
     """All envelopes take the same time, and all commits: for runs that are shown in docs."""
     settings: Settings = Settings(
@@ -151,6 +155,8 @@ class Plan:
     def of_seed(cls, seed: int) -> "Plan":
         """The plan that `python -m dynamo.simulation` runs for a seed."""
         plan = cls.drawn(seed)
+        if seed % APPLICATION_EVERY == APPLICATION_EVERY - 1:
+            plan = plan.with_application()
         if seed % REAPING_EVERY == 0:
             return replace(plan.soon_reaped(), fast_clocks=1, expiring=0.5, outages=2)
         if seed % SLOW_LINKS_EVERY == SLOW_LINKS_EVERY - 1:
@@ -217,6 +223,11 @@ class Plan:
     def scrubbed(self) -> "Plan":
         """The same plan with frequent scrubs, which find corrupt copies that no client reads."""
         return replace(self, settings=replace(self.settings, scrub_interval_s=6.0))
+
+    def with_application(self) -> "Plan":
+        """The same plan with an application, and a target that no request meets."""
+        settings = replace(self.settings, latency_target_s=0.001)
+        return replace(self, application=True, settings=settings)
 
     def in_domains(self) -> "Plan":
         """A plan in which whole hosts or zones are lost while members and replicas change."""

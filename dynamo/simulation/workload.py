@@ -25,6 +25,7 @@ from dynamo.protocol.messages import (
 )
 from dynamo.protocol.overtaken import OvertakenPut
 from dynamo.protocol.requests.pending import is_overdue
+from dynamo.simulation.application import Application
 from dynamo.simulation.faults import Faults, Losses
 from dynamo.simulation.history import Operation
 from dynamo.simulation.operator import Operator
@@ -148,7 +149,9 @@ class VirtualClient:
         request = self._request(operation, id, after, remaining_s)
         self._after = after
         may_return = self._world.plan.slow_disks > 0 and self._given_back < len(self._nodes) - 1
-        self._world.network.send(Envelope(self.name, self._nodes[0], request, may_return))
+        may_wait_s = remaining_s / 2 if self._world.plan.application else 0.0
+        envelope = Envelope(self.name, self._nodes[0], request, may_return, may_wait_s=may_wait_s)
+        self._world.network.send(envelope)
         self._nodes = self._nodes[1:] + self._nodes[:1]
         patience_s = min(self._world.plan.patience_s, remaining_s)
         if self._put and self._random.random() < self._world.plan.duplication:
@@ -295,6 +298,8 @@ def work(world: World) -> None:
     ids, losses = count(1), Losses(world)
     faults = Faults(world, losses)
     operator = Operator(world, losses, count(OPERATOR_IDS))
+    if world.plan.application:
+        Application(world)
     clients = [
         VirtualClient(name, world, ids, world.plan.pause_s) for name in world.plan.client_names
     ]

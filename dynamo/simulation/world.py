@@ -57,6 +57,8 @@ class Machine:
         self._inbox: list[Envelope] = []
         self._unanswered: dict[tuple[str, int], Envelope] = {}
         """Received requests without a reply, by sender and id."""
+        self._arrived_at: dict[tuple[str, int], float] = {}
+        """When those of them arrived that are marked for admission control."""
         self._committing: Step | None = None
         self._wake_at: float | None = None
         self._slow_s = 0.0
@@ -116,7 +118,7 @@ class Machine:
             self.disk.crash()
         self.node = None
         self._inbox = []
-        self._unanswered = {}
+        self._unanswered, self._arrived_at = {}, {}
         self._paused = False
         self._forget()
 
@@ -201,6 +203,8 @@ class Machine:
         message = envelope.message
         if isinstance(message, Request):
             self._unanswered[envelope.sender, message.id] = envelope
+            if envelope.is_application or envelope.may_wait_s:
+                self._arrived_at.setdefault((envelope.sender, message.id), self._now)
             if self._turn_away(envelope):
                 return
             if isinstance(message, Put):
@@ -278,12 +282,17 @@ class Machine:
         if self._watch:
             step = self._watch.with_probe(step, self._now)
         self._note_members_down(self.node)
-        self._work_s = self._busy_s * len(envelopes)
+        self._work_s = self.work_s(envelopes, step)
+        self.node.admission.on_step(self._work_s, self._now)
         if step.writes or self._work_s:
             self.perform(step)
         else:
             self.send(step.envelopes)
             self._plan_wake()
+
+    def work_s(self, envelopes: Sequence[Envelope], step: Step) -> float:
+        """The processor time of a step."""
+        return self._busy_s * len(envelopes)
 
     def perform(self, step: Step) -> None:
         """Send the copies of a step, commit its writes, then send the rest. Envelopes that arrive
@@ -336,7 +345,10 @@ class Machine:
         for envelope in envelopes:
             request = envelope.receiver, envelope.message.id
             if type(envelope.message) is not Progress:
-                unanswered.pop(request, None)
+                answered = unanswered.pop(request, None)
+                if request in self._arrived_at and answered and self.node:
+                    took_s = self._now - self._arrived_at.pop(request)
+                    self.node.on_answered(answered, envelope.message, took_s, self._now)
                 send(envelope)
             elif request in unanswered:
                 send(envelope)

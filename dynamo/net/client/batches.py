@@ -21,6 +21,8 @@ from dynamo.values.ring import Ring
 BATCH_KEYS = 500
 BATCH_BYTES = 1 << 20
 """Limits of one batch; a single value may be larger."""
+SHORT_BATCH_KEYS = 100
+"""The limit beside an application, whose requests wait while a node writes a batch."""
 FEW_KEYS = 8
 """A get of a batch with at most this many keys becomes one request for each key: values that are
 read a few at a time may be large, and the size of a reply is limited."""
@@ -40,8 +42,13 @@ SizeBytes = Callable[[str], int]
 """Returns the size of a key's value."""
 
 
-def batches_of(keys: Iterable[str], ring: Ring, size_bytes: SizeBytes) -> Iterator[Batch]:
-    """Cut `keys` into batches.
+def batches_of(
+    keys: Iterable[str],
+    ring: Ring,
+    size_bytes: SizeBytes,
+    is_short: Callable[[], bool] = lambda: False,
+) -> Iterator[Batch]:
+    """Cut `keys` into batches. `is_short` is asked for each partition: a call may take minutes.
 
     >>> [len(batch) for batch in batches_of(map(str, range(1000)), Ring(("n1",)), lambda key: 0)]
     [500, 500]
@@ -50,7 +57,7 @@ def batches_of(keys: Iterable[str], ring: Ring, size_bytes: SizeBytes) -> Iterat
     for key in keys:
         by_partition.setdefault(ring.partition_of(key), []).append(key)
     for partition_keys in by_partition.values():
-        yield from _cut(partition_keys, size_bytes)
+        yield from _cut(partition_keys, size_bytes, SHORT_BATCH_KEYS if is_short() else BATCH_KEYS)
 
 
 def singly(batches: Iterable[Batch]) -> Iterator[Batch]:
@@ -76,12 +83,12 @@ def windows(batches: Iterable[Batch], size_bytes: SizeBytes) -> Iterator[list[Ba
         yield window
 
 
-def _cut(keys: Sequence[str], size_bytes: SizeBytes) -> Iterator[Batch]:
+def _cut(keys: Sequence[str], size_bytes: SizeBytes, most_keys: int) -> Iterator[Batch]:
     batch: list[str] = []
     batch_bytes = 0
     for key in keys:
         size = size_bytes(key)
-        if batch and (len(batch) >= BATCH_KEYS or batch_bytes + size > BATCH_BYTES):
+        if batch and (len(batch) >= most_keys or batch_bytes + size > BATCH_BYTES):
             yield batch
             batch, batch_bytes = [], 0
         batch.append(key)
@@ -99,6 +106,7 @@ class CoalescedOperation(Operation):
         first = members[0]
         super().__init__(first.name, first.key, _batch_request(id, members), first.timeout_s)
         self.members = members
+        self.traffic, self.is_strict = first.traffic, first.is_strict
         for member in members:
             member.sent_as, member.sent_at = id, member.began_at
         self.began_at = max(member.began_at for member in members)
@@ -176,7 +184,7 @@ def _group_of(operation: Operation, ring: Ring, n: int) -> Hashable | None:
         return None
     if request.round:
         return None
-    common = operation.name, operation.timeout_s
+    common = operation.name, operation.timeout_s, operation.is_strict, operation.traffic
     if isinstance(request, Get):
         return *common, ring.partition_of(request.key), request.n, request.r
     (item,) = request.items

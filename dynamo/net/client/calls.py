@@ -13,12 +13,14 @@ import msgspec
 from dynamo.errors import DynamoError, OutcomeUnknown, Overtaken
 from dynamo.interrupts import RemoteResult
 from dynamo.net import wire
+from dynamo.net.traffic import Traffic
 from dynamo.net.transport.failures import failure
 from dynamo.protocol.messages import (
     ClientRequest,
     Envelope,
     ErrorReply,
     Get,
+    GetRing,
     KeyRequest,
     Message,
     Put,
@@ -57,6 +59,7 @@ class Operation:
         "began_at",
         "call",
         "deadline",
+        "ends_by",
         "failed",
         "is_moving",
         "is_strict",
@@ -70,6 +73,7 @@ class Operation:
         "sent_as",
         "sent_at",
         "timeout_s",
+        "traffic",
         "tried",
         "was_delayed",
         "weight",
@@ -84,17 +88,21 @@ class Operation:
         began_at: float = 0.0,
         keeps_time: bool = False,
         is_strict: bool = True,
+        traffic: Traffic = Traffic.OTHER,
     ) -> None:
+        self.traffic = traffic
         self.name = name
         self.key = key
         self.request = request
         self.timeout_s = timeout_s
         self.is_strict = is_strict
         self.is_moving = False
-        """True once it has been on a slow link."""
+        """True once it has been on a slow link, or has waited as bulk work."""
         self.deadline = math.inf
         """The time runs from when the router takes it: a pause before that does not count."""
-        self.began_at = began_at or time.monotonic()
+        now = time.monotonic()
+        self.ends_by = now + LONGEST_REQUEST_S
+        self.began_at = began_at or now
         """For a put, the monotonic clock just before it got its time."""
         self.keeps_time = keeps_time
         """True for a put that must get no later time, also not that of a batch."""
@@ -151,6 +159,16 @@ class Operation:
             return not self.round  # a ballot is for one proposer
         return not request.condition and all(item.context is None for item in request.items)
 
+    def envelope(self, sender: str, node: str, request: ClientRequest) -> Envelope:
+        """`request`, with the marks of this operation. If `Progress` does not renew its timeout,
+        bulk work may wait for half of it."""
+        may_wait_s = 0.0
+        if self.traffic is Traffic.BULK and not isinstance(request, GetRing):
+            is_fixed = self.is_strict or self.failed
+            may_wait_s = (request.timeout_s if is_fixed else LONGEST_REQUEST_S) / 2
+        is_application = self.traffic is Traffic.APPLICATION
+        return Envelope(sender, node, request, self.may_return, is_application, may_wait_s)
+
     def leave_race(self, node: str, last: Message | None) -> None:
         """`node` has not decided the request, and the other node still may. `last` is its reply."""
         self.asked.pop(node, None)
@@ -175,7 +193,7 @@ class Operation:
     def renew(self, now: float) -> None:
         """Begin the timeout again, unless a node has found that a quorum is missing."""
         if not self.is_strict and not self.failed:
-            renewed = min(now + self.timeout_s, self.began_at + LONGEST_REQUEST_S)
+            renewed = min(now + self.timeout_s, self.ends_by)
             self.deadline = max(self.deadline, renewed)
 
     def next_round(self, reply: PutReply, id: int) -> bool:

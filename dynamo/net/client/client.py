@@ -20,6 +20,7 @@ import msgspec
 import dynamo.keyfiles as keyfiles
 import dynamo.net.client.dropping as dropping
 import dynamo.net.client.paging as paging
+import dynamo.net.traffic as traffic
 import dynamo.people as people
 from dynamo.addresses import check_all
 from dynamo.errors import BatchFailed, DynamoError, Unreachable
@@ -29,6 +30,7 @@ from dynamo.net.client.deletion_log import tell_nodes
 from dynamo.net.client.round_errors import NAME
 from dynamo.net.client.router import Router
 from dynamo.net.client.session import Session, Sessions
+from dynamo.net.traffic import Traffic
 from dynamo.net.transport import probe
 from dynamo.net.transport.hub import HubThread
 from dynamo.net.transport.probe import (
@@ -109,6 +111,7 @@ class Client(Store):
         self._addresses = check_all(addresses)
         self._timeout_s = silence_s if timeout_s is None else timeout_s
         self._is_strict = timeout_s is not None
+        self._in_task = traffic.is_in_task()
         self._ids = count(1)
         self._dropper = dropping.Dropper()
         chosen, next_id = keyfiles.chosen(key), self._ids.__next__
@@ -266,6 +269,7 @@ class Client(Store):
             [(key, request)],
             options.timeout_s,
             lambda done: _readings(_only(done))[0],
+            traffic.of_key(key, self._in_task),
             is_async=is_async,
         )
 
@@ -280,6 +284,7 @@ class Client(Store):
             [(key, request)],
             options.timeout_s,
             lambda done: next(_written(_only(done))),
+            traffic.of_key(key, self._in_task),
             began_at,
             bool(options.written_at),
             is_async,
@@ -294,9 +299,9 @@ class Client(Store):
     def _entries(self, listing: Listing, options: ReadOptions) -> Iterator[tuple[str, bytes]]:
         def ask(request: ListKeys) -> ListKeysReply:
             request = msgspec.structs.replace(request, id=next(self._ids))
-            return cast(
-                ListKeysReply, self._ask("list", request.prefix, request, options.timeout_s)
-            )
+            kind = traffic.of_page(request.prefix, is_first=request.after in ("", listing.after))
+            page = self._ask("list", request.prefix, request, options.timeout_s, kind)
+            return cast(ListKeysReply, page)
 
         return paging.entries(ask, listing, options)
 
@@ -327,24 +332,27 @@ class Client(Store):
     ) -> RoundReply:
         limit_s, is_strict = timeout_s or self._timeout_s, bool(timeout_s) or self._is_strict
         tried: set[str] = set()
+        kind = traffic.of_key(request.key, self._in_task)
 
         def begin(one: KeyRequest, left_s: float) -> "Future[Message]":
             left_s = round(left_s, 3) if is_strict else limit_s  # messages show it
-            operation = Operation(name, one.key, one, left_s, is_strict=is_strict)
+            operation = Operation(name, one.key, one, left_s, is_strict=is_strict, traffic=kind)
             operation.tried = tried  # after a failure, the next try goes to another node
             return self._dispatch(Call([operation], _only))
 
         return self._sessions.here().rounds.call(request, version, begin, limit_s, settle)
 
     def _read_many(self, keys: Sequence[str], options: ReadOptions) -> dict[str, Reading]:
-        return self._get_all(_Tally("get", _readings), keys, options)
+        return self._get_all(_Tally("get", _readings, traffic.of_keys(keys)), keys, options)
 
     def _read_versions(self, keys: Sequence[str], options: ReadOptions) -> dict[str, Siblings]:
-        tally = _Tally("get", lambda reply: cast(GetReply, reply).siblings)
+        """Backups read with this, a few keys at a time if the values are large."""
+        tally = _Tally("get", lambda reply: cast(GetReply, reply).siblings, Traffic.BULK)
         return self._get_all(tally, keys, options)
 
     def _read_with_versions(self, key: str) -> tuple[Reading, Siblings]:
-        reply = self._ask("get", key, self._get_request([key], ReadOptions()), None)
+        kind = traffic.of_key(key, self._in_task)
+        reply = self._ask("get", key, self._get_request([key], ReadOptions()), None, kind)
         return _readings(reply)[0], cast(GetReply, reply).siblings[0]
 
     def _get_all(
@@ -363,7 +371,8 @@ class Client(Store):
     def _write_many(
         self, items: Mapping[str, bytes | None], options: PutOptions
     ) -> dict[str, Written]:
-        tally = _Tally("delete" if None in items.values() else "put", _written)
+        kind = traffic.of_keys(items, sum(map(len, filter(None, items.values()))))
+        tally = _Tally("delete" if None in items.values() else "put", _written, kind)
         began_at, now, timeout_s = time.monotonic(), _time_of(options), options.timeout_s
 
         def size_bytes(key: str) -> int:
@@ -402,7 +411,11 @@ class Client(Store):
         """`keys` in batches. A single key needs no ring, so it does not wait for one."""
         if len(keys) <= 1:
             return [keys] if keys else []
-        return batches_of(keys, self._known_ring(name, keys[0], timeout_s)[0], size_bytes)
+        ring, router = self._known_ring(name, keys[0], timeout_s)[0], self._router
+        # A node cuts gets itself.
+        return batches_of(
+            keys, ring, size_bytes, lambda: name != "get" and router.has_application()
+        )
 
     def _send_all(
         self,
@@ -424,7 +437,13 @@ class Client(Store):
             if again:
                 requests = [(key, repeated(message)) for key, message in requests]
             return self._begin(
-                tally.operation, requests, timeout_s, lambda done: done, began_at, keeps_time
+                tally.operation,
+                requests,
+                timeout_s,
+                lambda done: done,
+                tally.kind,
+                began_at,
+                keeps_time,
             )
 
         alone: list[Batch] = []
@@ -443,8 +462,15 @@ class Client(Store):
         assert self._router.known
         return self._router.known
 
-    def _ask(self, name: str, key: str, request: ClientRequest, timeout_s: float | None) -> Message:
-        return self._begin(name, [(key, request)], timeout_s, _only).result()
+    def _ask(
+        self,
+        name: str,
+        key: str,
+        request: ClientRequest,
+        timeout_s: float | None,
+        kind: Traffic = Traffic.OTHER,
+    ) -> Message:
+        return self._begin(name, [(key, request)], timeout_s, _only, kind).result()
 
     def _begin(
         self,
@@ -452,6 +478,7 @@ class Client(Store):
         requests: Sequence[tuple[str, ClientRequest]],
         timeout_s: float | None,
         finish: Callable[[Sequence[Outcome]], Result],
+        kind: Traffic = Traffic.OTHER,
         began_at: float = 0.0,
         keeps_time: bool = False,
         is_async: bool = False,
@@ -460,7 +487,7 @@ class Client(Store):
         `began_at` and `keeps_time`: see `Operation`."""
         limit_s, is_strict = timeout_s or self._timeout_s, bool(timeout_s) or self._is_strict
         operations = [
-            Operation(name, key, request, limit_s, began_at, keeps_time, is_strict)
+            Operation(name, key, request, limit_s, began_at, keeps_time, is_strict, kind)
             for key, request in requests
         ]
         return self._dispatch(Call(operations, finish, is_async))
@@ -475,7 +502,10 @@ class _Tally(Generic[Result]):
     """The results and errors of a multi-key call, by key. `results` takes the results of a batch
     from the reply to it."""
 
-    def __init__(self, operation: str, results: Callable[[Message], Iterable[Result]]) -> None:
+    def __init__(
+        self, operation: str, results: Callable[[Message], Iterable[Result]], kind: Traffic
+    ) -> None:
+        self.kind = kind
         self.operation = operation
         self.done: dict[str, Result] = {}
         self.failed: dict[str, DynamoError] = {}

@@ -17,7 +17,7 @@ from dynamo.net.client.calls import Operation
 from dynamo.net.client.node_choice import candidates_for
 from dynamo.net.client.ring_refresh import RingRefresh
 from dynamo.net.client.second_requests import LEAST_WAIT_S
-from dynamo.protocol.messages import Envelope, Get, GetReply, Message
+from dynamo.protocol.messages import Get, GetReply, Message
 from dynamo.values.versions import without_values
 
 REST_S = 10.0
@@ -64,7 +64,7 @@ class DirectReads:
         self._replies = dict.fromkeys(asked)
         request = msgspec.structs.replace(get, id=self.id, asked=asked)
         for node in asked:
-            self._nodes.links[node].send([Envelope(self._client_id, node, request)])
+            self._nodes.links[node].send([operation.envelope(self._client_id, node, request)])
         return True
 
     def on_reply(self, node: str, reply: Message | None, now: float) -> None:

@@ -87,6 +87,8 @@ class RingRefresh:
         self._retired: list[Link] = []
         """Links to members that have left, until their last reply has arrived."""
         self._is_stale = gevent.event.Event()
+        self.application_until = 0.0
+        """Until when nodes are taken to have an application, by the monotonic clock."""
         self._greenlet = gevent.spawn(self._run)
 
     @property
@@ -153,9 +155,17 @@ class RingRefresh:
                 self.reach_s = REACH_S + (time.monotonic() - began_at) / 4  # about six round trips
             if not self._relay:  # a relay has sockets for the addresses of the ring
                 self._routes[reply.node, in_ring] = address
+            if reply.has_application:
+                self._note_application()
             self._update(reply)
 
+    def _note_application(self) -> None:
+        """An idle client hears of it again with the next ring."""
+        self.application_until = time.monotonic() + 1.5 * REFRESH_S
+
     def _on_replies(self, replies: list[Envelope]) -> None:
+        if replies and replies[-1].latency_s:
+            self._note_application()
         for reply in replies:
             if reply.message.id == REQUEST_ID and isinstance(reply.message, GetRingReply):
                 self._update(reply.message)

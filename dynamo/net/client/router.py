@@ -31,6 +31,7 @@ from dynamo.net.client.presence import Presence
 from dynamo.net.client.ring_refresh import RingRefresh
 from dynamo.net.client.second_requests import BURST, SecondRequests
 from dynamo.net.client.write_window import WriteWindow
+from dynamo.net.traffic import Traffic
 from dynamo.net.transport.connection import KeyRefused
 from dynamo.net.transport.failures import closest
 from dynamo.net.transport.link import NotSent
@@ -116,6 +117,13 @@ class Router:
         """The ring and the cluster's n; None until a node has returned them. Thread-safe."""
         return self._ring_refresh.known
 
+    def has_application(self) -> bool:
+        """True if a node has lately told of an application, so bulk work may wait. Thread-safe."""
+        return time.monotonic() < self._ring_refresh.application_until
+
+    def _may_wait(self, operation: Operation) -> bool:
+        return operation.traffic is Traffic.BULK and self.has_application()
+
     def reachable_members(self) -> dict[str, str]:
         """The address of each member that is not known to be down, by name."""
         return {name: link.address for name, link in self._ring_refresh.links.items() if link.up}
@@ -157,7 +165,7 @@ class Router:
             self._work.clear()
             arrived = [op for op in self._arrived if op.request.id in self._open]
             self._arrived = []
-            is_alone = len(self._open) == len(arrived) == 1
+            is_alone = len(self._open) == len(arrived) == 1 and not self._may_wait(arrived[0])
             if not (is_alone and self._direct.begin(arrived[0], time.monotonic())):
                 self._send(self._coalesced(self._window.admit(arrived)))
 
@@ -193,7 +201,8 @@ class Router:
 
     def _send_second_requests(self, now: float) -> None:
         """Send the oldest operations to a second node, if they have waited unusually long."""
-        for operation in list(islice((op for op in self._open.values() if op.may_race), BURST)):
+        racing = (op for op in self._open.values() if op.may_race and not self._may_wait(op))
+        for operation in list(islice(racing, BURST)):
             [asked_at] = operation.asked.values()
             owners = candidates_for(operation, self._ring_refresh, forwards=False)
             nodes = self._second.quick(owners, now)
@@ -219,7 +228,7 @@ class Router:
             for id in list(self._open):
                 self._settle(id, kind(str(refused)))
         for operation in [op for op in self._open.values() if op.deadline <= now]:
-            if operation in self._window.waiting:
+            if self._window.holds(operation):
                 operation.renew(self._window.progress_at)
             if operation.deadline <= now:
                 self._settle(operation.request.id, self._timeout_outcome(operation))
@@ -277,7 +286,7 @@ class Router:
         if carrier.refusal and not carrier.asked:
             return carrier.refusal
         what = f"{operation.name} of {operation.key!r}"
-        if operation in self._window.waiting and self._window.progress_at > operation.began_at:
+        if self._window.holds(operation) and self._window.progress_at > operation.began_at:
             return Overloaded(
                 f"{what} was not sent within {operation.timeout_s:g} s: earlier puts of this "
                 "client are still in progress; use fewer callers, or a longer timeout"
@@ -288,6 +297,11 @@ class Router:
                     f"{what} was not sent within {operation.timeout_s:g} s: the queue for the node "
                     f"at {link.address} is too long; use fewer callers"
                 )
+        if operation.is_moving and operation.is_strict and self._may_wait(operation):
+            return Unreachable(
+                f"{what} had not ended after {operation.timeout_s:g} s, while bulk work yields to "
+                "an application (see `dynamo stats`); give it a longer timeout, or none"
+            )
         if operation.is_moving and operation.is_strict:
             return Unreachable(
                 f"{what} was still on its way after {operation.timeout_s:g} s, because a link is "
@@ -311,7 +325,7 @@ class Router:
         elif len(operation.asked) < 2:  # in a race both replies tell what was written
             operation.request = repeated(operation.request)
         request = self._with_timeout(operation)
-        return Envelope(envelope.sender, envelope.receiver, request, operation.may_return)
+        return operation.envelope(envelope.sender, envelope.receiver, request)
 
     def _with_timeout(self, operation: Operation) -> ClientRequest:
         """The request with a timeout that ends slightly before the caller's."""
@@ -348,7 +362,8 @@ class Router:
         if len(operation.asked) > 1 and isinstance(answer, PutReply) and answer.overtakers:
             operation.leave_race(node, answer)  # no later time while the other node may write it
             return []
-        self._second.answered(node, operation.asked, now)
+        if not self._may_wait(operation):  # its time says nothing about the node
+            self._second.answered(node, operation.asked, now)
         operation.asked.clear()
         if isinstance(answer, PutReply) and self._goes_on(operation, answer):
             return [operation]

@@ -35,7 +35,7 @@ from dynamo.disk.contract import Disk
 from dynamo.disk.unreadable import Unreadable
 from dynamo.errors import DynamoError, NodeFailed, Overloaded, ReadOnly, Unreachable
 from dynamo.keyfiles import Role
-from dynamo.net import wire
+from dynamo.net import traffic, wire
 from dynamo.net.server.folder_guard import FolderGuard, concerns
 from dynamo.net.server.inbox import Inbox
 from dynamo.net.server.metrics import Metrics
@@ -156,7 +156,8 @@ class NodeLoop:
     ) -> Message:
         """The node's reply to one request. Raises `DynamoError` if it fails, or has none in
         time."""
-        replies = self._replies("plain-", [make(1)], timeout_s, caller)
+        is_application = traffic.of_key(key) is traffic.Traffic.APPLICATION
+        replies = self._replies("plain-", [make(1)], timeout_s, caller, is_application)
         if not replies:
             raise Unreachable(f"{operation} of {key!r} had no answer after {timeout_s} s")
         reply = replies[0]
@@ -184,11 +185,19 @@ class NodeLoop:
         return found
 
     def _replies(
-        self, sender: str, requests: Sequence[Message], timeout_s: float, caller: Caller
+        self,
+        sender: str,
+        requests: Sequence[Message],
+        timeout_s: float,
+        caller: Caller,
+        is_application: bool = False,
     ) -> list[Message]:
         """The replies that are there when all are, when they fill a frame, or at the timeout."""
         address = f"{sender}{next(self._plain_calls)}"
-        envelopes = [Envelope(address, self.node.name, request) for request in requests]
+        envelopes = [
+            Envelope(address, self.node.name, one, is_application=is_application)
+            for one in requests
+        ]
         session = self._submit(address, envelopes, caller)
         replies = session.collect(timeout_s + 1.0)
         self._sessions.pop(address, None)
@@ -216,7 +225,9 @@ class NodeLoop:
         self._inbox.wait(self._until_wake())
         if time.monotonic() >= self._poll_at:
             self._poll_disk()
-        step = self.node.step(self._next_envelopes(), time.monotonic(), time.time())
+        began = time.monotonic()
+        step = self.node.step(self._next_envelopes(), began, time.time())
+        self.node.admission.on_step(time.monotonic() - began, began)
         self._send(step.before_commit)
         if self._committed(self._watch.with_probe(step, time.monotonic())):
             self._send(step.after_commit)
@@ -412,6 +423,7 @@ class NodeLoop:
                 self.metrics,
                 of_client=not address.startswith(OWN) and address not in self.node.view.members,
                 budget=self._answers,
+                on_answered=self._on_answered,
             )
         me = self.node.name
         requests = [
@@ -421,7 +433,7 @@ class NodeLoop:
             for envelope in envelopes
             if isinstance(envelope.message, Request) and not session.has(envelope)
         ]
-        session.expect(requests)
+        session.expect(requests, bulk_waits=self.node.admission.latency_s > 0)
         if self._watch.is_overdue(time.monotonic()):
             requests = [request for request in requests if not self._turn_away(request)]
         if caller.role is Role.USER and (
@@ -432,6 +444,10 @@ class NodeLoop:
             requests = [one for one in requests if id(one) not in self._unchecked]
         self._admit(session, requests)
         return session
+
+    def _on_answered(self, request: Envelope, reply: Message, arrived_at: float) -> None:
+        now = time.monotonic()
+        self.node.on_answered(request, reply, now - arrived_at, now)
 
     def _check(self, session: Session, puts: list[Envelope], user: str) -> None:
         """Admit the puts that the guard permits. It may have to read, so the exchange goes on, and

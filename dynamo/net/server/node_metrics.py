@@ -62,6 +62,28 @@ METRICS = (
         lambda s: s["queues"]["to_members"],
         "member",
     ),
+    # Admission control
+    _gauge(
+        "dynamo_application_p99_seconds",
+        "The latency of the application that bulk work yields to; 0 if there is none.",
+        lambda s: s["bulk_work"]["application_p99_ms"] / 1000,
+    ),
+    _gauge(
+        "dynamo_bulk_yielding",
+        "1 while that application is late, so that all bulk work on this node yields.",
+        lambda s: s["bulk_work"]["yields"],
+    ),
+    _gauge(
+        "dynamo_bulk_requests_waiting",
+        "Bulk requests of clients that wait for their turn.",
+        lambda s: s["bulk_work"]["waiting"],
+    ),
+    Metric(
+        "counter",
+        "dynamo_bulk_rest_seconds_total",
+        "The sum of the rests that bulk requests, repairs and sweeps have taken for applications.",
+        lambda s: s["bulk_work"]["rested_s"],
+    ),
     # The disk
     Metric(
         "histogram",

@@ -285,6 +285,7 @@ def _node_of(config: ClusterConfig, name: str, disk: LocalDisk, read_only: str) 
             *layout.quorums(config),
             timeout_s=config.timeout_s,
             reap_after_s=config.reap_after_s,
+            latency_target_s=config.latency_target_ms / 1000,
             reserved_keys=frozenset({people.KEY, folders.RULES, folders.SIZES}),
             summarize=summarize,
         ),

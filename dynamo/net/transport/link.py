@@ -38,6 +38,9 @@ from dynamo.protocol.messages import Envelope, Pong, Progress
 
 HOLD_S = 0.05
 """How long a node holds an exchange open for replies that are not ready."""
+POLL_S = 0.01
+"""Least time from an exchange without replies to one without requests. A node does not always hold
+them for bulk work: see `dynamo.net.server.session`."""
 FRAME_S = 1.0
 """The requests of one exchange should take at most this long: all others wait meanwhile."""
 SMALLEST_FRAME_BYTES = 1 << 20
@@ -212,8 +215,11 @@ class Link:
             batch = [] if full else self._take(self._frame_bytes())
             if not batch and not self._open:
                 continue  # the callers of all queued requests have stopped waiting
+            poll_at = time.monotonic() + POLL_S
             if answer := self._try(batch):
                 self._receive(answer)
+                if self._open and not answer.envelopes:
+                    self._queue.wait(max(poll_at - time.monotonic(), 0.0))
 
     def _frame_bytes(self) -> int:
         carried = self._connection.pace.bytes_in(FRAME_S) if self._connection else math.inf

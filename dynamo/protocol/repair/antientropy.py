@@ -40,7 +40,14 @@ class AntiEntropy(Requester):
         self._scrub = scrub
         self._bootstrap = bootstrap
         self.local = LocalSide(
-            node.view.me, replica, trees, bootstrap, node.settings, self._next_id, scrub.request
+            node.view.me,
+            replica,
+            trees,
+            bootstrap,
+            node.settings,
+            self._next_id,
+            scrub.request,
+            node.admission,
         )
         self._exchange: Exchange | None = None
         self._ring_state: object = None

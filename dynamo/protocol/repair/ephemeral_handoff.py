@@ -45,7 +45,7 @@ class EphemeralHandoff(Requester):
 
     def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         if self._sent.pop(envelope.message.id, None) and not self._sent:
-            self._work_at = now + PAUSE_S
+            self._work_at = now + self._admission.pause_s(PAUSE_S)
         return []
 
     def tick(self, now: float) -> Iterable[Envelope]:

@@ -25,6 +25,7 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import NamedTuple
 
+from dynamo.protocol.admission.controller import SWEEP_REST
 from dynamo.protocol.messages import (
     Completeness,
     Envelope,
@@ -159,6 +160,8 @@ class Exchange:
         """The unanswered request about trees; `_repairs` has its own requests."""
         self._repairs = Repairs(local, peer)
         self._pause_until = now
+        self._rests_until = now
+        """While an application is late, each reply is followed by a rest without new requests."""
         self._roots_at = now
         """When to request roots next: the nodes may have to hash their trees first."""
         self._push_only = push_only
@@ -180,6 +183,8 @@ class Exchange:
         return is_current or self._repairs.expects(id)
 
     def on_reply(self, envelope: Envelope, now: float) -> None:
+        rest_s = self._local.admission.rest_s(now - max(self._sent_at, self._heard_at))
+        self._rests_until = max(self._rests_until, now) + rest_s
         self._heard_at = now
         message = envelope.message
         if self._repairs.expects(message.id):
@@ -222,7 +227,7 @@ class Exchange:
         elif self._interruption and not (self.ended or self._repairs.unanswered):
             self.fail(self._interruption)
         sent = [] if self.ended else self._resend(now)
-        if not self.ended and not self._interruption:
+        if not self.ended and not self._interruption and now >= self._rests_until:
             sent += self._repairs.send()
             if self._request is None and now >= self._pause_until:
                 sent += self._next_request(now)
@@ -235,7 +240,8 @@ class Exchange:
     def _deadline(self) -> float:
         """When the exchange fails unless the peer replies; infinite if no request is unanswered."""
         waits = self._request is not None or self._repairs.unanswered
-        return self._heard_at + self._local.settings.silence_s if waits else math.inf
+        since = max(self._heard_at, self._rests_until)
+        return since + self._local.settings.silence_s if waits else math.inf
 
     @property
     def _resend_at(self) -> float:
@@ -243,6 +249,8 @@ class Exchange:
         return max(self._heard_at, self._sent_at) + self._local.settings.resend_s
 
     def _next_wake(self, now: float) -> float:
+        if now < self._rests_until:
+            return self._rests_until
         pause_until = max(self._pause_until, self._roots_at if self._walk is None else now)
         if self._request is None and pause_until > now:
             return min(pause_until, self._deadline)
@@ -291,11 +299,14 @@ class Exchange:
         return [self._request]
 
     def _max_age_s(self, now: float) -> float:
-        """Maximum age of the trees. Those of a bootstrap must be newer than its start."""
+        """Maximum age of the trees. Those of a bootstrap must be newer than its start. If
+        hashing is slowed, they may be older: else one node's would expire before the other's is
+        hashed."""
         bootstrap = self._local.bootstrap
         began = [bootstrap.began_at(p, now) for p in self._uncompared if p in bootstrap.pending]
         oldest = max([self._trees_from, *began])
-        return min(self._local.settings.anti_entropy_s, now - oldest)
+        slowdown = 1 + SWEEP_REST if self._local.admission.is_late else 1
+        return min(slowdown * self._local.settings.anti_entropy_s, now - oldest)
 
     # Replies -------------------------------------------------------------------------------------
 
@@ -344,7 +355,7 @@ class Exchange:
         self._repairs.add(differing.different, fetch=not self._push_only)
         self._repairs.add(differing.missing_there, fetch=False)
         if not any(differing):
-            self._pause_until = now + PAUSE_S
+            self._pause_until = now + self._local.admission.pause_s(PAUSE_S)
 
 
 def _joined(segments: Iterable[tuple[int, dict[str, bytes]]]) -> dict[str, bytes]:

@@ -14,7 +14,7 @@ from itertools import islice
 from typing import Any
 
 from dynamo.disk import record
-from dynamo.disk.contract import HINTS, hint_key, owner_and_key_of_hint, until_corrupt
+from dynamo.disk.contract import HINTS, hint_key, owner_and_key_of_hint, until_corrupt, wrapping
 from dynamo.errors import CorruptData
 from dynamo.protocol.component import NodeContext, Requester
 from dynamo.protocol.messages import (
@@ -49,6 +49,8 @@ class HintedHandoff(Requester):
         """Unacknowledged deliveries: request id -> owner, disk key and record of the hint."""
         self._retry_at: dict[str, float] = {}
         """Owner -> when to send its next batch; immediately if it has no entry."""
+        self._sent_at: dict[str, float] = {}
+        """Owner -> when its last batch was sent."""
         self._batch_starts: dict[str, bytes] = {}
         """Owner -> the disk key of the first hint in its last batch."""
         self.handlers = {FetchHints: self._on_fetch}
@@ -100,7 +102,7 @@ class HintedHandoff(Requester):
         message = envelope.message
         delivery = self._sent.pop(message.id, None)
         if delivery is not None and isinstance(message, StoreCopiesReply):
-            self._on_delivered(*delivery)
+            self._on_delivered(*delivery, now)
         elif delivery is not None and isinstance(message, ErrorReply):
             self.refusals[delivery[0]] = message.detail or message.reason
             self._retry_at[delivery[0]] = now + self._settings.hint_retry_s
@@ -111,14 +113,14 @@ class HintedHandoff(Requester):
             self._retry_at[delivery[0]] = now + self._settings.silence_s
         return []
 
-    def _on_delivered(self, owner: str, disk_key: bytes, sent: bytes) -> None:
+    def _on_delivered(self, owner: str, disk_key: bytes, sent: bytes, now: float) -> None:
         """Delete the hint, unless it has changed since it was sent."""
         self.delivered[owner] += 1
         self.refusals.pop(owner, None)
         if self._read(disk_key) in (sent, b""):
             self.drop(disk_key)
         if all(to != owner for to, _, _ in self._sent.values()):
-            self._retry_at.pop(owner, None)
+            self._retry_at[owner] = now + self._admission.rest_s(now - self._sent_at[owner])
 
     def next_wake(self) -> float:
         reachable = (owner for owner in self.hint_counts if owner in self._members.up)
@@ -133,6 +135,7 @@ class HintedHandoff(Requester):
             elif self._retry_at.get(owner, now) <= now:
                 self._forget_deliveries(owner)
                 self._retry_at[owner] = now + self._settings.suspect_s
+                self._sent_at[owner] = now
                 sent += self._next_batch(owner)
         return sent
 
@@ -161,14 +164,12 @@ class HintedHandoff(Requester):
 
     def hints_for(self, owner: str) -> Iterator[tuple[bytes, bytes]]:
         """The disk key and the record of each hint for `owner`, for a batch. The scan begins where
-        the last batch began, and wraps around: the database steps over deleted keys one by one, so
-        a scan from the start would take longer with each delivered hint."""
+        the last batch began."""
         disk, start = self._staging.disk, hint_key(owner, "")
         middle = self._batch_starts.get(owner, start)
         hints = (
             (disk_key, stored)
-            for low, high in ((middle, start + b"\xff"), (start, middle))
-            for disk_key, stored in until_corrupt(disk.scan(low, high))
+            for disk_key, stored in wrapping(disk.scan, start, middle, start + b"\xff")
             if self._staging.get(disk_key) == stored  # False if this step has changed it
         )
         if first := next(hints, None):

@@ -26,7 +26,7 @@ from dynamo.disk.contract import (
     key_of_copy,
     owner_and_key_of_hint,
     partition_of,
-    until_corrupt,
+    wrapping,
 )
 from dynamo.errors import CorruptData
 from dynamo.protocol.component import NodeContext, Requester
@@ -75,6 +75,8 @@ class OwnershipHandoff(Requester):
         self._exchange: Exchange | None = None
         self._dropping: int | None = None
         """The unowned partition that is being dropped, because an owner has all of it."""
+        self._slice_start = b""
+        """The disk key of the first copy in the last slice that was dropped."""
         self._sent: dict[int, tuple[bytes, bytes]] = {}
         """Copies sent and not acknowledged: request id -> disk key and record."""
         self._refusals = 0
@@ -82,6 +84,7 @@ class OwnershipHandoff(Requester):
         another owner."""
         self._work_at = -math.inf
         """When to continue, or to repeat what was not acknowledged."""
+        self._sent_at = 0.0
 
     def on_copy_stored(self, key: str) -> None:
         """Compare the partition of `key` again if this node does not own it."""
@@ -100,7 +103,7 @@ class OwnershipHandoff(Requester):
             self._exchange.on_reply(envelope, now)
             return self._advance(self._exchange, now)
         if isinstance(envelope.message, StoreCopiesReply) and id in self._sent:
-            self._on_stored(id)
+            self._on_stored(id, now)
         return []
 
     def on_lost(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
@@ -156,6 +159,9 @@ class OwnershipHandoff(Requester):
         is_blocked = self.unowned and self._exchange is None and self._dropping is None
         must_wait = sent or (is_blocked and not was_dropping)
         self._work_at = now + (self._settings.suspect_s if must_wait else PAUSE_S)
+        if was_dropping:
+            self._work_at += self._admission.rest_s(PAUSE_S)
+        self._sent_at = now
         return sent
 
     def status(self) -> dict[str, Any]:
@@ -250,7 +256,8 @@ class OwnershipHandoff(Requester):
         sent: list[Envelope] = []
         empty = True
         for disk_key, outline in islice(self._copies(partition), DROP_BATCH):
-            empty = False
+            if empty:
+                self._slice_start, empty = disk_key, False
             if self._staging.changes(disk_key):  # the next slice has it as it is now
                 continue
             siblings = record.siblings_in(outline)
@@ -277,8 +284,10 @@ class OwnershipHandoff(Requester):
         self.dropped += 1
 
     def _copies(self, partition: int) -> Iterator[tuple[bytes, bytes]]:
-        """The disk keys and outlines of a partition, up to the first corrupt data."""
-        return until_corrupt(self._staging.disk.outlines(*copy_range(partition, "", "")))
+        """The disk keys and outlines of a partition, from where its last slice began."""
+        start, stop = copy_range(partition, "", "")
+        middle = self._slice_start if start <= self._slice_start < stop else start
+        return wrapping(self._staging.disk.outlines, start, middle, stop)
 
     # Undeliverable hints -------------------------------------------------------------------------
 
@@ -330,7 +339,7 @@ class OwnershipHandoff(Requester):
             sent.append(Envelope(me, place.node, copies))
         return sent
 
-    def _on_stored(self, id: int) -> None:
+    def _on_stored(self, id: int, now: float) -> None:
         """Drop a copy or hint when all nodes that it was sent to have stored it."""
         disk_key, stored = self._sent.pop(id)
         if any(other == disk_key for other, _ in self._sent.values()):
@@ -342,7 +351,7 @@ class OwnershipHandoff(Requester):
         else:
             self._drop_copy(disk_key)
         if not self._sent:
-            self._work_at = -math.inf
+            self._work_at = now + self._admission.rest_s(now - self._sent_at)
 
     # Leaving -------------------------------------------------------------------------------------
 

@@ -127,7 +127,7 @@ class Reaper(Requester):
         if now < self.idle_until:
             return []
         self._checks = {id: check for id, check in self._checks.items() if check.until > now}
-        self.idle_until = now + PAUSE_S
+        self.idle_until = now + self._admission.pause_s(PAUSE_S)
         if self._checks:
             return []
         if self._position is None:

@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from dynamo.disk import record
+from dynamo.protocol.admission.controller import Controller
 from dynamo.protocol.messages import (
     Envelope,
     ErrorReason,
@@ -49,6 +50,7 @@ class LocalSide(NamedTuple):
     next_id: Callable[[], int]
     request_scrub: Callable[[int], None]
     """Called with a partition in which an index entry was wrong."""
+    admission: Controller
 
 
 class _Batch(NamedTuple):

@@ -65,6 +65,7 @@ class Scrub:
         self._partitions = node.view.partitions
         self._interval_s = node.settings.scrub_interval_s or math.inf
         self._wall = node.wall
+        self._admission = node.admission
         self.when_damaged: list[Callable[[str], None]] = []
         """Called with the key of each copy that fails its checksum."""
         self.must_wait: Callable[[], bool] = lambda: False
@@ -119,7 +120,8 @@ class Scrub:
         else:
             self._pass = self._read_slice(self._pass)
             is_requested = self._pass.requested if self._pass else bool(self._requested)
-            self.idle_until = now + (REQUESTED_PAUSE_S if is_requested else PAUSE_S)
+            pause_s = REQUESTED_PAUSE_S if is_requested else PAUSE_S
+            self.idle_until = now + self._admission.pause_s(pause_s)
         return []
 
     def _next_pass(self) -> _Pass | None:

@@ -30,6 +30,8 @@ from dynamo.values import versions
 SCAN_COST = 32
 """A scan counts as so many records of a slice. Even an empty one takes time: until the next
 compaction, the engine steps over all that an earlier sweep has dropped."""
+SLICE_S = 0.005
+"""About how long a slice takes, with its commit."""
 
 Ranges = deque[tuple[bytes, bytes]]
 """Start and stop of the scans that are left, in order."""
@@ -50,6 +52,7 @@ class Drops:
         self._staging = node.staging
         self._slice_records = node.settings.expiry_batch
         self._hints = hints
+        self._admission = node.admission
         self._sweeps: deque[_Sweep] = deque()
         self.idle_until = math.inf
         self.handlers: Handlers = {DropEphemeral: self._on_drop}
@@ -78,6 +81,7 @@ class Drops:
             return []
         sweep = self._sweeps.popleft()
         self._sweep_slice(sweep)
+        self.idle_until = now + self._admission.rest_s(SLICE_S)
         id = sweep.request.message.id
         if sweep.ranges:
             self._sweeps.append(sweep)

@@ -13,6 +13,7 @@ from dynamo.disk import record
 from dynamo.disk.contract import EXPIRIES, expiry_key, until_corrupt, when_and_copy_of_expiry
 from dynamo.disk.write_batch import WriteBatch
 from dynamo.errors import CorruptData
+from dynamo.protocol.admission.controller import Controller
 from dynamo.protocol.messages import Envelope
 from dynamo.protocol.settings import Settings
 from dynamo.values import versions
@@ -24,13 +25,20 @@ PAUSE_S = 0.05
 class Expiry:
     """The expiry index of one node, and the sweep over it. `wall` returns this machine's clock."""
 
-    def __init__(self, staging: WriteBatch, settings: Settings, wall: Callable[[], float]) -> None:
+    def __init__(
+        self,
+        staging: WriteBatch,
+        settings: Settings,
+        wall: Callable[[], float],
+        admission: Controller,
+    ) -> None:
+        self._admission = admission
         self._staging = staging
         self._settings = settings
         self._wall = wall
         self.dropped = 0
         """Number of ephemeral copies dropped since the start."""
-        self._first = next((when for when, _, _ in self._notes()), math.inf)
+        self._first = next((when for when, _, _ in self._notes(EXPIRIES[0])), math.inf)
         """When the first copy expires; it is dropped `clock_slack_s` later."""
         self._just_noted = math.inf
         """The same for entries staged in this step, which a scan of the disk doesn't find yet."""
@@ -50,6 +58,7 @@ class Expiry:
         """Drop one slice of the expired copies."""
         if self._wake_at <= now and self._wait_s <= 0:
             self._first = min(self._sweep(), self._just_noted)
+            now += self._admission.rest_s(PAUSE_S)
         self._just_noted = math.inf
         self._wake_at = self._next_wake(now)
         if self._first == math.inf:
@@ -71,17 +80,19 @@ class Expiry:
     def _sweep(self) -> float:
         """Drop one slice. Returns the time of the first entry left; infinite if there is none."""
         due_by = self._wall() - self._settings.clock_slack_s
-        for number, (when, note, copy) in enumerate(self._notes()):
+        # A scan from the start of the index would step over all that earlier slices have deleted.
+        notes = self._notes(expiry_key(max(self._first, 0.0), 0, ""))
+        for number, (when, note, copy) in enumerate(notes):
             if when > due_by or number == self._settings.expiry_batch:
                 return when
             self._staging.delete(note)
             self._drop_if_due(copy, due_by)
         return math.inf
 
-    def _notes(self) -> Iterator[tuple[float, bytes, bytes]]:
+    def _notes(self, start: bytes) -> Iterator[tuple[float, bytes, bytes]]:
         """Expiry time, disk key of the entry and disk key of the copy, in order of time. Entries
         that can't be read stay on the disk."""
-        for note, _ in until_corrupt(self._staging.disk.scan(*EXPIRIES)):
+        for note, _ in until_corrupt(self._staging.disk.scan(start, EXPIRIES[1])):
             when, copy = when_and_copy_of_expiry(note)
             yield when, note, copy
 

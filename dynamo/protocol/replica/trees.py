@@ -23,6 +23,7 @@ import msgspec
 from dynamo.disk.contract import index_key, index_range, segment_and_key_of_index, until_corrupt
 from dynamo.disk.write_batch import WriteBatch
 from dynamo.errors import CorruptData
+from dynamo.protocol.admission.controller import Controller
 from dynamo.protocol.messages import Envelope
 from dynamo.values import versions
 from dynamo.values.hashtree import SEGMENTS, HashTree, hash_of, segment_of
@@ -58,7 +59,8 @@ def digest_of(siblings: Siblings) -> bytes:
 class Trees:
     """The index on a node's disk, and the trees of the partitions that were compared."""
 
-    def __init__(self, staging: WriteBatch) -> None:
+    def __init__(self, staging: WriteBatch, admission: Controller) -> None:
+        self._admission = admission
         self._staging = staging
         self._partitions: dict[int, _Partition] = {}
         self._written: set[tuple[int, int]] = set()
@@ -174,7 +176,7 @@ class Trees:
     def tick(self, now: float) -> Iterable[Envelope]:
         """Hash one slice of the requested partitions."""
         if self._wanted and now >= self._work_at:
-            self._work_at = now + PAUSE_S
+            self._work_at = now + self._admission.pause_s(PAUSE_S)
             left = SLICE
             for partition in list(self._wanted):
                 left = self._hash(partition, left, now)

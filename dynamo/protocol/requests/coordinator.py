@@ -280,8 +280,9 @@ class Coordinator(Requester):
         ring, settings = self._view.ring, self._settings
         numbers = (ring.n, ring.quorum(settings.r), ring.quorum(settings.w), settings.timeout_s)
         id, addresses, me = envelope.message.id, self._view.addresses, self._view.me
+        flags = {"can_drop": True, "has_application": self._admission.latency_s > 0}
         done = GetRingReply(
-            id, ring.owners, ring.epoch, addresses, *numbers, ring.lists, me, can_drop=True
+            id, ring.owners, ring.epoch, addresses, *numbers, ring.lists, me, **flags
         )
         return envelope.reply(done)
 

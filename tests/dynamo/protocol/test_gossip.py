@@ -10,6 +10,7 @@ from itertools import count
 
 from dynamo.disk.contract import MemoryDisk
 from dynamo.disk.write_batch import WriteBatch
+from dynamo.protocol.admission.controller import Controller
 from dynamo.protocol.cluster.failure_detector import FailureDetector
 from dynamo.protocol.cluster.gossip import FANOUT, REPLY_PERIODS, RUMOUR_S, Gossiper, load
 from dynamo.protocol.cluster.view import View
@@ -67,7 +68,14 @@ class Gossiping:
         """Of each step that wrote anything: whether it asked for an fsync."""
         self.gossip = Gossiper(
             NodeContext(
-                self.view, self._staging, settings, self.members, 7, lambda: 0.0, iter([ids])
+                self.view,
+                self._staging,
+                settings,
+                self.members,
+                7,
+                lambda: 0.0,
+                iter([ids]),
+                Controller(),
             ),
             "host-of-n1",
             begin_fill=self.fills.extend,

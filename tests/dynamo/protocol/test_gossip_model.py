@@ -15,6 +15,7 @@ import pytest
 
 from dynamo.disk.contract import MemoryDisk
 from dynamo.disk.write_batch import WriteBatch
+from dynamo.protocol.admission.controller import Controller
 from dynamo.protocol.cluster.failure_detector import FailureDetector
 from dynamo.protocol.cluster.gossip import Gossiper, load
 from dynamo.protocol.cluster.view import View
@@ -65,7 +66,9 @@ class Node:
         members = FailureDetector(self.name, self.view.members, SETTINGS, ids)
         self.catching_up: set[int] = set()
         self.gossip = Gossiper(
-            NodeContext(self.view, staging, SETTINGS, members, life, lambda: 0.0, iter([ids])),
+            NodeContext(
+                self.view, staging, SETTINGS, members, life, lambda: 0.0, iter([ids]), Controller()
+            ),
             f"{self.name}:1",
             begin_fill=self.filling.update,
             begin_rebuild=self.filling.update,

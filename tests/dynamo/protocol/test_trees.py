@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from dynamo.disk.contract import MemoryDisk
 from dynamo.disk.write_batch import WriteBatch
+from dynamo.protocol.admission.controller import Controller
 from dynamo.protocol.messages import Item, Put
 from dynamo.protocol.replica.trees import PAUSE_S, TOO_MANY, Trees, digest_of
 from dynamo.values.hashtree import HashTree, segment_of
@@ -23,7 +24,7 @@ class Index:
     def __init__(self, disk: MemoryDisk | None = None) -> None:
         self.disk = disk or MemoryDisk()
         self.staging = WriteBatch(self.disk)
-        self.trees = Trees(self.staging)
+        self.trees = Trees(self.staging, Controller())
         self.now = 0.0
 
     def step(self) -> None:

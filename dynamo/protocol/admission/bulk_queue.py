@@ -1,0 +1,171 @@
+"""Bulk requests of clients that wait for the controller, before they are coordinated.
+
+Clients take turns, so a small download does not wait for all that eight loaders have sent. A
+waiting request gets a `Progress` now and then, so that its client neither gives it up nor asks
+another node. After its `may_wait_s` it begins in any case.
+"""
+
+import math
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+
+from dynamo.protocol.admission.controller import Controller
+from dynamo.protocol.admission.costs import BulkRequest, Costs, size_bytes
+from dynamo.protocol.messages import (
+    Envelope,
+    ErrorReason,
+    Get,
+    GetReply,
+    Handlers,
+    ListKeys,
+    Message,
+    Progress,
+)
+from dynamo.protocol.settings import Settings
+
+CHECK_S = 0.1
+"""How often all waiting requests are looked at."""
+REPORTS = 8
+"""A waiting request gets so many `Progress` within its timeout."""
+STEP_BYTES = 8 << 20
+"""The cost that one step admits, approximately."""
+KEY_BYTES = 256
+"""Estimated memory of a waiting key without its value."""
+
+
+@dataclass(eq=False)
+class _Waiting:
+    envelope: Envelope
+    request: BulkRequest
+    arrived_at: float
+    held_bytes: int
+    reported_at: float = -math.inf
+
+
+class BulkQueue:
+    """The waiting requests of one node. `coordinate` are the handlers that begin them."""
+
+    def __init__(self, controller: Controller, settings: Settings, coordinate: Handlers) -> None:
+        self._controller = controller
+        self._settings = settings
+        self._coordinate = coordinate
+        self._costs = Costs()
+        self._lines: dict[str, deque[_Waiting]] = {}
+        """By client, in the order of their turns. None is empty."""
+        self.waiting = 0
+        self._held_bytes = 0
+        self._check_at = -math.inf
+        self.idle_until = math.inf
+
+    def takes(self, envelope: Envelope) -> bool:
+        """True for bulk work beside an application, unless it has no time to wait."""
+        may_wait = envelope.may_wait_s > CHECK_S and self._controller.latency_s > 0
+        return may_wait and isinstance(envelope.message, BulkRequest)
+
+    def add(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
+        """Queue a request, which `tick` may still begin in this step; or decline it."""
+        request: BulkRequest = envelope.message  # type: ignore[assignment]
+        limits = self._settings
+        if self.waiting >= limits.pending_limit or self._held_bytes >= limits.pending_bytes:
+            detail = f"{self.waiting:,} bulk requests wait on {envelope.receiver}; send less"
+            return [envelope.decline(ErrorReason.OVERLOADED, detail)]
+        if not self._lines:
+            self._controller.resume(now)
+        keys = 1 if isinstance(request, ListKeys) else len(request.keys)
+        waiting = _Waiting(envelope, request, now, keys * KEY_BYTES + size_bytes(request))
+        self._lines.setdefault(envelope.sender, deque()).append(waiting)
+        self._count(waiting, +1)
+        self.idle_until = -math.inf
+        return []
+
+    def on_answered(self, request: Envelope, reply: Message, now: float) -> None:
+        if isinstance(request.message, Get) and isinstance(reply, GetReply):
+            self._costs.learn(request.message, reply)
+        self._controller.end((request.sender, reply.id), now)
+        if self._lines:
+            self.idle_until = min(self.idle_until, self._controller.retry_at)
+
+    def take_returnable(self) -> list[Envelope]:
+        """Remove the requests that `may_return`."""
+        return [one.envelope for one in self._take(lambda one: one.envelope.may_return)]
+
+    def status(self) -> dict[str, Any]:
+        controller = self._controller
+        return {
+            "target_ms": 1000 * controller.target_s,
+            "application_p99_ms": round(1000 * controller.latency_s, 3),
+            "yields": controller.is_late,
+            "waiting": self.waiting,
+            "rested_s": controller.rested_s,
+        }
+
+    def next_wake(self) -> float:
+        return self.idle_until
+
+    def tick(self, now: float) -> Iterable[Envelope]:
+        """Begin the requests whose turn has come, and report on the others."""
+        sent = list(self._begin_admitted(now))
+        if now >= self._check_at:
+            self._check_at = now + CHECK_S
+            for one in self._take(lambda one: self._deadline(one) <= self._check_at):
+                sent += self._begin(one, one.request, now)
+            sent += self._report(now)
+        self.idle_until = min(self.idle_until, self._check_at) if self._lines else math.inf
+        return sent
+
+    def _begin_admitted(self, now: float) -> Iterator[Envelope]:
+        controller, left_bytes = self._controller, STEP_BYTES
+        while self._lines and left_bytes > 0:
+            client, line = next(iter(self._lines.items()))
+            request, cost_bytes = self._costs.fit(line[0].request, controller.window_bytes)
+            if controller.latency_s and not controller.admit((client, request.id), cost_bytes, now):
+                self.idle_until = controller.retry_at
+                return
+            left_bytes -= cost_bytes
+            admitted = self._lines.pop(client).popleft()
+            if line:
+                self._lines[client] = line
+            self._count(admitted, -1)
+            yield from self._begin(admitted, request, now)
+
+    def _begin(self, one: _Waiting, request: BulkRequest, now: float) -> Iterator[Envelope]:
+        if waited_s := now - one.arrived_at:
+            yield one.envelope.reply(Progress(request.id))
+        if one.envelope.may_wait_s < request.timeout_s:  # the caller's own, which nothing renews
+            if waited_s >= request.timeout_s:
+                detail = f"it waited on {one.envelope.receiver} for {waited_s:.1f} s"
+                yield one.envelope.decline(ErrorReason.OVERLOADED, detail)
+                return
+            request = msgspec.structs.replace(request, timeout_s=request.timeout_s - waited_s)
+        envelope = msgspec.structs.replace(one.envelope, message=request)
+        yield from self._coordinate[type(request)](envelope, now)
+
+    def _deadline(self, one: _Waiting) -> float:
+        """The reaper counts on no write being under way for `reap_after_s`."""
+        longest_s = self._settings.reap_after_s / 2 or math.inf
+        return one.arrived_at + min(longest_s, one.envelope.may_wait_s)
+
+    def _report(self, now: float) -> Iterator[Envelope]:
+        for line in self._lines.values():
+            for one in line:
+                if now >= one.reported_at + one.request.timeout_s / REPORTS:
+                    one.reported_at = now
+                    yield one.envelope.reply(Progress(one.request.id))
+
+    def _take(self, is_taken: Callable[[_Waiting], bool]) -> list[_Waiting]:
+        taken = [one for line in self._lines.values() for one in line if is_taken(one)]
+        for one in taken:
+            line = self._lines[one.envelope.sender]
+            line.remove(one)
+            self._count(one, -1)
+            if not line:
+                del self._lines[one.envelope.sender]
+        return taken
+
+    def _count(self, one: _Waiting, sign: int) -> None:
+        self.waiting += sign
+        self._held_bytes += sign * one.held_bytes

@@ -1,0 +1,54 @@
+"""What a bulk request costs the nodes, as the size of a value that would take them as long."""
+
+import msgspec
+
+from dynamo.protocol.admission.controller import SMALLEST_WINDOW_BYTES
+from dynamo.protocol.messages import Get, GetReply, ListKeys, Message, Put, RoundReply
+from dynamo.values.versions import values_bytes
+
+BulkRequest = Put | Get | ListKeys
+
+WRITTEN_KEY_BYTES = 8 << 10
+READ_KEY_BYTES = 2 << 10
+"""The cost of a key without its value."""
+REQUEST_BYTES = 32 << 10
+"""That of a request without its keys."""
+
+
+def size_bytes(message: Message) -> int:
+    """The size of the values in a client's request, or in the reply to it."""
+    if isinstance(message, Put):
+        return sum([len(item.value or b"") for item in message.items])
+    if isinstance(message, GetReply):
+        return sum(map(values_bytes, message.siblings))
+    return values_bytes(message.copy) if isinstance(message, RoundReply) else 0
+
+
+class Costs:
+    """The size of a get is known only afterwards, so earlier replies stand for it."""
+
+    def __init__(self) -> None:
+        self._value_bytes: dict[bytes, int] = {}
+
+    def learn(self, get: Get, reply: GetReply) -> None:
+        """An estimate rises at once, and falls by halves."""
+        mean_bytes = size_bytes(reply) // max(len(reply.siblings), 1)
+        self._value_bytes[_kind(get)] = max(mean_bytes, self._value_bytes.get(_kind(get), 0) // 2)
+
+    def fit(self, request: BulkRequest, window_bytes: float) -> tuple[BulkRequest, int]:
+        """The request to begin, and its cost. A get is cut to the window: its client asks again
+        for the keys that the reply lacks."""
+        if isinstance(request, Put):
+            cost_bytes = len(request.items) * WRITTEN_KEY_BYTES + size_bytes(request)
+        elif isinstance(request, Get):
+            each = READ_KEY_BYTES + self._value_bytes.get(_kind(request), SMALLEST_WINDOW_BYTES)
+            keys = request.keys[: max(int(window_bytes // each), 1)]
+            request, cost_bytes = msgspec.structs.replace(request, keys=keys), len(keys) * each
+        else:
+            cost_bytes = SMALLEST_WINDOW_BYTES
+        return request, REQUEST_BYTES + cost_bytes
+
+
+def _kind(get: Get) -> bytes:
+    """The first byte of a key tells chunks, pieces and manifests apart."""
+    return get.key.encode()[:1] if get.keys else b""

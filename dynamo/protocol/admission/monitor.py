@@ -1,0 +1,98 @@
+"""The latency of an application, as far as one node knows it.
+
+Only a coordinator can time a request, but the bulk work that delays the request may come from any
+node that shares a replica with it. So the figure travels two hops, in `Envelope.latency_s`:
+
+    coordinator  ── in requests ──▶  its replicas  ── in replies ──▶  all who send them work
+
+It goes no further, so it can't circle after the application has stopped.
+"""
+
+import math
+from collections import deque
+
+import msgspec
+
+from dynamo.protocol.admission.costs import size_bytes
+from dynamo.protocol.messages import Envelope, KeyRequest, Message, Request
+
+SAMPLES = 100
+"""The slowest of so many requests stands for the 99th percentile."""
+RECENT_S = 2.0
+"""Older figures count no more."""
+FEWEST_REQUESTS = 20
+"""With fewer in `RECENT_S`, a node has no application."""
+SMALL_BYTES = 64 << 10
+"""A larger value may be slow by its own size, and does not count."""
+
+
+class Monitor:
+    """Times are monotonic. A latency of 0.0 means that there is no application.
+
+    >>> monitor = Monitor()
+    >>> monitor.add(took_s=0.2, requests=1, now=5.0); monitor.latency_s(5.0)
+    0.0
+    >>> monitor.add(took_s=0.01, requests=30, now=5.5); monitor.latency_s(6.0)
+    0.2
+    >>> monitor.latency_s(9.0)
+    0.0
+    """
+
+    def __init__(self) -> None:
+        self._took_s: deque[float] = deque(maxlen=SAMPLES)
+        self._answered_at = deque([-math.inf] * FEWEST_REQUESTS, maxlen=FEWEST_REQUESTS)
+        self._of_coordinators = _Heard()
+        self._of_replicas = _Heard()
+
+    def on_answered(self, request: Message, reply: Message, took_s: float, now: float) -> None:
+        """This node has answered a request of an application, or several coalesced ones."""
+        requests = len(request.keys) if isinstance(request, KeyRequest) else 0
+        if requests and size_bytes(request) + size_bytes(reply) <= requests * SMALL_BYTES:
+            self.add(took_s, requests, now)
+
+    def add(self, took_s: float, requests: int, now: float) -> None:
+        if self._answered_at[-1] < now - RECENT_S:
+            self._took_s.clear()
+        self._took_s.extend([took_s] * requests)
+        self._answered_at.extend([now] * requests)
+
+    def hear(self, envelope: Envelope, now: float) -> None:
+        """Take the figure of another member."""
+        is_request = isinstance(envelope.message, Request)
+        (self._of_coordinators if is_request else self._of_replicas).add(envelope.latency_s, now)
+
+    def tell(self, envelopes: list[Envelope], now: float) -> list[Envelope]:
+        """The envelopes of a step, with this node's figures."""
+        in_requests = self._own_s(now)
+        in_replies = max(in_requests, self._of_coordinators.latency_s(now))
+        if not in_replies:
+            return envelopes
+        return [
+            msgspec.structs.replace(
+                one, latency_s=in_requests if isinstance(one.message, Request) else in_replies
+            )
+            for one in envelopes
+        ]
+
+    def latency_s(self, now: float) -> float:
+        """The highest 99th percentile that bulk work of this node may add to."""
+        heard = self._of_coordinators.latency_s(now), self._of_replicas.latency_s(now)
+        return max(self._own_s(now), *heard)
+
+    def _own_s(self, now: float) -> float:
+        return max(self._took_s) if self._answered_at[0] >= now - RECENT_S else 0.0
+
+
+class _Heard:
+    """The highest figure of several members. A lower one replaces it before it expires."""
+
+    def __init__(self) -> None:
+        self._latency_s = 0.0
+        self._at = -math.inf
+
+    def add(self, latency_s: float, now: float) -> None:
+        if latency_s >= self._latency_s or self._at < now - RECENT_S / 8:
+            self._latency_s, self._at = latency_s, now
+
+    def latency_s(self, now: float) -> float:
+        return self._latency_s if self._at >= now - RECENT_S else 0.0
