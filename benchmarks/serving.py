@@ -193,6 +193,8 @@ def neighbour(
     (copy / CONFIG).write_text(text)
     os.sync()  # or the first commits would wait for the copy
     with _started(copy) as running:
+        while not _has_hashed(running.client):
+            time.sleep(0.5)
         if name == "return":
             missed = failures.miss_keys(running, options.missed)
             yield running.client, partial(failures.catch_up, running, missed)
@@ -200,6 +202,15 @@ def neighbour(
             yield running.client, partial(spin if name == "spin" else time.sleep, options.seconds)
         else:
             yield running.client, partial(run_program, copy, name, options.scale)
+
+
+def _has_hashed(client: Client) -> bool:
+    """A node that starts hashes all its keys, which is bulk work too. True once that is over."""
+    return all(
+        not isinstance(status, str)
+        and any(peer["age_s"] is not None for peer in status["anti_entropy"]["peers"].values())
+        for status in client.status().values()
+    )
 
 
 def spin(seconds: float) -> None:

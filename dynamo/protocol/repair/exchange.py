@@ -25,7 +25,6 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import NamedTuple
 
-from dynamo.protocol.admission.controller import SWEEP_REST
 from dynamo.protocol.messages import (
     Completeness,
     Envelope,
@@ -305,8 +304,7 @@ class Exchange:
         bootstrap = self._local.bootstrap
         began = [bootstrap.began_at(p, now) for p in self._uncompared if p in bootstrap.pending]
         oldest = max([self._trees_from, *began])
-        slowdown = 1 + SWEEP_REST if self._local.admission.is_late else 1
-        return min(slowdown * self._local.settings.anti_entropy_s, now - oldest)
+        return min(self._local.trees.slowdown * self._local.settings.anti_entropy_s, now - oldest)
 
     # Replies -------------------------------------------------------------------------------------
 

@@ -36,7 +36,9 @@ SLICE = 2048
 LOOK_UP = 16
 """The cost of reading one segment on its own, in entries of a `SLICE`."""
 PAUSE_S = 0.03
-"""Pause between two slices. Each takes about 3 ms, so hashing takes a tenth of the time at most."""
+"""From one slice to the next. Each takes 3 to 20 ms, depending on the processor."""
+SLOWDOWN = 4
+"""While an application is late, slices are so many times shorter: its requests wait for each."""
 TOO_MANY = SEGMENTS // 8
 """With more changed segments than this, the whole partition is hashed again."""
 
@@ -159,6 +161,11 @@ class Trees:
         """The partitions whose trees are in memory."""
         return self._partitions.keys()
 
+    @property
+    def slowdown(self) -> int:
+        """Hashing takes so many times as long as usual."""
+        return SLOWDOWN if self._admission.is_late else 1
+
     def outdate(self, partition: int) -> None:
         """Answer no more with a tree that lacks the latest writes: the partition has become
         complete, and a peer that has the same root will count on having all of it."""
@@ -176,8 +183,8 @@ class Trees:
     def tick(self, now: float) -> Iterable[Envelope]:
         """Hash one slice of the requested partitions."""
         if self._wanted and now >= self._work_at:
-            self._work_at = now + self._admission.pause_s(PAUSE_S)
-            left = SLICE
+            self._work_at = now + PAUSE_S
+            left = SLICE // self.slowdown
             for partition in list(self._wanted):
                 left = self._hash(partition, left, now)
                 if left <= 0:
