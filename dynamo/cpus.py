@@ -1,7 +1,7 @@
 """The CPUs and the memory that this process may use. A container or a batch job has only a part of
 its machine.
 
-Sources: sched_getaffinity(2), cgroups(7), and proc(5) for the format of mountinfo.
+Sources: sched_getaffinity(2), cgroups(7), proc(5) for the format of mountinfo, and srun(1).
 """
 
 import contextlib
@@ -17,6 +17,42 @@ _MEMORY_FILES = {"cgroup": "memory.limit_in_bytes", "cgroup2": "memory.max"}
 
 
 def usable_cpus() -> int:
+    """The `allowed_cpus`, or this process's part of its Slurm job if that is less."""
+    allowed = allowed_cpus()
+    return min(allowed, slurm_cpus() or allowed)
+
+
+def usable_memory_bytes(process: Path = Path("/proc/self")) -> int:
+    """The `allowed_memory_bytes`, or this process's part of its Slurm job if that is less."""
+    allowed = allowed_memory_bytes(process)
+    return min(allowed, slurm_memory_bytes() or allowed)
+
+
+def slurm_cpus() -> int:
+    """The CPUs of this Slurm task, which many sites don't enforce; 0 on a host outside the job."""
+    on_host = slurm_number("CPUS_ON_NODE")
+    return on_host and max(1, on_host // slurm_tasks_here())
+
+
+def slurm_memory_bytes() -> int:
+    """The same for memory; also 0 if Slurm names no limit."""
+    cpus = slurm_number("CPUS_ON_NODE")
+    on_host_mib = cpus and (slurm_number("MEM_PER_NODE") or cpus * slurm_number("MEM_PER_CPU"))
+    return on_host_mib // slurm_tasks_here() << 20
+
+
+def slurm_tasks_here() -> int:
+    """How many tasks of this Slurm step share this host."""
+    return os.environ.get("SLURM_GTIDS", "").count(",") + 1
+
+
+def slurm_number(name: str) -> int:
+    """The variable SLURM_`name`; 0 unless it is a number."""
+    text = os.environ.get(f"SLURM_{name}", "")
+    return int(text) if text.isdecimal() else 0
+
+
+def allowed_cpus() -> int:
     """The number of CPUs in this process's affinity mask, or its cgroup quota if that is lower."""
     allowed = os.cpu_count() or 1
     if hasattr(os, "sched_getaffinity"):  # macOS has none
@@ -24,7 +60,7 @@ def usable_cpus() -> int:
     return math.ceil(min(allowed, cgroup_quota(Path("/proc/self"))))
 
 
-def usable_memory_bytes(process: Path = Path("/proc/self")) -> int:
+def allowed_memory_bytes(process: Path = Path("/proc/self")) -> int:
     """The machine's memory, or the lowest limit of a process's cgroups if that is less."""
     sizes = [os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")]
     with contextlib.suppress(OSError):  # not Linux

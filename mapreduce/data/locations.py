@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Literal
 from urllib.parse import unquote
 
-from mapreduce.data.slices import Source
+from mapreduce.data.slices import InputSpec, Source
 from mapreduce.errors import JobError
 
 Files = Literal["store", "local"]
@@ -75,6 +75,11 @@ def source_of(kind: Files, path: str) -> Source:
     if kind == "local":
         raise JobError(f"{path!r} names keys of the store: run the job on a cluster")
     return "key"
+
+
+def source_for(kind: Files, given: InputSpec) -> Source:
+    """`source_of` for an input of a job."""
+    return "local" if given.folder else source_of(kind, given.path)
 
 
 def is_uploaded(path: str) -> bool:

@@ -38,6 +38,8 @@ class InputSpec(msgspec.Struct, frozen=True):
     is_copy: bool = False
     """True if the path was made for this run, as for a pipe: for reuse only the content counts."""
     partitions: Partitions = ()
+    folder: str = ""
+    """If set, `path` is local even on a cluster, and relative to this folder of a shared disk."""
 
 
 class Slice(msgspec.Struct, frozen=True, array_like=True):

@@ -126,7 +126,14 @@ def _rewrite(host: Host, subjob: SubjobSpec, task: RewriteTask) -> FullResult:
     from mapreduce.engine.runs import schemas  # few runs need it
 
     _refuse_outside(host.allowance, subjob, task)
-    folder = open_output(host.files, subjob.output, host.store, subjob.run, update=subjob.update)
+    folder = open_output(
+        host.files,
+        subjob.output,
+        host.store,
+        subjob.run,
+        update=subjob.update,
+        writer=subjob.writer,
+    )
     return FullResult(parts=(schemas.rewrite(subjob.spec, folder, task),))
 
 

@@ -1,6 +1,6 @@
 """Checks a job specification. All runners do this before they read or change anything."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from mapreduce.data import formats, outputs
 from mapreduce.data.inputs.split_sizes import MOST_BYTES
@@ -58,6 +58,18 @@ def check_requests(spec: JobSpec, capacities: Mapping[str, Capacity], remedy: st
             raise JobError(
                 f"each task of {step.label(index)} asks for {step.request}, but "
                 f"{what_they_have(capacities)}: ask for less, or {remedy}"
+            )
+
+
+def request_warnings(spec: JobSpec, capacities: Mapping[str, Capacity]) -> Iterator[str]:
+    """One for each step whose tasks need more than Slurm has given to some workers."""
+    for index, step in enumerate(spec.steps):
+        if small := {
+            who: one for who, one in capacities.items() if one.is_stretched_by(step.request)
+        }:
+            yield (
+                f"each task of {step.label(index)} asks for {step.request}, but from Slurm "
+                f"{what_they_have(small)}; such a task runs alone there: ask Slurm for more"
             )
 
 

@@ -102,6 +102,7 @@ class Driver:
         self._progress = progress
         self._summary: dict[str, Any] = {}
         self._output = self.run.open_output(store)
+        self._claim = contextlib.ExitStack()
         if spec.changes_output:
             turns.settle_dead(self._output)
         effects.plan_first(store, self.run)
@@ -109,16 +110,18 @@ class Driver:
         store.put(store_keys.code(spec.name), code)
 
     def __enter__(self) -> Self:
+        self._claim.enter_context(self._output.claimed())
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *error: object) -> None:
         """Delete leftovers of attempts; none may be running. If the job was interrupted during the
         commit, also retract its output, or put back the one that it was to replace."""
-        if self._has_published and self.run.replaces_output:
-            self._recover()
-        elif kind is not None and self._summary:
-            self._output.retract()
-        self._output.abandon()
+        with self._claim:
+            if self._has_published and self.run.replaces_output:
+                self._recover()
+            elif kind is not None and self._summary:
+                self._output.retract()
+            self._output.abandon()
         if self._cache_folder and self._cache_folder.is_used:
             with contextlib.suppress(OSError):
                 self._cache_folder.trim()  # other runs may have added files meanwhile

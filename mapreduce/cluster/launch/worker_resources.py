@@ -7,6 +7,7 @@ from typing import Any
 from dynamo.config import WorkerConfig
 from dynamo.errors import ConfigError
 from mapreduce.engine.processes.worker_limits import MIB, WorkerLimits
+from mapreduce.engine.scheduling.resources import Resources
 
 
 def declared(
@@ -21,8 +22,9 @@ def declared(
     Raises `ConfigError`."""
     here = [worker for worker in workers if worker.host == me.host]
     index = here.index(me)
-    cpus = _shares(machine.cpus, [worker.cpus for worker in here])[index]
-    memory = _shares(machine.memory_bytes, [_memory_bytes(worker) for worker in here])[index]
+    own = _part(me, here, machine.cpus, machine.memory_bytes)
+    beyond = machine.beyond
+    most = _part(me, here, machine.cpus + beyond.cpus, machine.memory_bytes + beyond.memory_bytes)
     gpus = _shares(len(machine.gpu_devices), [_gpus(worker) for worker in here])
     first, last = sum(gpus[:index]), sum(gpus[: index + 1])
     if gpu_restriction and gpus[index] and last > len(machine.gpu_devices):
@@ -33,10 +35,20 @@ def declared(
         )
     devices = machine.gpu_devices if gpu_restriction else tuple(map(str, range(last)))
     return {
-        "cpus": me.cpus or max(me.slots, cpus),
-        "memory_bytes": memory // MIB * MIB if _memory_bytes(me) is None else memory,
+        "cpus": own.cpus,
+        "memory_bytes": own.memory_bytes,
+        "beyond": Resources(most.cpus - own.cpus, most.memory_bytes - own.memory_bytes),
         "gpu_devices": devices[first:last],
     }
+
+
+def _part(me: WorkerConfig, here: list[WorkerConfig], cpus: int, memory_bytes: int) -> Resources:
+    """What a worker gets if those `here` have so much together."""
+    index = here.index(me)
+    cpus = _shares(cpus, [worker.cpus for worker in here])[index]
+    memory = _shares(memory_bytes, [_memory_bytes(worker) for worker in here])[index]
+    rounded = memory // MIB * MIB if _memory_bytes(me) is None else memory
+    return Resources(me.cpus or max(me.slots, cpus), rounded)
 
 
 def _memory_bytes(worker: WorkerConfig) -> int | None:

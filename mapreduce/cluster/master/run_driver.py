@@ -200,7 +200,8 @@ class RunDriver:
             case LookAtFiles(paths):
                 return leader.fingerprinter.look_at(run, paths, self._gives_up())
             case UseCache(effect):
-                return in_own_thread(effect, Resources(self._cache, leader.store, run))
+                began_ns = run.spec.caller.began_ns if run.spec.caller else None
+                return in_own_thread(effect, Resources(self._cache, leader.store, run, began_ns))
             case requests.SaveWhole(subjobs):
                 return self._call(saved_subjobs.save_whole, subjobs, leader.term)
         return self._clean_up(request)
@@ -233,8 +234,7 @@ class RunDriver:
                 if self._cache.has_written or self._run.spec.reuses:
                     leader.cache_keeper.evict_soon()
             case requests.SweepAgain():
-                current = leader.records.get(self._name)
-                self._call(runs.sweep_again, bool(current and current.run == self._run.id))
+                self._call(runs.sweep_again)
             case requests.Wait(seconds):
                 gevent.sleep(seconds)
             case _:

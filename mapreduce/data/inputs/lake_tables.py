@@ -10,12 +10,12 @@ look there and above.
 """
 
 import functools
-import os
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 import mapreduce.data.inputs.delta_log as delta_log
 import mapreduce.data.inputs.uploads as uploads
+from mapreduce.data.inputs.local_files import LocalSource
 from mapreduce.data.inputs.naming import WILDCARDS
 from mapreduce.data.inputs.sources import InputFile, InputSource
 from mapreduce.data.locations import file_name, is_url, links
@@ -121,8 +121,8 @@ class _Tables:
         return self._path_of(file).rpartition("/")[0] + "/"
 
     def _path_of(self, file: InputFile) -> str:
-        is_local = self._kind == "local"
-        return os.path.abspath(file.path) if is_local else file.path  # noqa: PTH100 - keeps links
+        source = self._source
+        return source.absolute(file.path) if isinstance(source, LocalSource) else file.path
 
     def deltas(
         self, folders: Collection[str], data: Sequence[InputFile]

@@ -14,21 +14,25 @@ from mapreduce.data.slices import Slice
 
 
 class LocalSource:
-    """Local files. An input is a file, a folder or a glob. Slices are relative to `folder`."""
+    """Local files. An input is a file, a folder or a glob. Paths are relative to `folder`."""
 
     def __init__(self, folder: str = "") -> None:
         self._folder = folder
 
     def find(self, path: str, split_bytes: int) -> Iterable[InputFile]:
-        literal, pattern = split_glob(path, os.path.lexists)
-        root = Path(literal or ("/" if path.startswith("/") else "."))
+        literal, pattern = split_glob(path, lambda one: os.path.lexists(Path(self._folder, one)))
+        named = Path(literal or ("/" if path.startswith("/") else "."))
+        root = self._folder / named
         if not pattern and root.is_file():
-            return [_input_file(root, "")]
+            return [_input_file(root, named, "")]
 
         def look_up(file: Path) -> InputFile:
-            return _input_file(file, "/".join(file.parts[len(root.parts) :]))
+            return _input_file(file, named, "/".join(file.parts[len(root.parts) :]))
 
         return between_commits(lambda: files_below(path, root, pattern, look_up))
+
+    def absolute(self, path: str) -> str:
+        return os.path.abspath(Path(self._folder, path))  # noqa: PTH100 - keeps links
 
     def prepare(self, slices: Sequence[Slice]) -> None:
         for part in slices:
@@ -73,10 +77,11 @@ class _PlannedFile(io.FileIO):
         check_version(self._part, _version(os.fstat(self.fileno())))
 
 
-def _input_file(path: Path, name: str) -> InputFile:
+def _input_file(path: Path, named: Path, name: str) -> InputFile:
+    """The file at `path`, which has this `name` below the path that the user has `named`."""
     status = path.stat()
     extents = (Extent(0, status.st_size),) if status.st_size else ()
-    return InputFile(str(path), name, _version(status), extents, real_path=real_path(path))
+    return InputFile(str(named / name), name, _version(status), extents, real_path=real_path(path))
 
 
 def _version(status: os.stat_result) -> str:

@@ -30,7 +30,7 @@ from mapreduce.data.inputs.split_sizes import (
     most_bytes,
     rank_of,
 )
-from mapreduce.data.locations import Files, file_name, source_of
+from mapreduce.data.locations import Files, file_name, source_for
 from mapreduce.data.slices import InputSpec, Slice, Source, Split
 from mapreduce.errors import InputMissing, JobError
 
@@ -90,7 +90,7 @@ def plan(
     sizes = _check_sizes(MOST_BYTES if split_bytes is None else split_bytes, least_split_bytes)
     if not inputs:
         raise JobError("a job needs an input: name a file or a folder")
-    known, sources = listed or {}, Sources(store)
+    known, sources = listed or {}, _sources(store, inputs)
     listings = (
         known[spec.path]
         if spec.path in known
@@ -148,8 +148,8 @@ def find(
 ) -> list[InputFile]:
     """List the files that an input names now, in all partitions. The options are as in `plan`."""
     uncut_bytes = 1 << 62 if task_per_file else split_bytes or SMALL_BYTES
-    source, is_parquet = source_of(kind, given.path), given.format.startswith("parquet")
-    storage = Sources(store)[source]
+    source, is_parquet = source_for(kind, given), given.format.startswith("parquet")
+    storage = Sources(store, given.folder)[source]
     files = lake_tables.find(storage, source, given.path, uncut_bytes, is_parquet=is_parquet)
     if odd := next((file.path for file in files if _SURROGATE.search(file.path)), None):
         raise JobError(
@@ -163,15 +163,20 @@ def check(kind: Files, inputs: Sequence[InputSpec], store: Store) -> None:
     """Raise the same errors as `plan` for inputs that are missing or have invalid names."""
     if not inputs:
         raise JobError("a job needs an input: name a file or a folder")
-    sources = Sources(store)
+    sources = _sources(store, inputs)
     for spec in inputs:
         formats.reading(spec.format)
-        source = source_of(kind, spec.path)
+        source = source_for(kind, spec)
         try:
             next(iter(sources[source].find(spec.path, 1)), None)
         except InputMissing:
             if lake_tables.empty_table(sources[source], source, spec.path) is None:
                 raise
+
+
+def _sources(store: Store, inputs: Sequence[InputSpec]) -> Sources:
+    """Those inputs of a job that have a folder all have the same."""
+    return Sources(store, max(given.folder for given in inputs))
 
 
 def _check_sizes(split_bytes: int, least_split_bytes: int) -> Sizes:
@@ -209,7 +214,7 @@ def _choose_files(
     seen: set[tuple[str, Source, str, int]] = set()
     names: Counter[str] = Counter()
     for index, (spec, files) in enumerate(zip(inputs, listings)):
-        source = source_of(kind, spec.path)
+        source = source_for(kind, spec)
         input_format, offset = formats.reading(spec.format), 0
         is_chosen = hive.chooser(spec.partitions, (file.path for file in files))
         for number, file in enumerate(files):

@@ -36,13 +36,20 @@ _FILE = "file://"
 
 
 def open_output(
-    kind: Files, path: str, store: Store, run: str = "", owner: str = "", *, update: str = ""
+    kind: Files,
+    path: str,
+    store: Store,
+    run: str = "",
+    owner: str = "",
+    *,
+    update: str = "",
+    writer: str = "",
 ) -> Output:
     """The output folder at `path`, which is an fsspec URL, keys:PREFIX or a plain path; `kind`
     says where plain paths are. `run` is the run that writes the output, `owner` that of its job.
-    For `update` see `Output.update`."""
+    For `update` and `writer` see `Output`."""
     output = _open(kind, path, store, run, owner)
-    output.update = update
+    output.update, output.writer = update, writer
     return output
 
 

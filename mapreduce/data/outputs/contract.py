@@ -48,6 +48,8 @@ class Output(ABC):
     update = ""
     """The run, if it updates the folder as a table (`updates`). Then other runs may write there at
     the same time."""
+    writer = ""
+    """Names the run, and no other. In a file system each has a folder for its unfinished files."""
     file_list = b""
     """If the user has named the files: the `_FILES` that a commit writes before them."""
 
@@ -55,6 +57,11 @@ class Output(ABC):
         """A block in which no other process commits here; it gives False if the place can't ensure
         that. It may be nested. In the store, the master lets one update at a time come here."""
         return contextlib.nullcontext(bool(self.update))
+
+    def claimed(self) -> contextlib.AbstractContextManager[None]:
+        """A block around the whole run. If this process dies in it, the run's unfinished files are
+        not in the way of the next one. Only local folders can tell that (`claims`)."""
+        return contextlib.nullcontext()
 
     def check_distinct(self, new: Iterable[str], old: Iterable[str] = ()) -> None:  # noqa: B027
         """Raise `JobError` if the place takes the name of a new file or folder for another one."""
@@ -222,7 +229,7 @@ class Output(ABC):
 
     @abstractmethod
     def abandon(self) -> None:
-        """Delete leftovers of attempts after a job has ended without output."""
+        """Delete leftovers of attempts after a run has ended. Those of other runs stay."""
 
     @abstractmethod
     def files(self) -> dict[str, int]:

@@ -14,7 +14,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import BinaryIO
 
+import mapreduce.data.outputs.claims as claims
 import mapreduce.data.outputs.folder_lock as folder_lock
+from mapreduce.data.locations import TEMPORARY
 from mapreduce.data.outputs.listed import folders_around, is_reserved
 from mapreduce.data.outputs.parts import Part
 from mapreduce.data.outputs.tree import MOVES_AT_ONCE, TreeOutput, partitions_around
@@ -36,8 +38,38 @@ class FolderOutput(TreeOutput):
 
     def occupied(self) -> bool:
         if self._folder.is_dir():
-            return any(self._folder.iterdir())
+            return not all(map(self._is_harmless, self.names_in("")))
         return self._folder.exists()
+
+    def _is_harmless(self, name: str) -> bool:
+        """True for a temporary folder with only the files of this run and of dead ones."""
+        inside = self.names_in(name) if name.startswith(TEMPORARY) else []
+        return bool(inside) and all(
+            claims.tag_of(one) == self.tag or claims.is_dead(self._folder / name / one)
+            for one in inside
+        )
+
+    @contextlib.contextmanager
+    def claimed(self) -> Iterator[None]:
+        try:
+            with claims.held(self._folder / self.temporary, self.tag):
+                self._remove_dead_runs()
+                yield
+        finally:
+            self.remove_if_empty(self.temporary)
+
+    def _remove_dead_runs(self) -> None:
+        with contextlib.suppress(OSError):  # a folder may go while it is listed
+            entries = sorted(self._folder.glob(f"{TEMPORARY}*/*"))  # a claim after its files
+            for entry in filter(claims.is_dead, entries):
+                self.remove_folder(f"{entry.parent.name}/{entry.name}")
+                self.remove_if_empty(entry.parent.name)
+
+    def names_in(self, folder: str) -> list[str]:
+        try:
+            return [path.name for path in (self._folder / folder).iterdir()]
+        except (FileNotFoundError, NotADirectoryError):
+            return []
 
     def entries(self) -> list[str]:
         if not self._folder.is_dir():
@@ -94,8 +126,8 @@ class FolderOutput(TreeOutput):
                 )
 
     def _confuses(self, name: str, other: str) -> bool:
-        (self._folder / self.temporary).mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=self._folder / self.temporary) as trial:
+        (self._folder / self.own_folder).mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=self._folder / self.own_folder) as trial:
             Path(trial, name).mkdir(parents=True)
             return Path(trial, other).exists()
 
@@ -131,8 +163,14 @@ class FolderOutput(TreeOutput):
 
     def remove_folder(self, name: str) -> None:
         shutil.rmtree(self._folder / name, ignore_errors=True)
-        if self._folder.is_dir() and not any(self._folder.iterdir()):
-            self._folder.rmdir()
+        with contextlib.suppress(OSError):
+            (self._folder / name).unlink()
+        self.remove_if_empty(name)
+
+    def remove_if_empty(self, folder: str) -> None:
+        for path in (self._folder / folder, self._folder):
+            with contextlib.suppress(OSError):
+                path.rmdir()
 
     def files(self) -> dict[str, int]:
         if not self._folder.is_dir():

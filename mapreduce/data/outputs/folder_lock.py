@@ -36,11 +36,12 @@ def held(folder: Path, on_wait: Callable[[str], object]) -> Iterator[bool]:
         descriptor = os.open(folder, os.O_RDONLY)
         stack.callback(os.close, descriptor)
         _try(lambda: take(descriptor))
-        yield _try(lambda: stack.enter_context(_locked_file(folder / LOCK, take)))
+        yield _try(lambda: stack.enter_context(locked_file(folder / LOCK, take)))
 
 
 @contextlib.contextmanager
-def _locked_file(path: Path, take: Callable[[int], None]) -> Iterator[None]:
+def locked_file(path: Path, take: Callable[[int], None]) -> Iterator[None]:
+    """A file that exists, and is locked by `take`, during the block. Raises `OSError`."""
     while True:
         with path.open("ab") as file:
             _try(lambda: os.fchmod(file.fileno(), 0o666))  # the table may have other writers

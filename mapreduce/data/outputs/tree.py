@@ -1,5 +1,5 @@
-"""Output to a folder in a file system. Attempts write to `_temporary`; the commit moves their files
-to the final names. Several updates of a table may run at once, so each has its `_temporary-TAG`.
+"""Output to a folder in a file system. Attempts write to their run's folder in `_temporary`; the
+commit moves their files to the final names. Each update of a table has a `_temporary-TAG` instead.
 
 A move is atomic on a local file system, but object stores copy and delete. There, and after a
 crash, only `_SUCCESS`, which is written last, shows that the output is complete.
@@ -13,12 +13,14 @@ backup deleted. So a power failure leaves one of the two outputs.
 import contextlib
 import json
 import os
+import posixpath
 import uuid
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, BinaryIO
 
+import mapreduce.data.outputs.claims as claims
 from mapreduce.data.locations import PUBLISHING, SUCCESS, TEMPORARY
 from mapreduce.data.outputs.contract import Output, as_json
 from mapreduce.data.outputs.listed import FILES, folders_around, is_valid
@@ -32,7 +34,7 @@ _COMPLETE = "_complete"
 
 
 class TreeOutput(Output):
-    """An output folder in any file system. The token of a part is its file name in `_temporary`.
+    """An output folder in any file system. The token of a part is its path in `_temporary`.
 
     Names are relative to the folder and may contain folders.
     """
@@ -61,13 +63,31 @@ class TreeOutput(Output):
 
     @abstractmethod
     def remove_folder(self, name: str) -> None:
-        """Delete a folder and its content as far as possible. If the output is empty afterwards,
-        delete it too. Raises no errors."""
+        """Delete a folder and its content, or a file, as far as possible. If the output is empty
+        afterwards, delete it too. Raises no errors."""
+
+    @abstractmethod
+    def names_in(self, folder: str) -> list[str]:
+        """The files and folders directly in a folder, which may be missing."""
+
+    def remove_if_empty(self, folder: str) -> None:
+        """As `remove_folder`, unless something is in it."""
+        if not self.names_in(folder):
+            self.remove_folder(folder)
+
+    @property
+    def tag(self) -> str:
+        """The name of this run's folder in the `temporary` one."""
+        return self.writer and tag_for(self.writer)
 
     @property
     def temporary(self) -> str:
         """The folder to which attempts write."""
         return temporary_folder(self.update)
+
+    @property
+    def own_folder(self) -> str:
+        return f"{self.temporary}/{self.tag}".rstrip("/")
 
     def written(self, part: Part) -> str:
         """Where a part is before the commit."""
@@ -79,7 +99,8 @@ class TreeOutput(Output):
         self.check_writable()
 
     def open(self, name: str, attempt: str) -> "TreePartWriter":
-        return TreePartWriter(self, name, f"{attempt}-{uuid.uuid4().hex[:8]}")
+        token = posixpath.join(self.tag, f"{attempt}-{uuid.uuid4().hex[:8]}")
+        return TreePartWriter(self, name, token)
 
     def commit(self, parts: Sequence[Part], summary: Mapping[str, Any], merged: str = "") -> None:
         with self.locked():
@@ -132,7 +153,7 @@ class TreeOutput(Output):
             self._roll_back(to_move, merged)
             raise
         self.unmark()
-        self.abandon()
+        self._clear_temporary(with_unclaimed=True)
 
     def mark(self, name: str = PUBLISHING, content: bytes = b"") -> None:
         self.check_leader()
@@ -195,8 +216,19 @@ class TreeOutput(Output):
         self.remove(self.written(part))
 
     def abandon(self) -> None:
+        self._clear_temporary(with_unclaimed=False)
+
+    def _clear_temporary(self, *, with_unclaimed: bool) -> None:
+        """Delete this run's folder, and the files outside of such folders: release 0.3.0 may have
+        begun the run. Only a commit deletes the folders of runs that may be dead or alive."""
         self.check_leader()
-        self.remove_folder(self.temporary)
+        with contextlib.suppress(Exception):  # file systems at URLs raise all kinds
+            names = self.names_in(self.temporary)
+            for name in (one for one in names if not one.endswith(claims.SUFFIX)):
+                is_own = name == self.tag or not claims.TAG.fullmatch(name)
+                if is_own or (with_unclaimed and name + claims.SUFFIX not in names):
+                    self.remove_folder(f"{self.temporary}/{name}")
+            self.remove_if_empty(self.temporary)
 
     def _content(self, name: str) -> bytes:
         return b"".join(self.read(name))
@@ -221,8 +253,8 @@ class TreeOutput(Output):
 
     def _write(self, name: str, blocks: Iterable[bytes], via: str = "") -> None:
         """Write a file that becomes visible only when it is complete. Until then it is in the
-        folder `via`, by default the temporary one."""
-        written = f"{via or self.temporary}/{uuid.uuid4().hex}"
+        folder `via`, by default the run's temporary one."""
+        written = posixpath.join(via or self.own_folder, uuid.uuid4().hex)
         with self.create(written) as file:
             for block in blocks:
                 file.write(block)

@@ -63,13 +63,13 @@ class UrlOutput(TreeOutput):
             raise JobError(f"the output {self._url!r} has a wildcard, * ? or [: name one folder")
 
     def check_writable(self) -> None:
-        trial = f"{self.temporary}/{uuid.uuid4().hex}"
+        trial = f"{self.own_folder}/{uuid.uuid4().hex}"
         with (
             remote.job_errors(self._url, "written to", "the output "),
             self.create(trial) as file,
         ):
             file.write(b"trial")
-        self.remove_folder(self.temporary)
+        self.abandon()
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[bool]:
@@ -159,6 +159,9 @@ class UrlOutput(TreeOutput):
         with contextlib.suppress(Exception):
             if "/" in self._root.strip("/") and not self._list():
                 self._fs.rmdir(self._root)
+
+    def names_in(self, folder: str) -> list[str]:
+        return [entry["name"].rstrip("/").rpartition("/")[2] for entry in self._list(folder)]
 
     def files(self) -> dict[str, int]:
         with remote.job_errors(self._url, "looked up"):

@@ -123,6 +123,17 @@ class Dependency(msgspec.Struct, frozen=True):
     path: str = ""
 
 
+class Caller(msgspec.Struct, frozen=True):
+    """The program that runs a job under `mapreduce cluster`. All servers share its disk."""
+
+    folder: str
+    """Its current folder."""
+    inheritance: str
+    """The path of a private file with its `Inheritance`, as variables may be secrets."""
+    began_ns: int
+    """When it began the job."""
+
+
 class JobSpec(JobOptions, frozen=True, kw_only=True):
     """A complete job description, as given by the user: its options, and the following."""
 
@@ -156,6 +167,7 @@ class JobSpec(JobOptions, frozen=True, kw_only=True):
     `mapreduce.cluster.master.abandoned`."""
     accepts_inline_output: bool = False
     """True if that program needs no folder: see `mapreduce.cluster.inline_output`."""
+    caller: Caller | None = None
 
     def has_backups(self, step: StepSpec) -> bool:
         """True if slow tasks of a step get a second attempt. Async mappers usually call other
@@ -200,7 +212,8 @@ class SubjobSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     run: str
     """The unique name of the run, used in store keys such as `store_keys.code(run)`."""
     update: str = ""
-    """See `Output.update`."""
+    writer: str = ""
+    """For these two see `Output`."""
     code: bytes | None = None
     """The code of the run, unless it is large: then tasks read it from the store."""
     step: int = 0

@@ -5,8 +5,9 @@ import os
 import re
 from pathlib import Path
 
-from dynamo.cpus import usable_cpus, usable_memory_bytes
+from dynamo.cpus import allowed_cpus, allowed_memory_bytes, usable_cpus, usable_memory_bytes
 from mapreduce.engine.processes.worker_limits import WorkerLimits
+from mapreduce.engine.scheduling.resources import Resources
 
 VISIBLE_DEVICES = "CUDA_VISIBLE_DEVICES"
 _INDEX = re.compile(r"\+?[0-9]+")
@@ -60,8 +61,13 @@ def _visible(variable: str, count: int) -> tuple[str, ...]:
 def whole(processes: int = 0) -> WorkerLimits:
     """All of it, for the local runner. Who asks for more `processes` than there are CPUs gets a CPU
     for each."""
+    cpus, memory_bytes = max(processes, usable_cpus()), usable_memory_bytes()
+    beyond = Resources()
+    if _is_in_slurm_job():
+        beyond = Resources(max(0, allowed_cpus() - cpus), allowed_memory_bytes() - memory_bytes)
     return WorkerLimits(
-        cpus=max(processes, usable_cpus()),
-        memory_bytes=usable_memory_bytes(),
+        cpus=cpus,
+        memory_bytes=memory_bytes,
+        beyond=beyond,
         gpu_devices=gpu_devices(),
     )

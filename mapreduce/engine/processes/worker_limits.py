@@ -19,7 +19,7 @@ from typing import Literal
 import msgspec
 
 from dynamo.sizes import in_mib
-from mapreduce.engine.scheduling.resources import Capacity
+from mapreduce.engine.scheduling.resources import Capacity, Resources
 from mapreduce.errors import ProgramFailed
 
 MIB = 1 << 20
@@ -62,13 +62,17 @@ class WorkerLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     memory_bytes: int = 0
     gpu_devices: tuple[str, ...] = ()
     """These three are what tasks can ask for. They are divided, and not enforced."""
+    beyond: Resources = Resources()
+    """See `Capacity.beyond`."""
     task_slots: int = 1
     """In a task's process: how many slots the task takes."""
 
     @property
     def capacity(self) -> Capacity:
         memory_bytes = self.memory_mb * MIB or self.memory_bytes
-        return Capacity(self.cpus, memory_bytes, len(self.gpu_devices), bool(self.memory_mb))
+        return Capacity(
+            self.cpus, memory_bytes, len(self.gpu_devices), bool(self.memory_mb), self.beyond
+        )
 
     @property
     def is_sandboxed(self) -> bool:

@@ -13,7 +13,7 @@ from dynamo.store import Store
 from mapreduce.data import inputs
 from mapreduce.data.inputs import Files, InputSpec
 from mapreduce.data.inputs.sources import InputFile
-from mapreduce.data.locations import is_url, source_of
+from mapreduce.data.locations import is_url, source_for
 from mapreduce.data.outputs.parts import Choice
 from mapreduce.engine.plan.plan import Plan
 from mapreduce.engine.plan.specs import JobSpec
@@ -91,7 +91,7 @@ class Listings:
 
     def _given(self, step: int) -> list[InputSpec]:
         read = self._plan.files(step)
-        return [one for one in read if source_of(self._files, one.path) not in ("key", "range")]
+        return [one for one in read if source_for(self._files, one) not in ("key", "range")]
 
     def _paths(self, step: int) -> set[str]:
         return set(map(_key, self._plan.files(step)))

@@ -213,6 +213,7 @@ class Run:
             spec=self.spec,
             run=self.id,
             update=self.update,
+            writer=self.writer,
             code=self.code,
             step=step,
             sampling=subjob.sampling,
@@ -309,13 +310,21 @@ class Run:
         return self.unique_id if self.spec.updates_table else ""
 
     @property
+    def writer(self) -> str:
+        """See `Output.writer`. A caller claims the output before there is a run, and gives each
+        job a new name."""
+        return self.spec.name if self.spec.caller else self.unique_id
+
+    @property
     def writes_files(self) -> bool:
         return self.spec.output_format == formats.FILES
 
     def open_output(self, store: Store, folder: str = "") -> outputs.Output:
         """One of the folders that the run writes; by default the job's output."""
         path, owner = folder or self.spec.output, self.spec.owner
-        return outputs.open_output(self.files, path, store, self.id, owner, update=self.update)
+        return outputs.open_output(
+            self.files, path, store, self.id, owner, update=self.update, writer=self.writer
+        )
 
     def published(self, parts: Iterable[Part]) -> list[Part]:
         """What the output gets for these parts of tasks. A table gets none without rows."""

@@ -84,7 +84,13 @@ def subjob_of(run: Run, errand: str) -> SubjobSpec:
     steps = tuple(replace(step, cpus=0, memory=0, gpus=0) for step in run.spec.steps)
     spec = replace(run.spec, steps=steps, time_limit_s=0.0, memory_limit_bytes=0)
     return SubjobSpec(
-        name=errand, spec=spec, run=run.id, update=run.update, code=run.code, output=spec.output
+        name=errand,
+        spec=spec,
+        run=run.id,
+        update=run.update,
+        writer=run.writer,
+        code=run.code,
+        output=spec.output,
     )
 
 

@@ -71,6 +71,8 @@ class Capacity(Resources, frozen=True, omit_defaults=True):
 
     limits_memory: bool = False
     """True if a task may use only the memory of its slots, so it takes slots for memory too."""
+    beyond: Resources = Resources()
+    """What its machine has beyond its Slurm job. A task that needs some of that runs alone."""
 
     def claim(self, request: Resources, slots: int) -> Claim:
         """What a task takes of a worker with this capacity and `slots` slots.
@@ -80,10 +82,18 @@ class Capacity(Resources, frozen=True, omit_defaults=True):
         """
         if not request:
             return ONE_SLOT
+        if self.is_stretched_by(request):
+            return Claim(slots, self.memory_bytes, request.gpus)
         taken = max(1, -(-request.cpus * slots // (self.cpus or slots or 1)))
         if self.limits_memory:
             taken = max(taken, -(-request.memory_bytes * slots // self.memory_bytes))
         return Claim(taken, request.memory_bytes, request.gpus)
+
+    def is_stretched_by(self, request: Resources) -> bool:
+        """True if a task fits only with what is `beyond`."""
+        cpus, memory_bytes = request.cpus - self.cpus, request.memory_bytes - self.memory_bytes
+        fits = cpus <= self.beyond.cpus and memory_bytes <= self.beyond.memory_bytes
+        return fits and (cpus > 0 or memory_bytes > 0)
 
     def whole(self, slots: int) -> Claim:
         return Claim(slots, self.memory_bytes, self.gpus)

@@ -66,10 +66,11 @@ def open_attempt(
         if not selection.keeps_output:  # it goes to a temporary folder
             unused = tempfile.TemporaryDirectory(prefix="probe-", dir=environment.scratch)
             files, paths = "local", (stack.enter_context(unused),) * 2
-        store, run, update = environment.store, subjob.run, subjob.update
-        folder = named = outputs.open_output(files, paths[0], store, run, update=update)
+        store, run = environment.store, subjob.run
+        of_run = {"update": subjob.update, "writer": subjob.writer}
+        folder = named = outputs.open_output(files, paths[0], store, run, **of_run)
         if subjob.spec.outputs and paths[1] != paths[0]:
-            named = outputs.open_output(files, paths[1], store, run, update=update)
+            named = outputs.open_output(files, paths[1], store, run, **of_run)
         with AttemptOutput(subjob, task_spec.attempt, folder, named, environment.scratch) as output:
             yield make_context(subjob, task_spec, program, environment, output, selection)
 

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from dynamo.errors import UNDECODABLE
 from dynamo.store import Store
 from mapreduce.data import outputs
+from mapreduce.data.locations import is_url
 from mapreduce.data.outputs import Output, Part
 from mapreduce.data.outputs.parts import USER_NAMED
 from mapreduce.engine.plan import store_keys
@@ -156,6 +157,15 @@ def blocks_of(store: Store, attempt: AttemptId, piece: Piece) -> Iterator[bytes]
 
 
 def folder_of(store: Store, run: Run, attempt: AttemptId, part: Part) -> Output:
+    return run.open_output(store, path_of(run, attempt, part))
+
+
+def path_of(run: Run, attempt: AttemptId, part: Part) -> str:
     step = run.subjobs[attempt.task.job].step
-    path = run.folder(step) if outputs.is_main(part.name) else run.spec.output
-    return run.open_output(store, path)
+    return run.folder(step) if outputs.is_main(part.name) else run.spec.output
+
+
+def are_remote(run: Run, attempt: AttemptId, parts: Iterable[Part]) -> bool:
+    """True if a master would have to download one of the parts to save it. It does not."""
+    paths = (path_of(run, attempt, part) for part in parts if run.files == "store")
+    return any(is_url(path) and not path.startswith("file://") for path in paths)

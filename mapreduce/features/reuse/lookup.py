@@ -276,7 +276,8 @@ class Lookup:
         prints = (code for recipe in self.recipes.values() for code in recipe.all_code)
         paths: set[str] = set()
         for code in prints:
-            named = code.named.keys() - self.checker.written
+            unwritten = code.named.keys() - self.checker.written
+            named = (versions.located(self._run, path) for path in unwritten)
             paths.update(code.files, (path for path in named if Path(path).is_file()))
         return began_ns is None or all(versions.change_stamp(path, began_ns) for path in paths)
 

@@ -227,7 +227,13 @@ class Reuser(Hooks):
                 yield from self._check(subjob, one, work.spare_number)
         if finished and not self._difference:
             count = yield from UseCache(partial(_saved, lookup, finished, self._ttl_s))
-            if count < len(finished):
+            remote = sum(
+                effects.are_remote(self._run, one.attempt, one.result.parts) for one in finished
+            )
+            if remote:
+                remedy = "to reuse them, write to the store or to file://"
+                self._warn("on a cluster, tasks that write to this URL always run", remedy)
+            if count + remote < len(finished):
                 self._warn("some tasks were not saved", "the cache has no room for them")
             self._saved_s += (
                 sum(one.result.busy_seconds for one in finished) * count / len(finished)

@@ -49,6 +49,7 @@ class Rewritten:
             return old
         if not self._using.run.spec.reuses:  # it has failed, and should end soon
             return Seen(first=version)
+        path = versions.located(self._using.run, path)
         content = versions.content_digest(path)
         if not versions.change_stamp(path, self._using.began_ns):
             return Seen()

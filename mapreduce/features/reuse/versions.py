@@ -102,7 +102,7 @@ def of_step(
         if part.source == "range" and path.startswith(ITEMS):
             file = file._replace(blocks=item_versions.of_blocks(store, run, path))
         elif part.source == "local" and not own[part.input].is_copy:
-            file = file._replace(is_output=is_output(Path(path).parent))
+            file = file._replace(is_output=is_output(Path(located(run, path)).parent))
         is_safe = _is_sealed(part) or not is_shared(own[part.input], part.source)
         found[path] = file if is_safe else file._replace(version="")
     return found
@@ -130,7 +130,7 @@ def _of_file(given: InputSpec, part: Slice, began_ns: int | None) -> FileVersion
         return FileVersion(name, f"{name} {content}", part.version)
     name = _UPLOADED.sub("", part.path).encode(errors="backslashreplace").decode()
     if local := _local_path(part):
-        stamp = change_stamp(local, began_ns)
+        stamp = change_stamp(str(Path(given.folder, local)), began_ns)
     elif part.source == "url":
         stamp = _stamp(part)
     else:
@@ -144,6 +144,11 @@ def _local_path(part: Slice) -> str:
         return part.path
     outermost = re.sub("^(file|local)://", "", links(part.path)[-1])
     return outermost if part.source == "url" and not is_url(outermost) else ""
+
+
+def located(run: Run, path: str) -> str:
+    """Where the run's driver finds a local path of the job."""
+    return str(Path(run.spec.caller.folder, path)) if run.spec.caller else path
 
 
 def change_stamp(path: str, began_ns: int | None) -> str:

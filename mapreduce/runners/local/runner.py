@@ -3,6 +3,7 @@
 import contextlib
 import functools
 import os
+import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -22,7 +23,7 @@ from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.executor.executor import Executor
 from mapreduce.executor.templates.stock import end_templates
 from mapreduce.executor.warm.spares import Spares
-from mapreduce.features.checks import check_requests
+from mapreduce.features.checks import check_requests, request_warnings
 from mapreduce.features.outcomes import Outcome
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.local import errands
@@ -50,6 +51,8 @@ def run(
     """
     here = machine.whole(processes or 0)
     check_requests(spec, {"this machine": here.capacity}, "run the job on a cluster")
+    for text in request_warnings(spec, {"this machine": here.capacity}):
+        print(f"warning: {text}", file=sys.stderr)  # now, as Slurm may kill the run for it
     is_in_task = killing.MARK in os.environ  # whose children are killed when it ends
     # Libraries can't be unloaded, so the next run would find this one's requirements.
     spares = Spares(program) if program and not (spec.requirements or is_in_task) else None

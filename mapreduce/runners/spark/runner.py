@@ -24,6 +24,7 @@ from dynamo import atomic
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
 from mapreduce.data.locations import is_url
+from mapreduce.data.outputs.parts import tag_for
 from mapreduce.data.outputs.tree import temporary_folder
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.options import CONCURRENCY
@@ -96,7 +97,7 @@ class SparkDriver(Driver):
     ) -> None:
         self._id = f"{spec.name}-{uuid.uuid4().hex[:8]}"
         temporary = temporary_folder(self._id if spec.updates_table else "")
-        self._folder = f"{spec.output.rstrip('/')}/{temporary}/{self._id}"
+        self._folder = f"{spec.output.rstrip('/')}/{temporary}/{tag_for(self._id)}"
         self._scheduler = scheduler = SparkScheduler()
         super().__init__(
             spec,

@@ -59,7 +59,7 @@ def test_a_commit_that_fails_leaves_nothing_visible_and_no_chunks(monkeypatch):
     runs.retract(store, run, "no quorum")
     effects.delete(store, run, [(ATTEMPT, result)])
     run.end = End(JobState.FAILED)
-    runs.sweep_again(store, run, is_latest=True)
+    runs.sweep_again(store, run)
     assert list(store.list("")) == []
 
 

@@ -23,11 +23,13 @@ from mapreduce.cluster.master.stored import runs
 from mapreduce.cluster.records import JobRecord
 from mapreduce.data.locations import is_url
 from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.runs.procedures import carry_out
+from mapreduce.engine.runs.run import Run
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobError
-from mapreduce.features.checks import can_load, check_python, check_requests
+from mapreduce.features.checks import can_load, check_python, check_requests, request_warnings
 from mapreduce.features.reuse import preview
 
 login: ContextVar[str] = ContextVar("login", default="")
@@ -139,8 +141,14 @@ class ClientService(Control):
             record = msgspec.structs.replace(record, is_attached=spec.is_attached)
             self._blocking(runs.save_new, self._store, run, code, record)
             self._records[spec.name] = record
-        self._dispatcher.begin(run)
+        self._begin(run)
         return self.record(spec.name)
+
+    def _begin(self, run: Run) -> None:
+        if any(step.request for step in run.spec.steps):
+            warnings = request_warnings(run.spec, {w.name: w.capacity for w in self.workers()})
+            run.driver_notes += [Note(topic="warning", text=text) for text in warnings]
+        self._dispatcher.begin(run)
 
     def _new(self, name: str) -> contextlib.AbstractContextManager[None]:
         """Reserve the name of a new job during the block."""
@@ -214,7 +222,7 @@ class ClientService(Control):
         except BaseException:
             self._records[name] = before
             raise
-        self._dispatcher.begin(run)
+        self._begin(run)
         self._await_decision(run)
         return self.record(name)
 

@@ -230,13 +230,11 @@ def unneeded_keys(store: Store, run: Run, written: journal.Journal) -> list[str]
     return keys
 
 
-def sweep_again(store: Store, run: Run, is_latest: bool) -> None:
-    """Delete what killed attempts have written after `sweep`, and parts that were never reported.
-    Unless the run `is_latest` of its job, a newer one may be writing next to its output."""
+def sweep_again(store: Store, run: Run) -> None:
+    """Delete what killed attempts have written after `sweep`, and parts never reported."""
     records.clean_up(store, run.id)
     _sweep_parts(store, run)
-    if is_latest or run.update:
-        _delete_leftovers(store, run)
+    _delete_leftovers(store, run)
 
 
 def _delete_leftovers(store: Store, run: Run) -> None:

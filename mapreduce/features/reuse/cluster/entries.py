@@ -5,9 +5,9 @@
     piece:cache:run:RUN                   the run has saved or used entries, so its own pieces are
                                           deleted by `eviction`, not with the run
 
-Nothing is copied. Pieces stay at the keys of the run that wrote them, and parts keep their chunks;
-entries and uses only name them. What nothing names is deleted: pieces by `eviction`, chunks by the
-store's collector (docs/internals/collector.md).
+Only parts at file:// are copied. Pieces stay at the keys of the run that wrote them, and parts keep
+their chunks; entries and uses only name them. What nothing names is deleted: pieces by `eviction`,
+chunks by the store's collector (docs/internals/collector.md).
 """
 
 import contextlib

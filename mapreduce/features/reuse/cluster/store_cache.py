@@ -13,14 +13,16 @@ from dynamo.errors import UNDECODABLE, CorruptData
 from dynamo.files import Manifest
 from dynamo.files.catalog import calls, contents, sharing
 from dynamo.store import Store
-from mapreduce.data.locations import is_url
-from mapreduce.data.outputs import Part, is_main
+from mapreduce.data.locations import RUNS, is_url
+from mapreduce.data.outputs import Output, Part, is_main
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.runs.run import Run
+from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.features.outcomes import FullResult
 from mapreduce.features.reuse.cluster import entries
 from mapreduce.features.reuse.cluster.entries import CacheEntry, Limits, Use
 from mapreduce.features.reuse.contract import Finished, Wanted
+from mapreduce.features.reuse.effects import are_remote, folder_of, path_of
 
 
 class StoreCache:
@@ -53,7 +55,12 @@ class StoreCache:
             for one in wanted
         ]
         self._count(total=sum(part.size_bytes for one in results if one for part in one.parts))
-        return [one if one and self._are_intact(one.parts) else None for one in results]
+        return [
+            self._with_parts_in_place(one.attempt, result)
+            if result and self._are_intact(result.parts)
+            else None
+            for one, result in zip(wanted, results)
+        ]
 
     def _present(
         self, wanted: Wanted, entry: CacheEntry, listed: Callable[[str], set[str]]
@@ -66,7 +73,7 @@ class StoreCache:
         parts = [part for part in result.parts if wanted.with_main_part or not is_main(part.name)]
         blocks = [key for piece in pieces for key in store_keys.block_keys("", piece)]
         writer = store_keys.run_of(entry.origin.partition(":")[0])
-        is_usable = self._are_in_store(wanted.attempt.task.job, parts) and (
+        is_usable = not are_remote(self._run, wanted.attempt, parts) and (
             not blocks or listed(store_keys.pieces(writer)).issuperset(blocks)
         )
         return replace(result, pieces=pieces, parts=tuple(parts)) if is_usable else None
@@ -99,12 +106,13 @@ class StoreCache:
         manifests: list[Manifest] = []
         for fingerprint, attempt, result, *_ in finished:
             size_bytes = _size_bytes(result)
-            fits = size_bytes <= self._room_bytes
-            if not (fits and self._are_in_store(attempt.task.job, result.parts)):
+            if size_bytes > self._room_bytes or are_remote(self._run, attempt, result.parts):
                 continue
+            parts = tuple(self._in_store(attempt, part) for part in result.parts)
             self._room_bytes -= size_bytes
-            own = list(map(_manifest, result.parts))
-            entry = self._entry(msgspec.msgpack.encode(result), own, size_bytes, ttl_s)
+            own = list(map(_manifest, parts))
+            content = msgspec.msgpack.encode(replace(result, parts=parts))
+            entry = self._entry(content, own, size_bytes, ttl_s)
             if any(not piece.attached for piece in result.pieces):
                 origin = store_keys.origin(attempt.task.job, attempt.task.index, attempt.number)
                 entry = replace(entry, origin=result.map_output.origin or origin)
@@ -113,12 +121,26 @@ class StoreCache:
         self._add(new, manifests)
         return len(new)
 
-    def _are_in_store(self, subjob: str, parts: Iterable[Part]) -> bool:
-        """False for parts of an output at a URL, which its commit moves."""
-        is_last = subjob == self._run.last.name
-        return not is_url(self._run.spec.output) or not any(
-            is_last or not is_main(part.name) for part in parts
+    def _in_store(self, attempt: AttemptId, part: Part) -> Part:
+        """The part, or a copy if it is on a shared disk: there the commit gives it to the user."""
+        if not is_url(path_of(self._run, attempt, part)):
+            return part
+        return _copied(part, attempt, folder_of(self._store, self._run, attempt, part), self._parts)
+
+    def _with_parts_in_place(self, attempt: AttemptId, result: FullResult) -> FullResult:
+        """Copy those parts of an entry that belong on a shared disk."""
+        parts = (
+            _copied(part, attempt, self._parts, folder_of(self._store, self._run, attempt, part))
+            if is_url(path_of(self._run, attempt, part))
+            else part
+            for part in result.parts
         )
+        return replace(result, parts=tuple(parts))
+
+    @property
+    def _parts(self) -> Output:
+        """Reads and writes parts in the store. They get no names, so any folder will do."""
+        return self._run.open_output(self._store, f"/{RUNS}")
 
     # Records -------------------------------------------------------------------------------------
 
@@ -203,6 +225,11 @@ class StoreCache:
 
     def _key(self, fingerprint: str) -> str:
         return entries.entry_key(self._run.spec.owner, fingerprint)
+
+
+def _copied(part: Part, attempt: AttemptId, source: Output, target: Output) -> Part:
+    blocks = ((block, 0) for block in source.read_part(part))
+    return replace(part, token=target.write(part.name, str(attempt), blocks).token)
 
 
 def _result(entry: CacheEntry) -> FullResult | None:

@@ -68,7 +68,7 @@ class StoredRecord(Record):
             case requests.Sweep(has_pieces):
                 return runs.sweep(store, run, self._as_stored(run.end.state), has_pieces)
             case requests.SweepAgain():
-                return runs.sweep_again(store, run, is_latest=True)
+                return runs.sweep_again(store, run)
             case requests.Publish() if self.state.ended and term != world.term:
                 raise TermOver(term)  # the simulation above covers late commits
         return super().perform(request, run, term)
