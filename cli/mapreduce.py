@@ -45,6 +45,7 @@ main.add_section(
     ("up", "cluster.up_down:up", "Start the servers in cluster.ini."),
     ("down", "cluster.up_down:down", "Stop the servers that `up` started."),
     ("restart", "cluster.restart.command:restart", "Restart the servers host by host."),
+    ("cluster", "cluster.allocation:cluster", "Run a script on all hosts of a Slurm job."),
     ("keys", "cluster.keys:keys_group", "Decide who may use the cluster."),
 )
 main.add_section(

@@ -42,6 +42,7 @@ from mapreduce.engine.plan.specs import (
     Read,
     StepSpec,
 )
+from mapreduce.engine.processes import inheritance
 from mapreduce.engine.usercode import async_mappers, calling, functions, method_checks, preloading
 from mapreduce.engine.usercode.executables import streaming
 from mapreduce.engine.usercode.shipping import items, loading, pickling, sidefiles, stored_code
@@ -281,6 +282,7 @@ class Job:
           the reducer yielded, in temporary files that are deleted with the result.
         - `runner` is "local" (processes on this machine), "inline" (this process, for debuggers and
           tests), "cluster" or "spark". The default is "local", or "cluster" if `cluster` is given.
+          Under `mapreduce cluster` it is that command's cluster (docs/guides/slurm.md).
         - `processes` is the number of processes for "local".
         - `cluster` is a `Cluster` or the path of a cluster.ini; the default is that of `Cluster()`.
         - `progress` is True for progress bars, or a function that is called with each `JobStatus`.
@@ -296,8 +298,8 @@ class Job:
         if reuse is not None:
             self = copy.copy(self)
             self.reuse = reuse
-        runner = runner or ("local" if cluster is None else "cluster")
-        if runner not in get_args(Runner):
+        runner = runner or (None if cluster is None else "cluster")
+        if runner and runner not in get_args(Runner):
             raise JobError(f"no runner {runner!r}; there are {', '.join(get_args(Runner))}")
         lists, inputs = [one for one in inputs if isinstance(one, list)], inputs_in(inputs)
         if runner == "cluster":
@@ -305,7 +307,9 @@ class Job:
             from mapreduce.runners.cluster.client import cluster_of
 
             return cluster_of(cluster).run(self, *inputs, output=output, progress=progress)
-        kept = Path(tempfile.mkdtemp(prefix="mapreduce-out-")) if output is None else None
+        kept = None
+        if output is None:
+            kept = Path(tempfile.mkdtemp(prefix="mapreduce-out-", dir=inheritance.allocation()))
         try:
             there = str(kept or output)
             spec, code = self.pickled(

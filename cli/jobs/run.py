@@ -22,9 +22,7 @@ from mapreduce.terminal import safe_text
 @click.option(
     "--runner",
     type=click.Choice(["local", "inline", "spark"]),
-    default="local",
-    show_default=True,
-    help="inline: in this process, for a debugger; spark: on Apache Spark.",
+    help="inline: in this process, for a debugger; spark: on Apache Spark.  [default: local]",
 )
 @click.option("--limit", type=click.IntRange(1), help="Map at most this many records (inline).")
 @click.option(
@@ -49,7 +47,7 @@ from mapreduce.terminal import safe_text
 def run(
     inputs: tuple[str, ...],
     output: str,
-    runner: str,
+    runner: str | None,
     limit: int | None,
     processes: int | None,
     master: str | None,

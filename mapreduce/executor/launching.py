@@ -11,7 +11,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from mapreduce.engine.processes import killing, sandbox, syscalls
+from mapreduce.engine.processes import inheritance, killing, sandbox, syscalls
+from mapreduce.engine.processes.inheritance import Inheritance
 from mapreduce.engine.processes.launched import Spawned
 from mapreduce.engine.processes.surroundings import surroundings
 from mapreduce.engine.processes.worker_limits import WorkerLimits
@@ -52,6 +53,8 @@ class Origin:
     """The modules of libraries that its template has imported."""
     engine: frozenset[str] = field(default=frozenset(), compare=False)
     """The same for this package. They make no difference to a job but time."""
+    inheritance: str = ""
+    """See `Caller.inheritance`; "": they inherit from this process."""
 
 
 def here() -> object:
@@ -82,52 +85,54 @@ def forks(allowance: WorkerLimits, variables: Mapping[str, str]) -> bool:
     return method == "fork" and is_free and sys.platform == "linux"
 
 
-def spawned(
-    fds: list[int], scratch: str, allowance: WorkerLimits, variables: Mapping[str, str]
-) -> Spawned:
-    """Start a process for tasks. It inherits the file descriptors `fds` and has `variables` in its
-    environment. `scratch` is its own folder. Raises OSError."""
-    mark = secrets.token_hex(8)
+def spawned(fds: list[int], scratch: str, allowance: WorkerLimits, origin: Origin) -> Spawned:
+    """Start a process for tasks. It inherits the file descriptors `fds`. `scratch` is its own
+    folder. Raises OSError."""
+    mark, variables = secrets.token_hex(8), origin.variables
     own = {**_ENVIRONMENT, killing.MARK: mark}
     if allowance.is_sandboxed:
-        command = _command(_CHILD, sandbox.module_path(sys.path), *fds, sandbox.INSIDE)
+        parent = Inheritance(sys.executable, sandbox.module_path(sys.path))
+        command = _command(_CHILD, parent, *fds, sandbox.INSIDE)
         with syscalls.opened() as filters, sandbox.only_inside(variables) as setting:
             sandboxed = sandbox.wrapped(command, scratch, allowance, filters, setting)
             process = _popen(sandboxed, sandbox.environment(own), [*fds, *filters, setting])
     else:
         if allowance.sandbox == "limits":
             own["TMPDIR"] = scratch  # so that disk_mb covers the temporary files of user code
-        command = _command(_CHILD, [*map(str, sys.path)], *fds, scratch)
-        process = _popen(command, {**os.environ, **variables, **own}, fds)
+        parent = inheritance.read(origin.inheritance)
+        command = _command(_CHILD, parent, *fds, scratch)
+        process = _popen(command, {**parent.variables, **variables, **own}, fds, parent.folder)
     return Spawned(process, mark, allowance.is_sandboxed)
 
 
 def template(fd: int, mark: str, origin: Origin) -> "subprocess.Popen[bytes]":
     """Start a template that gets its requests on the socket `fd`. Raises OSError."""
-    environment = {**os.environ, **origin.variables, **_ENVIRONMENT, killing.MARK: mark}
-    return _popen(_command(_TEMPLATE, [*map(str, sys.path)], fd), environment, [fd])
+    parent = inheritance.read(origin.inheritance)
+    environment = {**parent.variables, **origin.variables, **_ENVIRONMENT, killing.MARK: mark}
+    return _popen(_command(_TEMPLATE, parent, fd), environment, [fd], parent.folder)
 
 
-def _command(program: str, path: list[str], *arguments: int | str) -> list[str]:
-    argument = json.dumps([_without_current_folder(path), path, arguments])
-    return [sys.executable, "-P", "-c", _BOOT + program, argument]
+def _command(program: str, parent: Inheritance, *arguments: int | str) -> list[str]:
+    argument = json.dumps([_without_current_folder(parent), parent.module_path, arguments])
+    return [parent.python, "-P", "-c", _BOOT + program, argument]
 
 
-def _without_current_folder(path: list[str]) -> list[str]:
+def _without_current_folder(parent: Inheritance) -> list[str]:
     """A module path without the current folder, where a file such as `queue.py` would replace a
     module of the standard library."""
     current = {""}
     with contextlib.suppress(FileNotFoundError):  # it has been deleted
-        current.add(str(Path.cwd()))
-    return [*(folder for folder in path if folder not in current), str(_ROOT)]
+        current.add(parent.folder or str(Path.cwd()))
+    return [*(folder for folder in parent.module_path if folder not in current), str(_ROOT)]
 
 
 def _popen(
-    command: list[str], environment: dict[str, str], fds: list[int]
+    command: list[str], environment: dict[str, str], fds: list[int], folder: str | None = None
 ) -> "subprocess.Popen[bytes]":
     return subprocess.Popen(
         command,
         env=environment,
+        cwd=folder,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,

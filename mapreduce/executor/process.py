@@ -107,9 +107,7 @@ class TaskProcess:
             if is_fork:
                 self._process = stock.fork(origin, fds, self.scratch)
             else:
-                self._process = launching.spawned(
-                    fds, self.scratch, config.allowance, origin.variables
-                )
+                self._process = launching.spawned(fds, self.scratch, config.allowance, origin)
         except OSError:
             self._remove_folders()
             os.close(self._parent_pipe)

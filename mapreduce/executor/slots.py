@@ -8,14 +8,13 @@ An idle one still has its model in memory and on its GPUs; it is killed when ano
 these.
 """
 
-import os
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 import msgspec
 
 from mapreduce.engine.plan.specs import JobSpec, SubjobSpec
-from mapreduce.engine.processes import sandbox
+from mapreduce.engine.processes import inheritance, sandbox
 from mapreduce.engine.processes.machine import VISIBLE_DEVICES
 from mapreduce.engine.processes.worker_limits import BindMount, WorkerLimits
 from mapreduce.engine.scheduling.resources import ONE_SLOT, Claim, Resources
@@ -170,7 +169,9 @@ class Slot:
     def _origin(self, spec: JobSpec | None) -> Origin:
         libraries = imports.of_libraries(spec if self._forks() else None)
         engine = imports.of_engine(self._config.files, spec)
-        return Origin(launching.here(), self._variables(), libraries, engine)
+        file = spec.caller.inheritance if spec and spec.caller else ""
+        variables = self._variables(inheritance.read(file).variables)
+        return Origin(launching.here(), variables, libraries, engine, file)
 
     def _started(self, origin: Origin) -> TaskProcess:
         config = msgspec.structs.replace(self._config, allowance=self._limits())
@@ -192,10 +193,10 @@ class Slot:
             limits, task_slots=self.claim.slots, binds=binds, scratch_root=root
         )
 
-    def _variables(self) -> dict[str, str]:
+    def _variables(self, inherited: Mapping[str, str]) -> dict[str, str]:
         limits, env = self._config.allowance, self.setup.env
         threads = self.setup.request.cpus or max(1, limits.cpus // limits.slots)
-        counts = thread_counts(threads, {**os.environ, **env})
+        counts = thread_counts(threads, {**inherited, **env})
         # Jobs that were written before requests existed use GPUs without asking for them.
         devices = {VISIBLE_DEVICES: ",".join(self.devices)} if self.devices else {}
         return {**env, **counts, **devices}

@@ -68,11 +68,12 @@ class Job(JobSetup):
         name: str = DEFAULT_NAME,
         configuration: Mapping[str, object] | None = None,
         *,
-        runner: engine.Runner = "local",
+        runner: engine.Runner | None = None,
         cluster: str | Path | None = None,
         processes: int | None = None,
     ) -> None:
-        super().__init__(name, configuration, runner)
+        super().__init__(name, configuration, runner or "local")
+        self._names_runner = runner is not None
         self.cluster, self.processes = cluster, processes
         self.failure = ""
         """The job's error, or "". Set by `wait_for_completion`."""
@@ -105,7 +106,8 @@ class Job(JobSetup):
 
             self._running = cluster_of(self.cluster).submit(job, output=output)
         else:
-            self._running = LocalRun(job, output, runner=self.runner, processes=self.processes)
+            runner = self.runner if self._names_runner or self.runner != "local" else None
+            self._running = LocalRun(job, output, runner=runner, processes=self.processes)
 
     def wait_for_completion(self, verbose: bool = False) -> bool:
         """Submit the job, unless that was done, and wait for its end. Returns True if it succeeded.

@@ -1,8 +1,9 @@
-"""Runs a job with one of the runners that this program drives itself: all but "cluster"."""
+"""Runs a job with one of the runners for which plain paths are local: all but "cluster"."""
 
 from collections.abc import Mapping
 
 from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.processes import inheritance
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.runners import bars
 from mapreduce.runners.local import pipes
@@ -10,7 +11,7 @@ from mapreduce.runners.result import Progress, RunResult
 
 
 def run_with(
-    runner: str,
+    runner: str | None,
     spec: JobSpec,
     code: bytes,
     progress: Progress | bool | None,
@@ -21,11 +22,17 @@ def run_with(
     master: str | None = None,
     settings: Mapping[str, str] | None = None,
 ) -> RunResult:
-    """Import the chosen runner, and run the job with the options that this runner takes."""
+    """Import the chosen runner, and run the job with the options that this runner takes. None is
+    "local", or without `processes` the cluster of `mapreduce cluster`, if there is one."""
     with (
         pipes.copied(spec, progress=progress is True) as spec,
         bars.progress_callback(progress) as tell,
     ):
+        if not (runner or processes) and (meeting := inheritance.allocation()):
+            from mapreduce.runners.cluster import allocation
+
+            if allocation.can_run(spec):
+                return allocation.run(meeting, spec, code, tell)
         if runner == "inline":
             from mapreduce.runners.local import inline
 

@@ -61,7 +61,7 @@ def job(seconds: float) -> list[str]:
 
 
 def wait_for_task(folder: Path) -> None:
-    wait_until(lambda: list(folder.glob("out/_temporary/*")), "a task that writes")
+    wait_until(lambda: list(folder.glob("out/_temporary/*/*")), "a task that writes")
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,7 @@
 store."""
 
 import dataclasses
+import os
 import secrets
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -11,6 +12,7 @@ from typing import Any
 
 import msgspec
 
+from dynamo import keyfiles
 from dynamo.config import WorkerConfig
 from dynamo.store import Store
 from mapreduce.cluster.launch.worker_resources import declared
@@ -34,7 +36,8 @@ def tasks_of(
     allowance = msgspec.convert(given, WorkerLimits)
     sandbox.check(allowance)
     if not allowance.is_sandboxed:
-        yield allowance, open_store, None
+        key = os.environ.get(keyfiles.ENVIRONMENT, "")  # in a task it may be another cluster's
+        yield allowance, partial(open_store, key=key), None
         return
     from dynamo.net.server.proxy import Proxy, ProxyEndpoint  # slow to import
 

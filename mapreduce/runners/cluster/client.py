@@ -162,6 +162,12 @@ class Cluster:
         spec = self._start(
             job, inputs, output, None, progress is True, first_bytes, is_attached=output is None
         )
+        result = self._result_of(spec, progress)
+        warn_of_modules(result)
+        return result
+
+    def _result_of(self, spec: JobSpec, progress: Progress | bool | None) -> RunResult:
+        """Wait for a job that has started, as `run` does."""
         running = self._handle(spec.name)
         try:
             with bars.progress_callback(progress) as tell:
@@ -181,8 +187,7 @@ class Cluster:
             raise
         if spec.files or spec.modules:
             _forget_files(running)
-        warn_of_modules(result)
-        if output is None and not record.has_inline_output:
+        if spec.is_attached and not record.has_inline_output:
             result._is_temporary = True
             remove = functools.partial(_remove_files, self._to, result.output, os.getpid())
             weakref.finalize(result, self._to.in_background, remove)

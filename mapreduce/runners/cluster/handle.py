@@ -17,7 +17,7 @@ from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.records import JobRecord
 from mapreduce.data import outputs
 from mapreduce.data.formats import FILES
-from mapreduce.data.locations import KEYS
+from mapreduce.data.locations import KEYS, is_url
 from mapreduce.data.outputs.parts import tag_for, tag_in
 from mapreduce.engine.runs import named_files
 from mapreduce.engine.scheduling.events import JobState
@@ -202,7 +202,7 @@ class JobHandle:
 
 def _read(to: Connections, folder: str, part: str) -> Iterator[bytes]:
     """The blocks of a part of the output. The reference to `to` keeps the connections open."""
-    if folder.startswith(KEYS):  # it has no files, and says how to read the keys
+    if is_url(folder) or folder.startswith(KEYS):  # the latter says how to read the keys
         yield from outputs.open_output("store", folder, to.store).read(part)
     else:
         yield from transfers.blocks_of(to.store, files.stat(to.store, posixpath.join(folder, part)))

@@ -20,6 +20,7 @@ from mapreduce.data import outputs
 from mapreduce.data.codecs import archive_of, codec_of, packed_as
 from mapreduce.data.locations import STDIN, is_open_file
 from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.processes.inheritance import allocation
 from mapreduce.errors import JobError
 from mapreduce.runners.bars import copy_bar
 
@@ -37,7 +38,7 @@ def copied(spec: JobSpec, *, progress: bool) -> Iterator[JobSpec]:
     update = uuid.uuid4().hex if spec.updates_table else ""
     output = outputs.open_output("local", spec.output, MemoryStore(), update=update)
     output.check_free(spec.changes_output)  # before a long copy
-    with tempfile.TemporaryDirectory(prefix="mapreduce-input-") as folder:
+    with tempfile.TemporaryDirectory(prefix="mapreduce-input-", dir=allocation()) as folder:
         files = {}
         for number, path in enumerate(pipes):
             with copy_bar(f"reading {path}", shown=progress) as moved:
@@ -72,7 +73,7 @@ def _copy(path: str, folder: Path, moved: Callable[[int], None]) -> Path:
                 block = pipe.read(_BLOCK_BYTES)
     except OSError as error:
         raise JobError(
-            f"the input {path!r} can't be copied to a file in {tempfile.gettempdir()!r}: "
+            f"the input {path!r} can't be copied to a file in {str(folder.parents[1])!r}: "
             f"{error.strerror}; if the disk is full, set TMPDIR to a folder on a larger one"
         ) from error
     return (folder / name).rename(folder / (name + end))

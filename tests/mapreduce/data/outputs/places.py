@@ -202,6 +202,9 @@ class FaultyTree(TreeOutput):
     def remove_folder(self, name: str) -> None:
         self._tree.remove_folder(name)
 
+    def names_in(self, folder: str) -> list[str]:
+        return self._tree.names_in(folder)
+
     def files(self) -> dict[str, int]:
         return self._tree.files()
 

@@ -37,7 +37,8 @@ def test_all_files_and_folders_are_synced_before_the_backup_goes(
     monkeypatch.setattr(os, "fsync", noting)
     monkeypatch.setattr(TreeOutput, "drop_backup", checking)
     write(f"{scheme}{out}", **how)
-    assert {path.name for path in unsynced[0]} <= {"_LOCK", "_UPDATE"}
+    names = {path.name for path in unsynced[0] if path.suffix != ".lock"}
+    assert names <= {"_LOCK", "_UPDATE", "_temporary"}
 
 
 def test_the_old_output_stays_if_the_new_one_cannot_be_synced(tmp_path, monkeypatch):

@@ -1,0 +1,176 @@
+"""The life of one member: meet the others, start servers, wait for the command's end, clean up."""
+
+import contextlib
+import re
+import shutil
+import socket
+import sys
+import tempfile
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+from dynamo import ending
+from dynamo.cpus import usable_memory_bytes
+from dynamo.errors import NodeFailed, RequestError
+from mapreduce.cluster.allocation import servers, slurm
+from mapreduce.cluster.allocation.command import Command, leaving_ctrl_c
+from mapreduce.cluster.allocation.kept import Kept
+from mapreduce.cluster.allocation.layout import MASTER, Card, Layout
+from mapreduce.cluster.allocation.meeting import Meeting, Topic, is_visible, make_private
+from mapreduce.cluster.allocation.servers import Server
+from mapreduce.cluster.allocation.watch import POLL_S, Ended, Watch
+from mapreduce.cluster.launch import cluster_keys
+from mapreduce.cluster.launch.processes import wait_for
+
+LEAVE_S = 12.0
+"""How long members wait for each other at the end."""
+
+
+def run(command: Sequence[str], keep: Path | None, interface: str | None) -> int:
+    """Be one member. The first returns the command's exit code, and srun the highest of all."""
+    step = slurm.own_step()
+    meeting = Meeting(Path(f".mapreduce-{step.name}").absolute())
+    try:
+        with ending.handled(lambda *_: None, servers.WARNINGS), contextlib.ExitStack() as stack:
+            member = Member(meeting, step, Kept(keep.absolute()) if keep else None, stack)
+            stack.enter_context(member.attending())
+            return member.follow(interface) if step.rank else member.lead(command, interface)
+    except Ended:
+        return 0 if step.rank else 1
+    except OSError as error:
+        raise NodeFailed(f"the cluster ends on {socket.gethostname()}: {error}") from error
+
+
+class Member:
+    """What it enters into `stack` lasts until its servers and those of the others have ended."""
+
+    def __init__(
+        self, meeting: Meeting, step: slurm.Step, kept: Kept | None, stack: contextlib.ExitStack
+    ) -> None:
+        self._meeting, self._step, self._kept = meeting, step, kept
+        self._stack = stack.enter_context(contextlib.ExitStack())
+        self._watch = Watch(meeting, step)
+
+    def lead(self, words: Sequence[str], interface: str | None) -> int:
+        meeting, kept = self._meeting, self._kept
+        hosts = self._gather("hosts", socket.gethostname())
+        if not shutil.which(words[0]):
+            raise RequestError(f"{words[0]!r} is no program: write, for example, `python job.py`")
+        if kept:
+            self._stack.enter_context(kept.locked())
+        layout = Layout(hosts, kept.node_count() if kept else 0)
+        meeting.post("stages", "layout", len(layout.ranks))
+        cards = self._gather("cards", self._card(layout, slurm.own_ip(hosts, interface)))
+        config = layout.config([Card(*card) for card in cards], kept.cache_mb() if kept else None)
+        meeting.config.write_text(config)
+        cluster_keys.create(meeting.key.parent, "dynamo")
+        if kept:
+            kept.move_to(config)
+        meeting.post("stages", "servers")
+        self._start_servers(layout)
+        with contextlib.closing(Command(meeting, self._watch)) as command:
+            command.await_store()
+            if kept:
+                kept.note_formed(len(layout.ranks))
+            meeting.post("stages", "workers")
+            self._start_worker(layout)
+            command.await_workers(hosts)
+            return command.run(words, is_kept=bool(kept))
+
+    def follow(self, interface: str | None) -> int:
+        hosts = self._gather("hosts", socket.gethostname())
+        layout = Layout(hosts, self._stage("layout"))
+        if self._kept and not is_visible(self._kept.lock):
+            raise RequestError(
+                f"{socket.gethostname()} does not see {self._kept.lock.parent}: give --keep a "
+                "folder on a disk that all hosts share"
+            )
+        card = self._card(layout, slurm.own_ip(hosts, interface))
+        self._meeting.post("cards", self._step.rank, card)
+        self._stage("servers")
+        self._start_servers(layout)
+        self._stage("workers")
+        self._start_worker(layout)
+        with leaving_ctrl_c():
+            self._stage("end")
+        return 0
+
+    def _gather(self, topic: Topic, own: object) -> list[Any]:
+        """Post a message, and return those of all members."""
+        meeting, size = self._meeting, self._step.size
+        meeting.post(topic, self._step.rank, own)
+        self._watch.until(
+            lambda: len(meeting.names(topic)) == size,
+            f"all {size} tasks of srun: do all run this, and share {meeting.folder.parent}?",
+        )
+        return [meeting.read(topic, rank) for rank in range(size)]
+
+    def _stage(self, name: str) -> Any:
+        self._watch.until(lambda: name in self._meeting.names("stages"))
+        return self._meeting.read("stages", name)
+
+    def _card(self, layout: Layout, ip: str) -> Card:
+        hold = self._stack.enter_context
+        self._scratch = hold(
+            tempfile.TemporaryDirectory(prefix="mapreduce-", ignore_cleanup_errors=True)
+        )
+        data = str(self._kept.data if self._kept else self._scratch)
+        if re.search(r"\s[#;]|[\r\n]", data):
+            raise RequestError(f"cluster.ini can't name {data!r}: use a folder without # and ;")
+        addresses = {
+            name: f"{ip}:{hold(servers.reserved_port(ip)).getsockname()[1]}"
+            for name in layout.servers_of(self._step.rank)
+        }
+        return Card(addresses, data)
+
+    def _start_servers(self, layout: Layout) -> None:
+        for name in layout.servers_of(self._step.rank):
+            kind = "master" if name == MASTER else "node"
+            self._watch.servers.append(Server(kind, name, self._meeting.config, self._meeting.logs))
+
+    def _start_worker(self, layout: Layout) -> None:
+        meeting, rank = self._meeting, self._step.rank
+        config = meeting.folder / f"worker-{rank}.ini"
+        section = layout.worker_section(rank, usable_memory_bytes())
+        config.write_text(meeting.config.read_text() + section)
+        variables = {"TMPDIR": self._scratch, **slurm.gpu_variables()}
+        worker = Server("worker", layout.worker_of(rank), config, meeting.logs, variables)
+        self._watch.servers.append(worker)
+
+    @contextlib.contextmanager
+    def attending(self) -> Iterator[None]:
+        """The meeting folder exists during the block. When one member leaves it, all do."""
+        meeting, rank = self._meeting, self._step.rank
+        make_private(meeting.folder)
+        if str(rank) in meeting.names("hosts"):
+            raise RequestError(f"{meeting.folder} is left from another cluster: remove it")
+        try:
+            meeting.logs.mkdir(exist_ok=True)
+            yield
+        except NodeFailed:
+            meeting.post("failures", rank)
+            raise
+        finally:
+            with ending.held_back():
+                self._leave()
+
+    def _leave(self) -> None:
+        meeting, rank = self._meeting, self._step.rank
+        with contextlib.suppress(OSError):  # the disk may be full
+            meeting.post("stages", "end")
+        servers.stop(*(server.process for server in self._watch.servers))
+        with contextlib.suppress(OSError):
+            meeting.post("left", rank)
+        # A further cluster in this step has the same folder, so nobody returns before it is gone.
+        if rank and wait_for(lambda: str(rank) not in meeting.names("hosts"), 2 * LEAVE_S, POLL_S):
+            return
+        if not rank:
+            wait_for(lambda: len(meeting.names("left")) == self._step.size, LEAVE_S, POLL_S / 4)
+        with contextlib.suppress(OSError):  # without a first member, all others come here
+            if meeting.names("failures") and any(meeting.logs.iterdir()):
+                logs = meeting.folder.with_name(f"mapreduce-logs-{self._step.name}")
+                meeting.logs.chmod(0o700)
+                print(f"the servers' logs are in {meeting.logs.rename(logs)}", file=sys.stderr)
+        with contextlib.suppress(OSError):
+            shutil.rmtree(meeting.folder.rename(f"{meeting.folder}-ended"), ignore_errors=True)

@@ -1,0 +1,101 @@
+"""The servers of one member. Slurm does not see when one dies, and jobs would wait for it."""
+
+import ctypes
+import os
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+
+from dynamo.errors import NodeFailed
+from mapreduce.cluster.launch.processes import wait_for
+
+RESTARTS = 3
+STOP_S = 8.0
+"""From SIGTERM to SIGKILL. The command and the servers must end within Slurm's own 30 s."""
+WARNINGS = signal.SIGUSR1, signal.SIGUSR2
+"""What `sbatch --signal` usually sends before the time limit. It is meant for the command."""
+_COMMANDS = {
+    "node": ("dynamo.cli.dynamo", "serve"),
+    "master": ("dynamo.cli.mapreduce", "master"),
+    "worker": ("dynamo.cli.mapreduce", "worker"),
+}
+_PR_SET_PDEATHSIG = 1
+_prctl = getattr(ctypes.CDLL(None), "prctl", None)
+
+
+class Server:
+    """A child process, with further `variables`, and a log in the folder `logs`."""
+
+    def __init__(
+        self, kind: str, name: str, config: Path, logs: Path, variables: Mapping[str, str] = {}
+    ) -> None:
+        self._title = f"{kind} {name} on {socket.gethostname()}"
+        self._command = [sys.executable, "-P", "-m", *_COMMANDS[kind], name, f"--config={config}"]
+        self._environment = {**os.environ, **variables}
+        self._log = logs / f"{name}.log"
+        self._restarts = 0
+        self._is_missed = False
+        self.process = self._started()
+
+    def _started(self) -> "subprocess.Popen[bytes]":
+        with self._log.open("ab") as log:
+            return subprocess.Popen(
+                self._command,
+                env=self._environment,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,  # Ctrl-C is for the command
+                preexec_fn=_prepare_server,
+            )
+
+    def revive(self) -> None:
+        """Start it again if it had ended at the last call already: Slurm's SIGTERM reaches children
+        before their parents. Raises `NodeFailed` after `RESTARTS`."""
+        if not self._is_missed:
+            self._is_missed = self.process.poll() is not None
+            return
+        ended = f"{self._title} has ended with code {exit_code(self.process)}"
+        if self._restarts == RESTARTS:
+            last_line = self._log.read_text(errors="replace").strip().rpartition("\n")[2]
+            raise NodeFailed(f"{ended} after {RESTARTS} restarts; its log ends with: {last_line}")
+        print(f"warning: {ended}, and starts again", file=sys.stderr)
+        self._restarts += 1
+        self.process, self._is_missed = self._started(), False
+
+
+def _prepare_server() -> None:
+    end_with_parent()
+    for number in WARNINGS:
+        signal.signal(number, signal.SIG_IGN)
+
+
+def end_with_parent() -> None:
+    """For a new child: get SIGTERM even if the member is killed."""
+    if _prctl:
+        _prctl(_PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
+
+
+def stop(*processes: "subprocess.Popen[bytes]") -> None:
+    for process in processes:
+        process.terminate()
+    wait_for(lambda: all(process.poll() is not None for process in processes), STOP_S)
+    for process in processes:
+        process.kill()
+        process.wait()
+
+
+def exit_code(process: "subprocess.Popen[bytes]") -> int:
+    """As a shell reports it."""
+    return process.returncode if process.returncode >= 0 else 128 - process.returncode
+
+
+def reserved_port(ip: str) -> socket.socket:
+    """While this is open the kernel gives its port to nobody, but a server can listen there."""
+    holder = socket.socket()
+    holder.bind((ip, 0))
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    return holder

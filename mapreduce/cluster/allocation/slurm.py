@@ -1,0 +1,73 @@
+"""This process's place in its Slurm step. Source: the output variables in srun(1)."""
+
+import contextlib
+import os
+import secrets
+import socket
+from collections.abc import Iterable
+from typing import NamedTuple
+
+import psutil
+
+from dynamo.cpus import slurm_cpus, slurm_number, slurm_tasks_here
+from dynamo.errors import RequestError
+from mapreduce.engine.processes import machine
+
+LOOPBACK = "127.0.0.1"
+_SPECIAL_STEPS = 0xFFFFFFF0
+"""From here on, the ids of steps stand for batch scripts and for the shell of salloc."""
+
+
+class Step(NamedTuple):
+    name: str
+    """The same for all its members, and for no other step."""
+    rank: int = 0
+    size: int = 1
+
+
+def own_step() -> Step:
+    """Without Slurm, a step of one member. Raises `RequestError` if srun is needed and missing."""
+    size = slurm_number("STEP_NUM_TASKS") if slurm_number("STEP_ID") < _SPECIAL_STEPS else 0
+    hosts = slurm_number("JOB_NUM_NODES")
+    if not size and hosts > (1 if slurm_cpus() else 0):
+        raise RequestError(
+            f"without srun the cluster would be on {socket.gethostname()} alone, and not on the "
+            f"{hosts} of this Slurm job: write `srun mapreduce cluster ...`"
+        )
+    if size <= 1:
+        return Step(secrets.token_hex(4))
+    # A requeued job has the same id, and counts its steps anew.
+    name = "-".join(str(slurm_number(part)) for part in ("JOB_ID", "RESTART_COUNT", "STEP_ID"))
+    return Step(name, slurm_number("PROCID"), size)
+
+
+def gpu_variables() -> dict[str, str]:
+    """Gives a worker its part of the GPUs, if Slurm shows all members of a host the same ones."""
+    devices, members = machine.gpu_devices(), slurm_tasks_here()
+    if members == 1 or not devices or len(devices) < slurm_number("GPUS_ON_NODE"):
+        return {}
+    return {machine.VISIBLE_DEVICES: ",".join(devices[slurm_number("LOCALID") :: members])}
+
+
+def own_ip(hosts: Iterable[str], interface: str | None) -> str:
+    """The IPv4 address at which the `hosts` reach this one. Its own name often stands for
+    127.0.1.1, so we ask for the route to another host, or else to srun."""
+    here = socket.gethostname()
+    if interface:
+        found = psutil.net_if_addrs().items()
+        ips = {
+            name: one.address for name, own in found for one in own if one.family == socket.AF_INET
+        }
+        if interface not in ips:
+            raise RequestError(
+                f"{here} has no interface {interface} with an IPv4 address, only {', '.join(ips)}"
+            )
+        return ips[interface]
+    if not (others := [host for host in hosts if host != here]):
+        return LOOPBACK
+    for target in (others[0], os.environ.get("SLURM_LAUNCH_NODE_IPADDR", LOOPBACK)):
+        with contextlib.suppress(OSError), socket.socket(type=socket.SOCK_DGRAM) as probe:
+            probe.connect((target, 9))  # chooses a route, and sends nothing
+            if not (ip := str(probe.getsockname()[0])).startswith("127."):
+                return ip
+    raise RequestError(f"{here} finds no IPv4 route to {others[0]}: give --interface")

@@ -1,0 +1,80 @@
+"""What a member does whenever it waits: it looks after its servers and the other members."""
+
+import math
+import socket
+import sys
+import time
+from collections import Counter
+from collections.abc import Callable
+from pathlib import Path
+
+from dynamo.errors import NodeFailed
+from mapreduce.cluster.allocation.meeting import SILENCE_S, Meeting, is_visible
+from mapreduce.cluster.allocation.servers import Server
+from mapreduce.cluster.allocation.slurm import Step
+
+POLL_S = 0.2
+HEARTBEAT_S = 5.0
+TELL_AFTER_S = 15.0
+
+
+class Ended(Exception):
+    """Another member has ended the cluster, and has told the user why."""
+
+
+class Watch:
+    def __init__(self, meeting: Meeting, step: Step) -> None:
+        self._meeting, self._step = meeting, step
+        self.servers: list[Server] = []
+        self._answered: list[str] = []
+        self._beat_at = -math.inf
+        self._heartbeats: dict[int, object] = {}
+        self._missed = Counter[int]()
+        """Silence is counted in own heartbeats, as Slurm may suspend all members together."""
+
+    def until(self, condition: Callable[[], object], what: str = "") -> None:
+        """Wait for a condition; if `what` describes it, only for `SILENCE_S`. Raises `NodeFailed`
+        and `Ended`."""
+        began_at, has_told = time.monotonic(), False
+        while not condition():
+            waited_s = time.monotonic() - began_at if what else 0.0
+            if waited_s > SILENCE_S:
+                raise NodeFailed(f"{socket.gethostname()} has waited {SILENCE_S:.0f} s for {what}")
+            if waited_s > TELL_AFTER_S and not (has_told or self._step.rank):
+                print(f"waiting for {what}", file=sys.stderr)
+                has_told = True
+            self._look_around()
+            time.sleep(POLL_S)
+
+    def _look_around(self) -> None:
+        if "end" in self._meeting.names("stages"):
+            raise Ended
+        for server in self.servers:
+            server.revive()
+        self._answer()
+        if time.monotonic() >= self._beat_at + HEARTBEAT_S:
+            self._beat()
+
+    def _answer(self) -> None:
+        questions = self._meeting.names("questions")
+        for name in set(questions).difference(self._answered):
+            paths = self._meeting.read("questions", name) or []
+            missing = [path for path in paths if not is_visible(Path(path))]
+            self._meeting.post("answers", f"{name}-{self._step.rank}", missing)
+        self._answered = questions
+
+    def _beat(self) -> None:
+        """The first member listens to all, the others to the first. By default srun would wait for
+        the survivors until the time limit."""
+        self._beat_at = time.monotonic()
+        self._meeting.post("heartbeats", self._step.rank, self._beat_at)
+        for rank in [0] if self._step.rank else range(1, self._step.size):
+            beat = self._meeting.read("heartbeats", rank)
+            self._missed[rank] = self._missed[rank] + 1 if beat == self._heartbeats.get(rank) else 0
+            self._heartbeats[rank] = beat
+            if beat and self._missed[rank] * HEARTBEAT_S > SILENCE_S:
+                host = self._meeting.read("hosts", rank)
+                raise NodeFailed(
+                    f"Slurm's task {rank} on {host} has been silent for {SILENCE_S:.0f} s: it was "
+                    "killed, or has lost the shared disk"
+                )
