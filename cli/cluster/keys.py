@@ -11,13 +11,20 @@ from msgspec.structs import replace
 from dynamo import keyfiles, people
 from dynamo.cli.cluster import remote_hosts
 from dynamo.cli.errors import CommandGroup
-from dynamo.cli.options import config_file_option, config_option, open_store, ssh_option
+from dynamo.cli.options import (
+    config_file_option,
+    config_option,
+    open_store,
+    ssh_option,
+    unread_config_option,
+)
 from dynamo.cli.plain_options import CONTEXT_SETTINGS, json_option
 from dynamo.cli.store.s3 import first_gateway
 from dynamo.cli.views import gateway_view, servers_view, show
 from dynamo.config import ClusterConfig
 from dynamo.config.from_key import addresses_of
 from dynamo.config.keys import name_of
+from dynamo.config.loading import load_before_keys
 from dynamo.errors import RequestError, Unreachable
 from dynamo.keyfiles import KeyFile, Role
 from dynamo.net.client import Client, inspect
@@ -60,8 +67,8 @@ def keys_group() -> None:
 @keys_group.command(short_help="Make the servers' key of an existing cluster.")
 @click.option("--rolling", is_flag=True,
               help="Serve clients without keys too, until `mapreduce keys require`.")  # fmt: skip
-@config_file_option
-def init(rolling: bool, config: ClusterConfig) -> None:
+@unread_config_option
+def init(rolling: bool, config: str) -> None:
     """Make the servers' key of an existing cluster. `mapreduce init` does it for a new one.
 
     It writes `server.key` into the folder `keys` next to cluster.ini, and adds the line `keys =
@@ -75,6 +82,10 @@ def init(rolling: bool, config: ClusterConfig) -> None:
       mapreduce keys init
       mapreduce keys init --rolling
     """
+    _make_first_key(load_before_keys(config), rolling)
+
+
+def _make_first_key(config: ClusterConfig, rolling: bool) -> None:
     folder = config.keys or config.path.parent / cluster_keys.FOLDER
     if config.keys is not None and (folder / keyfiles.SERVER_KEY).exists():
         raise RequestError(f"{config.path} has keys already, in {folder}")

@@ -85,8 +85,8 @@ def worker(
     \b
     Examples:
       mapreduce worker w1
-      DYNAMO_KEY=server.key mapreduce worker --join 10.0.0.5:7400 --idle-exit 300
-      CUDA_VISIBLE_DEVICES=2,3 mapreduce worker --join 10.0.0.5:7400 --cpus 8 --memory 64GiB
+      DYNAMO_KEY=server.key mapreduce worker --join 10.0.0.5:7403 --idle-exit 300
+      CUDA_VISIBLE_DEVICES=2,3 mapreduce worker --join 10.0.0.5:7403 --cpus 8 --memory 64GiB
     """
     flags = {key: str(value) for key, value in resources.items() if value is not None}
     if masters is None:

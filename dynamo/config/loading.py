@@ -23,7 +23,15 @@ def load(path: str | os.PathLike[str], worker_counts: Mapping[str, int] = {}) ->
     `worker_counts` (host -> number) replaces the number of workers that the file has on a host. It
     keeps the first ones, and adds new ones to the nodes with the fewest workers.
     """
-    path = Path(path)
+    return _load(Path(path), worker_counts, gets_keys=False)
+
+
+def load_before_keys(path: str | os.PathLike[str]) -> ClusterConfig:
+    """`load` for a cluster that is about to get keys, and so may have any addresses."""
+    return _load(Path(path), {}, gets_keys=True)
+
+
+def _load(path: Path, worker_counts: Mapping[str, int], *, gets_keys: bool) -> ClusterConfig:
     sections = read_sections(path)
     clusters = sections["cluster"] or [Section(path, "cluster", "", 1, {})]
     if not sections["node"]:
@@ -35,7 +43,8 @@ def load(path: str | os.PathLike[str], worker_counts: Mapping[str, int] = {}) ->
     _check_workers(sections["worker"], nodes, masters)
     workers = workers_of(nodes, sections["worker"], worker_counts)
     listening = [*sections["node"], *sections["master"], *sections["s3"]]
-    _check_addresses(listening, clusters[0].has("keys") or clusters[0].get("trusted_network"))
+    has_keys = gets_keys or clusters[0].has("keys")
+    _check_addresses(listening, has_keys or clusters[0].get("trusted_network"))
     _check_metrics([*listening, *sections["worker"]], {node.name: node.host for node in nodes})
     _check_master_folders(sections["master"], masters, nodes)
     gateways = tuple(_gateway(s, clusters[0].get("trusted_network")) for s in sections["s3"])

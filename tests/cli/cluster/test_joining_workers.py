@@ -22,7 +22,7 @@ from tests.cli.conftest import done, failed
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
 
-PAGE = (Path(__file__).parents[3] / "docs/operating/joining-workers.md").read_text()
+SCRIPT = (Path(__file__).parents[3] / "examples/deploy/workers.sbatch").read_text()
 JOB = """
 import os, pathlib, time
 import fsspec
@@ -104,7 +104,7 @@ def test_the_slurm_script_hands_back_its_task_and_the_next_worker_finishes_the_j
             with (site.folder / "local").open("rb") as local:
                 files.write(store, path, local)
     (site.folder / "job.py").write_text(JOB)
-    (site.folder / "workers.sh").write_text(re.search(r"```bash\n(.*?)```", PAGE, re.DOTALL)[1])
+    (site.folder / "workers.sh").write_text(SCRIPT)
     first = site.start(
         "bash", "workers.sh", site.address, SLURM_JOB_ID="77", SLURM_CPUS_PER_TASK="1"
     )

@@ -15,11 +15,14 @@ from click.testing import CliRunner
 
 from dynamo.cli.dynamo import main as dynamo
 from dynamo.cli.mapreduce import main as mapreduce
+from dynamo.config import load
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
 from tests.waiting import DEADLINE_S, wait_until
 
 PAGE = (Path(__file__).parents[3] / "docs/operating/services.md").read_text("utf-8")
+DEPLOY = Path(__file__).parents[3] / "examples/deploy"
+DOCKERFILE = (DEPLOY / "Dockerfile").read_text()
 BIN = Path(sys.executable).parent
 DOCKER_STOPS_S = 10
 
@@ -33,19 +36,9 @@ def block(first_line: str) -> str:
 
 
 def units() -> dict[str, str]:
-    """The unit files, by name: the node's, and those that the table derives from it."""
-    node = block("# /etc/systemd/system/dynamo-node@.service")
-    found = {"dynamo-node@.service": node}
-    for name, changes in re.findall(r"^\| `(\S+@.service)` \| (.*) \|$", PAGE, re.M):
-        unit = node
-        for line in re.findall(r"`(\w+=.*?)`", changes):
-            key = line.partition("=")[0]
-            unit = re.sub(rf"^{key}=.*\n", "", unit, flags=re.M)
-            unit = unit.replace("[Service]\n", f"[Service]\n{line}\n")
-        for key in re.findall(r"no `(\w+)`", changes):
-            unit = re.sub(rf"^{key}=.*\n", "", unit, flags=re.M)
-        found[name] = unit
-    return found
+    """The unit files, by name."""
+    names = (f"dynamo-{kind}@.service" for kind in ("node", "master", "worker", "s3"))
+    return {name: (DEPLOY / name).read_text() for name in names}
 
 
 def setting(unit: str, key: str) -> str:
@@ -74,7 +67,7 @@ def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
     data = block("[cluster]").replace("/var/lib", str(tmp_path))
     config = write_config(tmp_path, nodes=1, workers=1, slots=1, settings=data)
     for variable in (setting(units()["dynamo-node@.service"], "Environment"),
-                     *re.findall(r"^ENV (.*)$", PAGE, re.M)):  # fmt: skip
+                     *re.findall(r"^ENV (DYNAMO.*)$", DOCKERFILE, re.M)):  # fmt: skip
         name, _, path = variable.partition("=")
         assert path == "/etc/dynamo/cluster.ini"
         monkeypatch.setenv(name, str(config.path))
@@ -112,7 +105,7 @@ def test_units_and_containers_run_a_cluster(start: Start, tmp_path: Path) -> Non
     path.write_text(without_gateway)
     assert served(start, container_commands(), "get", "colour") == "green"
     assert {"n1", "m1"} <= {path.name for path in (tmp_path / "dynamo").iterdir()}
-    assert json.loads(re.findall(r"^CMD (.*)$", PAGE, re.M)[0]) == container_commands()[0]
+    assert json.loads(re.findall(r"^CMD (.*)$", DOCKERFILE, re.M)[0]) == container_commands()[0]
 
 
 @pytest.mark.slow
@@ -127,10 +120,16 @@ def test_the_units_are_valid(tmp_path: Path) -> None:
         (tmp_path / name).write_text(unit.replace("/opt/dynamo/bin", str(BIN)))
     command = ["systemd-analyze", "verify", *(str(tmp_path / name) for name in units())]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stderr) == (0, "")
+    assert (done.returncode, done.stdout + done.stderr) == (0, "")
+
+
+def test_a_cluster_ini_with_real_addresses_gets_its_key(tmp_path: Path) -> None:
+    (path := tmp_path / "cluster.ini").write_text("[node n1]\naddress = 192.0.2.1:7400\n")
+    assert CliRunner().invoke(mapreduce, ["keys", "init", "--config", str(path)]).exit_code == 0
+    assert (load(path).keys / "server.key").is_file()
 
 
 def test_each_user_has_a_home_folder_for_the_requirements_of_jobs() -> None:
-    users = re.findall(r"useradd .*", PAGE)
+    users = re.findall(r"useradd .*", PAGE + DOCKERFILE)
     assert len(users) == 3
     assert all("--create-home" in user for user in users)

@@ -46,7 +46,7 @@ ip link add lan up type bridge
 ip address add 10.9.0.9/24 dev lan
 mungekey --keyfile /run/munge/key
 munged --{key-file=/run/munge/key,log-file=/run/munge/log,seed-file=/run/munge/seed}
-slurmctld -D &
+slurmctld -D 2>slurmctld.log &
 
 for number in 1 2 3 4; do
     host=h$number
@@ -59,7 +59,7 @@ for number in 1 2 3 4; do
         ip link set lo up
         ip link set eth0 up
         ip address add 10.9.0.$number/24 dev eth0
-        exec slurmd -D" &
+        exec slurmd -D 2>$host.log" &
 done
 touch started
 read -r # until the test has ended, in whatever way; the kernel then kills all the rest

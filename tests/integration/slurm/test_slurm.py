@@ -1,0 +1,107 @@
+"""`srun mapreduce cluster` under Debian's Slurm."""
+
+import os
+import shutil
+
+import pytest
+
+from tests.integration import wheels
+from tests.integration.slurm.scripts import HELD, PROJECT, contents, write
+from tests.integration.test_package import ROOT, new_python, run
+from tests.waiting import wait_until
+
+ON_ALL_HOSTS = """
+import pathlib, socket, time
+from mapreduce.errors import JobError
+
+def meet(_):
+    pathlib.Path(f"seen-{socket.gethostname()}").touch()
+    while len(list(pathlib.Path().glob("seen-*"))) < int(os.environ["SLURM_NNODES"]):
+        time.sleep(0.05)
+    return socket.gethostname()
+
+if "SLURM_NNODES" in os.environ:
+    print(*sorted(set(Dataset.range(32).map(meet).collect())))
+    try:
+        rows.write("/var/tmp/out")
+    except JobError as error:
+        print(str(error).partition(":")[0])
+    sys.exit(7)
+"""
+
+
+def calls(slurm):
+    path = slurm.shared / "calls"
+    return [line.split() for line in path.read_text().splitlines()] if path.exists() else []
+
+
+@pytest.mark.systems
+@pytest.mark.parametrize(
+    ("options", "hosts"),
+    [
+        ("-N2", "h1 h2"),
+        pytest.param("-N4", "h1 h2 h3 h4", marks=pytest.mark.long),
+        pytest.param("-N2 -n3", "h1 h2", marks=pytest.mark.long),
+    ],
+)
+def test_a_script_gives_the_files_of_its_local_run(slurm, options, hosts):
+    pytest.importorskip("dotenv")
+    write(slurm.shared, {**PROJECT, "job.py": PROJECT["job.py"] + ON_ALL_HOSTS})
+    local = slurm.output("python job.py local")
+    done = slurm.run(f"srun {options} mapreduce cluster -- python job.py spread")
+    assert done.returncode == 7, done.stderr
+    assert done.stdout == f"{local}\n{hosts}\nh2 does not see the output /var/tmp/out\n"
+    assert contents(slurm.shared / "data/spread") == contents(slurm.shared / "data/local")
+    assert slurm.leftovers() == []
+
+
+@pytest.mark.long
+def test_the_time_limit_leaves_nothing_in_the_way(slurm):
+    write(slurm.shared, {"job.py": HELD.replace(", overwrite=True", "")})
+    job = slurm.output("sbatch --parsable -N2 --wrap 'srun mapreduce cluster -- python job.py'")
+    wait_until(lambda: len(calls(slurm)) > 3, "a task that waits")
+    slurm.output(f"scontrol update job={job} timelimit=1")
+    slurm.await_idle()
+    assert "TIME LIMIT" in (slurm.shared / f"slurm-{job}.out").read_text()
+    assert slurm.leftovers() == []
+    slurm.output("touch go; srun -N2 mapreduce cluster -- python job.py")
+    assert slurm.output("cat out/part-*; ls out | grep _").split() == [*"012345", "_SUCCESS"]
+
+
+@pytest.mark.long
+def test_a_requeue_onto_other_hosts_runs_only_the_rest(slurm):
+    write(slurm.shared, {"job.py": HELD})
+    shutil.copy(ROOT / "examples/deploy/job.sbatch", slurm.shared)
+    job = slurm.output("sbatch --parsable -N2 -c1 job.sbatch job.py")
+    wait_until(lambda: len(calls(slurm)) == 5, "that both hosts wait")
+    entries = "dynamo ls piece:cache:entry: --config .mapreduce-*/cluster.ini | wc -l"
+    wait_until(lambda: int(slurm.output(entries)) >= 4, "three tasks and the job's record")
+    slurm.output(f"scontrol update node=h[1-2] state=drain reason=test; scontrol requeue {job}")
+    wait_until(lambda: len(calls(slurm)) > 5, "the second start")
+    (slurm.shared / "go").touch()
+    slurm.await_idle()
+    assert sorted(number for number, host in calls(slurm) if host in ("h3", "h4")) == [*"345"]
+    assert slurm.output("cat out/part-*; ls out | grep _").split() == [*"012345", "_SUCCESS"]
+    for hosts in (1, 4):  # fewer and more than the store has nodes
+        slurm.run("scontrol update node=h[1-2] state=resume")
+        slurm.output(f"sbatch --wait -N{hosts} -c1 job.sbatch job.py")
+    assert (len(calls(slurm)), slurm.leftovers()) == (8, [])
+
+
+@pytest.mark.long
+def test_two_users_share_hosts_and_nothing_else(slurm, tmp_path):
+    python = new_python(slurm.shared / "venv", wheels.SYSTEM_PYTHON)
+    run(tmp_path, python, "-m", "pip", "install", "--compile", *wheels.build(tmp_path).iterdir())
+    cluster = "srun ../venv/bin/python -m mapreduce cluster --keep kept ../venv/bin/python job.py"
+    for user, number in {"one": 60001, "two": 60002}.items():
+        write(slurm.shared / user, {"job.py": HELD.replace("str(number)", repr(user))})
+        os.chown(slurm.shared / user, number, number)
+        slurm.output(f"cd {user}; sbatch -N2 -w h1,h2 --wrap '{cluster}'", user)
+    wait_until(lambda: len(list(slurm.shared.glob("*/calls"))) == 2, "tasks of both")
+    assert "Permission denied" in slurm.run("ls one/.mapreduce-*", "two").stderr
+    foreign = "cd two; ../venv/bin/python -m mapreduce cluster --keep ../one/kept true"
+    assert "belongs to user 60001" in slurm.run(foreign, "two").stderr
+    slurm.output("touch one/go two/go")
+    slurm.await_idle()
+    assert slurm.output("cat {one,two}/out/part-*").split() == ["one"] * 6 + ["two"] * 6
+    assert slurm.leftovers() == []

@@ -1,0 +1,18 @@
+"""The wheel of this checkout, for tests that install it for the system's Python."""
+
+import shutil
+from pathlib import Path
+
+from tests.integration.test_package import CONSTRAINTS, ROOT, new_python, run
+
+SYSTEM_PYTHON = "/usr/bin/python3"
+
+
+def build(folder: Path) -> Path:
+    """A folder in `folder` with our wheel, and those of the libraries that servers need."""
+    sources, wheels = folder / "sources", folder / "wheels"
+    unneeded = shutil.ignore_patterns(".*", "__pycache__", "*.so", "build", "tests", "var")
+    shutil.copytree(ROOT, sources, symlinks=True, ignore=unneeded)
+    pip = new_python(folder / "builder", SYSTEM_PYTHON), "-m", "pip"
+    run(folder, *pip, "wheel", "-w", wheels, "-c", CONSTRAINTS, f"{sources}[metrics]")
+    return wheels

@@ -1,0 +1,84 @@
+"""Runs that share an output folder: the dead are not in the way, and the living are not harmed."""
+
+import errno
+import fcntl
+import shutil
+
+import pytest
+
+from dynamo.store import MemoryStore
+from mapreduce import Dataset
+from mapreduce.data.outputs import open_output
+from mapreduce.errors import OutputExists
+
+
+def of_run(path, writer, update=""):
+    return open_output("local", str(path), MemoryStore(), writer=writer, update=update)
+
+
+def part_of(output):
+    return output.write("part-00000", "map-00000.1", [(output.writer.encode(), 1)])
+
+
+def write(folder, **how):
+    Dataset.range(1).map(str).write(folder, runner="inline", **how)
+    return sorted(path.name[:10] for path in folder.iterdir())
+
+
+def dead(tmp_path, update=""):
+    """A copy of a running job's folder has its files, and not its lock."""
+    with (output := of_run(tmp_path / "living", "old", update)).claimed():
+        part_of(output)
+        return shutil.copytree(tmp_path / "living", tmp_path / "dead")
+
+
+@pytest.mark.parametrize("update", ["", "old"])
+@pytest.mark.parametrize("how", [{}, {"overwrite": True}, {"append": True}], ids=str)
+def test_the_files_of_a_dead_run_are_removed(tmp_path, update, how):
+    assert write(dead(tmp_path, update), **how) == ["_SUCCESS", "part-00000"]
+
+
+@pytest.mark.parametrize("other", ["notes.txt", "_PUBLISHING", "_temporary/map-00000.1-0a1b"])
+def test_a_folder_with_anything_else_is_refused_unchanged(tmp_path, other):
+    ((folder := dead(tmp_path)) / other).touch()
+    before = set(folder.rglob("*"))
+    with pytest.raises(OutputExists):
+        write(folder)
+    assert set(folder.rglob("*")) == before
+
+
+def test_a_run_that_may_be_alive_keeps_its_files(tmp_path):
+    part = part_of(output := of_run(tmp_path, "first"))
+    with pytest.raises(OutputExists):  # without a claim, as on a standing cluster
+        write(tmp_path)
+    with output.claimed():
+        with pytest.raises(OutputExists):
+            write(tmp_path)
+        write(tmp_path, overwrite=True)
+        assert list(output.read_part(part)) == [b"first"]
+
+
+def test_without_locks_jobs_run_and_leftovers_are_refused(tmp_path, monkeypatch):
+    def refuse(*_):
+        raise OSError(errno.ENOSYS, "no locks")
+
+    folder = dead(tmp_path)
+    monkeypatch.setattr(fcntl, "flock", refuse)
+    with pytest.raises(OutputExists):
+        write(folder)
+    assert write(tmp_path / "new") == ["_SUCCESS", "part-00000"]
+
+
+@pytest.mark.parametrize("scheme", ["file://", "local://", "memory://"])
+@pytest.mark.parametrize("began_by", ["new", ""], ids=["this release", "0.3.0"])
+def test_a_run_commits_after_the_late_cleanup_of_another(tmp_path, scheme, began_by):
+    killed, tasks, master = (of_run(f"{scheme}{tmp_path}", one) for one in ("old", began_by, "new"))
+    part_of(killed)
+    _, winner = part_of(tasks), part_of(tasks)
+    if began_by:
+        killed.abandon()
+        killed.check_writable()
+    master.commit([winner], {})
+    assert set(master.entries()) == {"_SUCCESS", "part-00000"}
+    assert b"".join(master.read("part-00000")) == began_by.encode()
+    master.retract()

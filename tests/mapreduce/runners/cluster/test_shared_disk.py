@@ -1,0 +1,39 @@
+"""Reuse on a cluster whose jobs write to a file system."""
+
+import os
+
+import pytest
+
+from mapreduce import Cluster, Dataset
+from mapreduce.errors import JobFailed
+
+pytestmark = pytest.mark.slow
+
+
+def test_only_the_unfinished_maps_run_again(common_cluster, tmp_path):
+    def work(number):  # reuse does not see the files that a shell uses
+        if os.system(f"{enter}; echo {number} >> calls; test {number} != 2 -o -e mended"):
+            raise ValueError
+        return str(number) * 300_000
+
+    def write():
+        how = {"reuse": True, "overwrite": True, "max_attempts": 1, "max_running": 1}
+        return list(Dataset.range(3).map(work).write(out, cluster=cluster, backups=False, **how))
+
+    out, enter = f"file://{tmp_path}/out", f"cd {tmp_path}"
+    with Cluster(common_cluster.path) as cluster:
+        with pytest.raises(JobFailed):
+            write()
+        (tmp_path / "mended").touch()
+        first = write()
+        (tmp_path / "out/part-00000").write_text("edited")
+        assert write() == first
+    assert [len(str(one)) // 1000 for one in first] == [300] * 3
+    assert (tmp_path / "calls").read_text().split() == [*"0122"]
+
+
+def test_tasks_that_write_to_other_urls_say_that_they_always_run(common_cluster, tmp_path):
+    with Cluster(common_cluster.path) as cluster:
+        result = Dataset.range(1).map(str).write(f"local://{tmp_path}", reuse=True, cluster=cluster)
+    (warning,) = (note.text for note in result.notes if note.topic == "warning")
+    assert "always run" in warning
