@@ -43,7 +43,8 @@ def serve(config: ClusterConfig, me: GatewayConfig, ready: Callable[[], None]) -
         )
         application = Application(gateway, callers.own)
         server = uvicorn.Server(_settings(application, me))
-        exporter.serve(f"s3 {me.name}", me.metrics, METRICS, application.counts.copy, in_hub=False)
+        metrics = exporter.Exporter(f"s3 {me.name}", me.metrics)
+        metrics.add(METRICS, application.counts.copy, in_hub=False)
 
         def stop(*_: object) -> None:
             server.should_exit = True
@@ -51,6 +52,7 @@ def serve(config: ClusterConfig, me: GatewayConfig, ready: Callable[[], None]) -
         gc.freeze()  # or each full collection would look at all modules again
         gc.set_threshold(10_000)  # more than the objects of the requests that are under way
         with ending.handled(stop, (signal.SIGTERM, signal.SIGINT)):  # uvicorn repeats the signal
+            metrics.is_ready = True
             ready()  # connections wait in the listener until the server accepts them
             server.run(sockets=[listener])
 

@@ -1,10 +1,12 @@
 """Prometheus reads the metrics of every server of a cluster, and understands them."""
 
+import contextlib
 import json
 import re
 import shutil
 import subprocess
 import sys
+import urllib.error
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,6 +18,7 @@ import zerorpc
 from dynamo.config import ClusterConfig, load
 from dynamo.net.server import exporter, node_metrics
 from dynamo.net.server.exporter import Metric
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.cluster.master import metrics as master_metrics
@@ -55,6 +58,38 @@ def addresses(config: ClusterConfig) -> list[str]:
 def read(address: str) -> str:
     with urllib.request.urlopen(f"http://{address}/metrics", timeout=DEADLINE_S) as answer:
         return str(answer.read().decode())
+
+
+def readiness(address: str) -> int:
+    """The status of `/ready`; 0 if nothing listens."""
+    try:
+        with urllib.request.urlopen(f"http://{address}/ready", timeout=DEADLINE_S) as answer:
+            return int(answer.status)
+    except urllib.error.HTTPError as error:
+        with error:
+            return error.code
+    except OSError:
+        return 0
+
+
+@pytest.mark.slow
+def test_a_worker_is_ready_with_a_master_and_a_node_without_its_peers(tmp_path: Path) -> None:
+    pytest.importorskip("prometheus_client")
+    config = with_metrics(write_config(tmp_path, nodes=2, masters=1, workers=1, slots=1))
+    commands = {one.name: ClusterProcesses(config).command(one) for one in servers(config)}
+    node, _, master, worker = addresses(config)
+    with contextlib.ExitStack() as stack:
+
+        def start(*names: str) -> None:
+            for name in names:
+                stack.callback(stack.enter_context(subprocess.Popen(commands[name])).terminate)
+
+        start("w1", "n1")
+        wait_until(lambda: readiness(node) == 200, "the node")
+        assert wait_until(lambda: readiness(worker), "the worker's port") == 503
+        start("n2", "m1")
+        wait_until(lambda: readiness(worker) == 200, "the worker")
+        assert readiness(master) == 200
 
 
 def promtool(*arguments: str, stdin: str = "") -> None:
@@ -149,6 +184,6 @@ def test_a_missing_library_is_an_error_that_says_what_to_do(
 ) -> None:
     monkeypatch.setitem(sys.modules, "prometheus_client", None)
     metrics: tuple[Metric, ...] = ()
-    exporter.serve("node n1", "", metrics, dict)
+    exporter.Exporter("node n1", "").add(metrics, dict)
     with pytest.raises(exporter.NodeFailed, match="pip install prometheus-client"):
-        exporter.serve("node n1", "127.0.0.1:9401", metrics, dict)
+        exporter.Exporter("node n1", "127.0.0.1:9401")

@@ -1,4 +1,4 @@
-"""Serves the metrics of a server over HTTP, in Prometheus' text format.
+"""Serves the metrics of a server over HTTP, in Prometheus' text format, and `/ready` for probes.
 
 The HTTP server has threads of its own. The figures are read in the hub of the server, as for
 `dynamo status`; everything else happens in those threads, so a slow reader delays nothing.
@@ -6,7 +6,9 @@ The HTTP server has threads of its own. The figures are read in the hub of the s
 Only this module imports prometheus_client, which is installed with the extra `metrics`.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+import socket
+import threading
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future
 from typing import Any, Literal, NamedTuple
 
@@ -43,40 +45,68 @@ class Metric(NamedTuple):
     labels: str = ""
 
 
-def serve(
-    server: str,
-    address: str,
-    metrics: tuple[Metric, ...],
-    read: Callable[[], Figures],
-    *,
-    in_hub: bool = True,
-) -> None:
-    """Serve `metrics` at `address` until this process ends; do nothing if `address` is "".
+class Exporter:
+    """Serves at `address` until this process ends; does nothing if `address` is "".
 
-    `read` is called in the hub of this thread for each request, or without `in_hub` in any thread.
     `server` is for the error: raises `NodeFailed` if prometheus_client is not installed, or if the
     port is in use.
     """
-    if not address:
-        return
-    try:
-        from prometheus_client import CollectorRegistry, ProcessCollector, start_http_server
-    except ImportError:
-        raise NodeFailed(
-            f"{server} can't serve metrics on {address}: prometheus-client is not installed; "
-            "pip install prometheus-client, or remove `metrics` from cluster.ini"
-        ) from None
-    registry = CollectorRegistry()
-    ProcessCollector(registry=registry)
-    registry.register(_Collector(metrics, read, get_hub() if in_hub else None))
+
+    def __init__(self, server: str, address: str) -> None:
+        self.is_ready = False
+        """Until the server sets this, `/ready` gives 503."""
+        self._registry: Any = None
+        if not address:
+            return
+        try:
+            from prometheus_client import CollectorRegistry, ProcessCollector, make_wsgi_app
+        except ImportError:
+            raise NodeFailed(
+                f"{server} can't serve metrics on {address}: prometheus-client is not installed; "
+                "pip install prometheus-client, or remove `metrics` from cluster.ini"
+            ) from None
+        self._registry = CollectorRegistry()
+        ProcessCollector(registry=self._registry)
+        self._metrics: Callable[..., Iterable[bytes]] = make_wsgi_app(self._registry)
+        try:
+            _serve_http(address, self._answer)
+        except OSError as error:
+            raise NodeFailed(
+                f"{server} can't serve metrics on {address}: {error.strerror}; stop what uses the "
+                "port, or change `metrics` in cluster.ini"
+            ) from error
+
+    def add(
+        self, metrics: tuple[Metric, ...], read: Callable[[], Figures], *, in_hub: bool = True
+    ) -> None:
+        """For each request `read` is called in this thread's hub; without `in_hub` anywhere."""
+        if self._registry is not None:
+            self._registry.register(_Collector(metrics, read, get_hub() if in_hub else None))
+
+    def _answer(self, request: dict[str, Any], begin: Callable[..., object]) -> Iterable[bytes]:
+        if request["PATH_INFO"] != "/ready":
+            return self._metrics(request, begin)
+        status = "200 OK" if self.is_ready else "503 Service Unavailable"
+        begin(status, [("Content-Type", "text/plain")])
+        return [f"{status}\n".encode()]
+
+
+def _serve_http(address: str, application: Callable[..., Iterable[bytes]]) -> None:
+    from wsgiref.simple_server import WSGIRequestHandler, make_server  # slow to import
+
+    from prometheus_client.exposition import ThreadingWSGIServer
+
     host, port = addresses.split(address)
-    try:
-        start_http_server(port, host, registry)
-    except OSError as error:
-        raise NodeFailed(
-            f"{server} can't serve metrics on {address}: {error.strerror}; stop what uses the "
-            "port, or change `metrics` in cluster.ini"
-        ) from error
+
+    class Server(ThreadingWSGIServer):
+        address_family = socket.getaddrinfo(host, port)[0][0]
+
+    class Handler(WSGIRequestHandler):
+        def log_message(self, format: str, *args: Any) -> None:
+            """Probes would fill the log."""
+
+    server = make_server(host, port, application, Server, Handler)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
 
 
 class _Collector:

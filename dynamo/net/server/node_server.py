@@ -176,6 +176,7 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     logging.getLogger("zerorpc").setLevel(logging.CRITICAL)  # it logs every error it returns
     allow_connections()
     node = next(node for node in config.nodes if node.name == name)
+    metrics = _with_retries(lambda: exporter.Exporter(f"node {name}", node.metrics))
     disk = _with_retries(
         lambda: open_disk(
             node.data,
@@ -189,9 +190,7 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     relocation.check_address(config, name, disk)
     disk_identity = identify(disk, node.data)
     loop = NodeLoop(lambda reason: _node_of(config, name, disk, reason), disk, config.timeout_s)
-    exporter.serve(
-        f"node {name}", node.metrics, node_metrics.METRICS, lambda: node_metrics.figures(loop)
-    )
+    metrics.add(node_metrics.METRICS, lambda: node_metrics.figures(loop))
     access = access_control(shared(), lambda: loop.read([people.KEY], 0, 0)[people.KEY])
     witness = Witness(PATIENCE * lease_s(config))
     service = NodeService(loop, witness, disk_identity, config.timeout_s)
@@ -206,6 +205,7 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     gc.set_threshold(100_000, 20, 20)
     keep_freed_memory(32 << 20)
     log.info("node %s listens on %s", name, node.listen or node.address)
+    metrics.is_ready = True  # before it has met the others: they may wait for this to start
     announcement = gevent.spawn(_announce, config, loop, ready)
     try:
         with collecting(config, lambda: loop.node):

@@ -237,12 +237,8 @@ def serve(
     leadership = Leadership(
         me.name, masters, store, policy, lambda: context.key, cluster, sandboxed, cache_limits
     )
-    exporter.serve(
-        f"master {me.name}",
-        me.metrics,
-        master_metrics.METRICS,
-        lambda: master_metrics.figures(me.name, leadership),
-    )
+    metrics = exporter.Exporter(f"master {me.name}", me.metrics)
+    metrics.add(master_metrics.METRICS, lambda: master_metrics.figures(me.name, leadership))
     access = access_control(context, lambda: reading.call(store.get, people.KEY).values)
     rpc = Server(MasterService(me.name, leadership, description), CALL_LIMIT_BYTES, access=access)
     stopped = Event()
@@ -259,6 +255,7 @@ def serve(
         calls.link(lambda _: stopped.set())
         for number in (signal.SIGTERM, signal.SIGINT):
             gevent.signal_handler(number, stopped.set)
+        metrics.is_ready = True
         ready()
         stopped.wait()
         if calls.exception is not None:

@@ -98,10 +98,16 @@ def serve(
     logging.getLogger("zerorpc").setLevel(logging.CRITICAL)  # it logs errors of calls we repeat
     allow_connections()
     shared().cluster = Identity(cluster)
+    exported = exporter.Exporter(f"worker {name}", metrics)
+
+    def tell() -> None:
+        exported.is_ready = True
+        ready()
+
     worker = TaskServer(
-        name, node, slots, masters, open_store, ready, host, allowance, open_store_inside, open_gate
+        name, node, slots, masters, open_store, tell, host, allowance, open_store_inside, open_gate
     )
-    exporter.serve(f"worker {name}", metrics, worker_metrics.METRICS, worker.status)
+    exported.add(worker_metrics.METRICS, worker.status)
     for number in (signal.SIGTERM, signal.SIGINT):
         gevent.signal_handler(number, worker.stop)
     worker.run(has_joined=has_joined, idle_exit_s=idle_exit_s)

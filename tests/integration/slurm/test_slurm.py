@@ -23,7 +23,7 @@ def meet(_):
 if "SLURM_NNODES" in os.environ:
     print(*sorted(set(Dataset.range(32).map(meet).collect())))
     try:
-        rows.write("/var/tmp/out")
+        Dataset.range(1).write("/var/tmp/out")
     except JobError as error:
         print(str(error).partition(":")[0])
     sys.exit(7)

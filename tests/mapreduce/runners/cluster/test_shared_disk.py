@@ -11,8 +11,9 @@ pytestmark = pytest.mark.slow
 
 
 def test_only_the_unfinished_maps_run_again(common_cluster, tmp_path):
-    def work(number):  # reuse does not see the files that a shell uses
-        if os.system(f"{enter}; echo {number} >> calls; test {number} != 2 -o -e mended"):
+    def work(number):  # reuse must not see these files, which change
+        line = f"echo {number} >> calls; test {number} != 2 -o -e mended"
+        if os.system(f"{bytes.fromhex(enter).decode()}; {line}"):
             raise ValueError
         return str(number) * 300_000
 
@@ -20,7 +21,7 @@ def test_only_the_unfinished_maps_run_again(common_cluster, tmp_path):
         how = {"reuse": True, "overwrite": True, "max_attempts": 1, "max_running": 1}
         return list(Dataset.range(3).map(work).write(out, cluster=cluster, backups=False, **how))
 
-    out, enter = f"file://{tmp_path}/out", f"cd {tmp_path}"
+    out, enter = f"file://{tmp_path}/out", f"cd {tmp_path}".encode().hex()
     with Cluster(common_cluster.path) as cluster:
         with pytest.raises(JobFailed):
             write()
