@@ -5,13 +5,14 @@ import os
 import resource
 import socket
 from collections.abc import Callable, Iterator
+from concurrent.futures import as_completed
 from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
 import click
 
-from dynamo import addresses, ending, keyfiles
+from dynamo import addresses, ending, host_names, keyfiles
 from dynamo.cli.plain_options import local_files
 from dynamo.config import ENVIRONMENT as CONFIG
 from dynamo.config import ClusterConfig, load
@@ -130,9 +131,13 @@ def open_cluster(config: ClusterConfig, *, may_be_down: bool = False) -> "Connec
 
 def check_listening(config: ClusterConfig) -> None:
     """Raise `Unreachable` immediately if no node of the cluster listens at its address."""
-    if not any(_listens(address) for address in config.node_addresses.values()):
-        nodes = ", ".join(config.node_addresses.values())
-        raise Unreachable(f"no store node listens at {nodes}; start them with `mapreduce up`")
+    ips = {address: host_names.look_up(address) for address in config.node_addresses.values()}
+    for done in as_completed(ips.values()):  # a slow name must not delay the others
+        resolved = (address for address, ip in ips.items() if ip is done and ip.result())
+        if any(_listens(addresses.with_host(one, done.result())) for one in resolved):
+            return
+    remedy = host_names.problems(ips) or "start them with `mapreduce up`"
+    raise Unreachable(f"no store node listens at {', '.join(ips)}; {remedy}")
 
 
 def _listens(address: str) -> bool:

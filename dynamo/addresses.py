@@ -58,6 +58,10 @@ def host_of(address: str) -> str:
     return split(address)[0]
 
 
+def with_host(address: str, host: str) -> str:
+    return join(host, split(address)[1])
+
+
 def is_ipv6(address: str) -> bool:
     return address.startswith("[")
 

@@ -26,8 +26,8 @@ def named(package: str, names: str) -> tuple[str, ...]:
 STORE = named(
     "dynamo",
     """release errors interrupts ending cpus sizes finalizers atomic crc malloc asgi addresses
-    keyfiles inifile config values disk protocol options store update people files manifest fencing
-    backup simulation net file_system s3""",
+    host_names keyfiles inifile config values disk protocol options store update people files
+    manifest fencing backup simulation net file_system s3""",
 )
 ENGINE = (
     *named("mapreduce", "old_names terminal durations errors values api data engine"),
@@ -59,7 +59,7 @@ STORE_INTERFACE = named(
 """All that mapreduce sees of the store."""
 CONNECTS = named("mapreduce", "cluster features.reuse.cluster runners.cluster.connections")
 """Who may also open a connection to a cluster, and read where it is."""
-CONNECTION = named("dynamo", "net config addresses keyfiles disk.value_files")
+CONNECTION = named("dynamo", "net config addresses host_names keyfiles disk.value_files")
 
 NETWORK = ("dynamo.net", "mapreduce.cluster")
 USED_ONLY_IN = {

@@ -7,7 +7,7 @@ from typing import Any
 import click
 import msgspec
 
-from dynamo import release
+from dynamo import host_names, release
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import open_master, open_store
 from dynamo.cli.views import gateway_view, node_view, reach_view, show
@@ -42,7 +42,8 @@ def print_servers(config: ClusterConfig, as_json: bool) -> None:
         advice = "see the details above" if may_run else "start them with `mapreduce up`"
         if not may_run and len(config.hosts) > 1:
             advice = f"if no firewall hides them from this machine, {advice}"
-        raise CommandError(f"no answer from {names}; {advice}")
+        asked = *config.node_addresses.values(), *config.master_addresses.values()
+        raise CommandError(f"no answer from {names}; {host_names.problems(asked) or advice}")
 
 
 def silent(config: ClusterConfig) -> list[str]:

@@ -18,8 +18,8 @@ _OTHER_VERSION = re.compile(r"uses version (\d+) of the protocol, this one (\d+)
 
 
 class Incompatible(Unreachable):
-    """The server is up, but belongs to another cluster, or has another number for a protocol
-    (`dynamo.release`). It has not carried out the call."""
+    """The server is up, but is another node than the caller means, belongs to another cluster, or
+    has another number for a protocol (`dynamo.release`). It has not carried out the call."""
 
 
 class Identity(NamedTuple):
@@ -54,16 +54,25 @@ def check(own: Identity, wanted: Identity) -> None:
         )
 
 
+def other_node(own: str, wanted: str) -> str:
+    """Why the node `own` is `Incompatible` with a call for `wanted`."""
+    return f"it is the node {own}, not {wanted}; check where the addresses in cluster.ini lead"
+
+
 def check_release(version: str, protocols: Mapping[str, int]) -> None:
     """Raise `Incompatible` if a server must refuse a caller that needs these `protocols`."""
     if reason := release.mismatch("the caller", version, protocols, "the server"):
         raise Incompatible(reason)
 
 
+def refused(address: str, reason: str) -> Incompatible:
+    return Incompatible(f"the server at {address} refuses calls: {reason}")
+
+
 def refusal(address: str, error_name: str, text: str) -> Incompatible | None:
     """The caller's error if an error of the server at `address` says that they are incompatible."""
     if error_name == Incompatible.__name__:
-        return Incompatible(f"the server at {address} refuses calls: {text}")
+        return refused(address, text)
     if error_name == "CorruptData" and (numbers := _OTHER_VERSION.search(text)):
         theirs = {"client": int(numbers[2])}  # a later release would have refused the header
         who = f"the server at {address}"

@@ -21,7 +21,7 @@ import zerorpc
 
 import dynamo.errors as store_errors
 import mapreduce.errors as job_errors
-from dynamo import keyfiles
+from dynamo import host_names, keyfiles
 from dynamo.addresses import check_all
 from dynamo.errors import DynamoError, NotPermitted, Unreachable
 from dynamo.interrupts import OneLineInterrupt
@@ -224,11 +224,11 @@ class Connection:
                 self._route = route
                 return answer
             if not any_listens:
+                remedy = host_names.problems(self.addresses) or "start it with `mapreduce up`"
                 raise failure(
-                    refusal
-                    or f"no master answers at {', '.join(self.addresses)} "
-                    "(start it with `mapreduce up`)"
+                    refusal or f"no master answers at {', '.join(self.addresses)} ({remedy})"
                 )
+            self._hub.call(MasterSockets.close)  # a name may lead to another master by now
             if time.monotonic() > deadline:
                 raise failure(
                     f"none of the masters at {', '.join(self.addresses)} became leader within "

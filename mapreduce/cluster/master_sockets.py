@@ -23,6 +23,8 @@ from dynamo.net.transport.sockets import SocketContext
 
 CONNECT_S = 3.0
 """How long a master's machine may take to accept a connection, and the master to greet."""
+LOOKUP_S = 15.0
+"""For a master's name. A resolver asks its next name server only after five seconds."""
 LAGGING_S = 0.25
 """How long the others are awaited after one master has greeted, besides the delay of the link."""
 HANDSHAKE_ROUND_TRIPS = 3
@@ -76,7 +78,7 @@ class MasterSockets:
     def _probe(self, address: str, listening: set[str]) -> bool:
         """True if a master greets, which ZeroMQ does at once, even if the process is busy."""
         began_at = time.monotonic()
-        with suppress(OSError), closing(socket.create_connection(split(address), CONNECT_S)) as tcp:
+        with suppress(NotListening, OSError), closing(_connect(address, CONNECT_S)) as tcp:
             listening.add(address)
             if tcp.recv(1):
                 took_s = time.monotonic() - began_at
@@ -138,7 +140,7 @@ class MasterSockets:
                 return answer
 
     def close(self, reason: str = "") -> None:
-        """Close the idle clients, as the hub ends."""
+        """Close the idle clients."""
         while self._idle:
             self._idle.popitem()[1].close()
 
@@ -151,7 +153,7 @@ class MasterSockets:
             if client.lost is None:
                 return client
             client.close()  # the master was restarted
-        _check_port(address, timeout_s)
+        _connect(address, timeout_s).close()  # zerorpc would wait for its whole timeout
         return rpc.Connection(address, timeout_s, self._context)
 
     def _keep(self, address: str, client: rpc.Connection) -> None:
@@ -194,9 +196,10 @@ def _check_release(address: str, info: dict[str, Any]) -> None:
         raise Incompatible(release.mismatch(who, release.BEFORE_NUMBERS, theirs, "this client"))
 
 
-def _check_port(address: str, timeout_s: float) -> None:
-    """Raise if no process listens at a port: zerorpc would wait for its whole timeout."""
+def _connect(address: str, timeout_s: float) -> socket.socket:
+    """A plain connection. Raises `NotListening`."""
     try:
-        socket.create_connection(split(address), timeout=timeout_s).close()
-    except OSError:
+        ip = rpc.resolve(address, LOOKUP_S)
+        return socket.create_connection((ip, split(address)[1]), timeout_s)
+    except (OSError, rpc.Unresolved):
         raise NotListening(address) from None

@@ -168,8 +168,14 @@ class RingRefresh:
             self._note_application()
         for reply in replies:
             if reply.message.id == REQUEST_ID and isinstance(reply.message, GetRingReply):
+                self._forget_failed_routes()
                 self._update(reply.message)
         self._on_client_replies(_of_client(replies))
+
+    def _forget_failed_routes(self) -> None:
+        """An address may have led to a member only for a while, as when containers restart."""
+        down = {(node, link.address) for node, link in self.links.items() if not link.up}
+        self._routes = {key: at for key, at in self._routes.items() if (key[0], at) not in down}
 
     def _on_lost(self, requests: list[Envelope], error: DynamoError) -> None:
         self._is_stale.set()
@@ -207,6 +213,7 @@ class RingRefresh:
                 self._prepare,
                 self._relay,
                 reach_s=self.reach_s,
+                peer=node,
             )
             self._preference.setdefault(node, _random.random())
         self.favourites = sorted(self.links, key=lambda n: (n != self._prefer, self._preference[n]))

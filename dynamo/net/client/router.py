@@ -22,6 +22,7 @@ import gevent
 import gevent.event
 import msgspec
 
+from dynamo import host_names
 from dynamo.errors import DynamoError, NotPermitted, Overloaded, Unreachable
 from dynamo.net.client.batches import CoalescedOperation, coalesce
 from dynamo.net.client.calls import Call, Operation, Outcome
@@ -307,10 +308,11 @@ class Router:
                 f"{what} was still on its way after {operation.timeout_s:g} s, because a link is "
                 "slow; without a timeout it goes on for as long as bytes are moving"
             )
+        remedy = "check the link, see `dynamo status`, start nodes with `mapreduce up`"
         asked = ", ".join(self._ring_refresh.addresses)
         return Unreachable(
             f"{what} had no answer after {operation.timeout_s:g} s from any node of {asked}; "
-            "check the link, see `dynamo status`, start nodes with `mapreduce up`"
+            + (host_names.problems(self._ring_refresh.addresses) or remedy)
         )
 
     def _prepare(self, envelope: Envelope) -> Envelope | None:

@@ -36,6 +36,7 @@ from dynamo.disk.unreadable import Unreadable
 from dynamo.errors import DynamoError, NodeFailed, Overloaded, ReadOnly, Unreachable
 from dynamo.keyfiles import Role
 from dynamo.net import traffic, wire
+from dynamo.net.identity import Incompatible, other_node
 from dynamo.net.server.folder_guard import FolderGuard, concerns
 from dynamo.net.server.inbox import Inbox
 from dynamo.net.server.metrics import Metrics
@@ -135,6 +136,9 @@ class NodeLoop:
         See `dynamo.net.transport.link`.
         """
         decoded = wire.decode(frame)
+        for receiver in {envelope.receiver for envelope in decoded.envelopes}:
+            if receiver != self.node.name and ":" not in receiver:  # else it is an address
+                raise Incompatible(other_node(self.node.name, receiver))  # the caller connects anew
         refused: list[Envelope] = []
         if caller.role is not Role.SERVER or decoded.address.startswith(OPERATORS):
             decoded, refused = filter_frame(decoded, refusal_for(caller))

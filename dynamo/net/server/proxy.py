@@ -191,7 +191,8 @@ class _Service:
 
         See `dynamo.net.wire`."""
         permitted, refusals = filter_frame(wire.decode(frame), refusal_for_task(self._writable()))
-        with self._connections.of(permitted.address) as connection:
+        # A link that has met the wrong node connects anew, and so must this proxy.
+        with self._connections.of(f"{permitted.address} {permitted.connection}") as connection:
             sent = wire.encode(permitted) if refusals else frame
             answer = connection("exchange", sent, protocols=release.CLIENT_TO_NODE)
         if not refusals:

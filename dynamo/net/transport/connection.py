@@ -21,6 +21,7 @@ from zmq.constants import NOBLOCK, PAIR, Event
 from zmq.error import Again, ZMQError
 from zmq.sugar.socket import Socket
 
+from dynamo import addresses, host_names
 from dynamo.errors import Unreachable
 from dynamo.net.identity import Identity, refusal
 from dynamo.net.transport.parts import Pace
@@ -34,6 +35,8 @@ REFUSED = Event.HANDSHAKE_FAILED_AUTH
 OTHER_KEY = Event.HANDSHAKE_FAILED_NO_DETAIL | Event.HANDSHAKE_FAILED_PROTOCOL
 """The connection was closed during the handshake: the server has another key, or no key."""
 SET_UP = Event.CONNECTED | Event.HANDSHAKE_SUCCEEDED
+LOOKUP_POLL_S = (0.001, 0.05)
+"""First and longest interval. A lookup's thread can't wake a hub, which may be gone by then."""
 
 _numbers = count()
 
@@ -51,6 +54,22 @@ class HandshakeFailed(ConnectionLost):
 
 class KeyRefused(ConnectionLost):
     """The server does not accept the key of this connection, or has none that it knows."""
+
+
+class Unresolved(ConnectionLost):
+    """The name of the server's host is unknown, or its lookup takes too long."""
+
+
+def resolve(address: str, timeout_s: float) -> str:
+    """The IP address of the host in "host:port". Blocks only its greenlet. Raises `Unresolved`."""
+    ip, deadline = host_names.look_up(address), time.monotonic() + timeout_s
+    wait_s, longest_s = LOOKUP_POLL_S
+    while not ip.done() and time.monotonic() < deadline:
+        gevent.sleep(wait_s)
+        wait_s = min(2 * wait_s, longest_s)
+    if not (ip.done() and ip.result()):
+        raise Unresolved(host_names.problems([address]) or f"{address} was not resolved in time")
+    return ip.result()
 
 
 def on_connection(
@@ -71,6 +90,7 @@ def on_connection(
 
 class Connection:
     """A connection to the server at `address` ("host:port"), for any number of greenlets.
+    If the host has a name, it connects at its first use.
 
     `on_progress` is called in the hub whenever a part of a large call or answer has arrived. Raises
     `Unreachable` if this process can have no further socket.
@@ -85,12 +105,15 @@ class Connection:
         on_progress: Callable[[], None] | None = None,
     ) -> None:
         self._address = address
+        self._relay = relay
+        self._timeout_s = timeout_s
         self._context = context
         self._rpc = Client(timeout_s, context)
         self._rpc.on_progress = on_progress
         # A tunnel accepts connections at once, so only an earlier handshake tells its delay.
         self._rpc.allow_delay(context.handshake_s.pop(address, 0.0))
-        self._began_at = time.monotonic()
+        self._began_at = 0.0
+        """When it began to connect."""
         self._is_reached = gevent.event.Event()
         """Set when the other machine has accepted or refused the connection."""
         self._callers: set[gevent.Greenlet] = set()
@@ -113,7 +136,8 @@ class Connection:
         self._ready = get_hub().loop.io(self._events.FD, 1)
         self._ready.start(self._read_events)
         self._read_events()  # ZeroMQ signals new events only after a read that found none
-        self._rpc.connect(address, relay)
+        if relay or addresses.ip_of(addresses.host_of(address)):
+            self._connect(timeout_s)
 
     @property
     def cluster(self) -> Identity:
@@ -132,6 +156,7 @@ class Connection:
     def reach(self, timeout_s: float) -> None:
         """Raise `Unreachable` unless the other machine reacts in time. That takes one round trip,
         however busy its server is."""
+        self._connect(timeout_s)
         if not self._is_reached.wait(timeout_s) and self.lost is None:
             self._read_events()  # this process may have been busy
         if not self._is_reached.is_set():
@@ -150,6 +175,7 @@ class Connection:
         a silence of `timeout_s` (default: that of the connection), `Incompatible`, and
         `zerorpc.RemoteError`.
         """
+        self._connect(timeout_s or self._timeout_s)
         if self.lost is not None:
             raise _error(self.lost)
         caller = gevent.getcurrent()
@@ -175,6 +201,16 @@ class Connection:
         self._monitored.disable_monitor()
         self._events.close(linger=0)
         self._rpc.close()
+
+    def _connect(self, timeout_s: float) -> None:
+        if self._began_at:
+            return
+        ip = "" if self._relay else resolve(self._address, timeout_s)
+        if self._monitored.closed:
+            raise ConnectionLost(f"the connection to {self._address} was closed")
+        if not self._began_at:  # else another greenlet was faster
+            self._began_at = time.monotonic()
+            self._rpc.connect(self._address, self._relay, ip)
 
     def _read_events(self) -> None:
         """Read the monitor's events, in the hub. If the connection is closed, interrupt the callers

@@ -30,8 +30,8 @@ import zerorpc
 import dynamo.release as release
 from dynamo.errors import CorruptData, DynamoError, Overloaded, Unreachable
 from dynamo.net import wire
-from dynamo.net.identity import Incompatible
-from dynamo.net.transport.connection import Connection, ConnectionLost
+from dynamo.net.identity import Incompatible, other_node, refused
+from dynamo.net.transport.connection import Connection, ConnectionLost, Unresolved
 from dynamo.net.transport.queue import EnvelopeQueue
 from dynamo.net.transport.sockets import SocketContext
 from dynamo.protocol.messages import Envelope, Pong, Progress
@@ -114,6 +114,7 @@ class Link:
     caller no longer waits. All three run in the hub and must not block. With `relay` the link uses
     a socket in that folder (`dynamo.net.server.proxy`). `silence_s` replaces `SILENCE_S`. With
     `reach_s` the node counts as down if its machine takes longer to accept the first connection.
+    With `peer` it counts as down while a node of another name answers at the address.
     """
 
     def __init__(
@@ -128,7 +129,9 @@ class Link:
         silence_s: float | None = None,
         reach_s: float = 0.0,
         protocols: tuple[str, ...] = release.CLIENT_TO_NODE,
+        peer: str = "",
     ) -> None:
+        self._peer = peer
         self.address = address
         self._protocols = protocols
         self._relay = relay
@@ -154,7 +157,7 @@ class Link:
         self.up = True
         """False after the node did not answer, until it answers a probe or calls this process."""
         self.refusal = ""
-        """Why the node is `Incompatible`, as of the last exchange; "" if it is not."""
+        """Why the node is `Incompatible` or `Unresolved`, as of the last exchange; or ""."""
         self._is_back = gevent.event.Event()
         """Set when a node that was down calls this process."""
         self._greenlet = gevent.spawn(self._run)
@@ -239,7 +242,7 @@ class Link:
         try:
             return self._exchange(batch)
         except ConnectionLost as error:
-            self._fail(PeerStopped(str(error)))
+            self._fail(error if isinstance(error, Unresolved) else PeerStopped(str(error)))
         except (zerorpc.TimeoutExpired, zerorpc.LostRemote, zerorpc.RemoteError) as error:
             self._fail(self._silence(f"{type(error).__name__}: {error}"))
         except CorruptData as error:
@@ -297,8 +300,11 @@ class Link:
         finally:  # count timeouts too: those silences would have lasted even longer
             self._end_silence()
             self._patience.took(self._longest_silence_s)
+        frame = wire.decode(answer)
+        if self._peer and frame.address != self._peer:  # a probe names no receiver, so it passes
+            raise refused(self.address, other_node(frame.address, self._peer))
         self.refusal = ""
-        return wire.decode(answer)
+        return frame
 
     def _end_silence(self) -> None:
         before, self._heard_at = self._heard_at, time.monotonic()
@@ -325,7 +331,7 @@ class Link:
         """Mark the node down and reconnect: a zerorpc client may hang after a timeout."""
         self._disconnect()
         self.up = False
-        self.refusal = str(reason) if isinstance(reason, Incompatible) else ""
+        self.refusal = str(reason) if isinstance(reason, Incompatible | Unresolved) else ""
         self._is_back.clear()
         self._take(limit_bytes=1 << 62)
         self._lose(reason)
@@ -381,7 +387,7 @@ class Links:
             self._on_replies([Envelope(peer, self._me, Pong(0))])
 
     def refusals(self) -> dict[str, str]:
-        """Member -> why the server at its address is `Incompatible`."""
+        """Member -> why the server at its address is `Incompatible` or `Unresolved`."""
         members = self._addresses()
         return {
             peer: link.refusal
@@ -414,6 +420,7 @@ class Links:
                 self._context,
                 silence_s=MEMBER_SILENCE_S,
                 protocols=release.NODE_TO_NODE,
+                peer=peer,
             )
             self._links[peer] = link
         return link

@@ -14,7 +14,7 @@ import dynamo.release as release
 from dynamo.errors import CorruptData, DynamoError, Unreachable
 from dynamo.net import wire
 from dynamo.net.identity import Incompatible
-from dynamo.net.transport.connection import Connection, ConnectionLost, on_connection
+from dynamo.net.transport.connection import Connection, ConnectionLost, Unresolved, on_connection
 from dynamo.net.transport.sockets import SocketContext
 from dynamo.protocol.messages import Envelope, Message, Progress, Request
 
@@ -128,6 +128,8 @@ def _answer_of(address: str, timeout_s: float, context: SocketContext, call: str
     try:
         try:
             return asked()
+        except Unresolved:
+            raise
         except ConnectionLost:  # a server that changes its key closes its connections
             return asked()
     except Incompatible as error:

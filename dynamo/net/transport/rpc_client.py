@@ -66,8 +66,8 @@ class Client:
         self._delay_s = 0.0
         self._reader = gevent.spawn(self._read)
 
-    def connect(self, address: str, relay: str = "") -> None:
-        self._context.connect(self.socket, address, relay)
+    def connect(self, address: str, relay: str = "", ip: str = "") -> None:
+        self._context.connect(self.socket, address, relay, ip)
 
     def allow_delay(self, delay_s: float) -> None:
         """`ROUND_TRIPS` on this connection take about so long."""

@@ -23,7 +23,7 @@ from zmq.error import ZMQError
 from zmq.utils import z85
 
 import dynamo.keyfiles as keyfiles
-from dynamo.addresses import is_ipv6
+from dynamo.addresses import is_ipv6, with_host
 from dynamo.errors import ConfigError
 from dynamo.keyfiles import KeyFile, Role
 from dynamo.net.identity import ANY_CLUSTER, Identity
@@ -127,9 +127,9 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
         """The id of a message of zerorpc; every message needs one."""
         return b"%s%x" % (self._id_prefix, next(self._id_numbers))
 
-    def connect(self, socket: Any, address: str, relay: str = "") -> None:
+    def connect(self, socket: Any, address: str, relay: str = "", ip: str = "") -> None:
         """Connect `socket` to the server at `address` ("host:port"), or to its socket in the folder
-        `relay`."""
+        `relay`. A host that has a name needs its `ip`: see `dynamo.host_names`."""
         if relay:
             socket.connect(f"ipc://{relay}/{address}")
             return
@@ -141,7 +141,7 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
         if self.key and (server := servers[self._next_key[address] % len(servers)]):
             secure_client(socket, self.key, server)
         socket.ipv6 = is_ipv6(address)
-        socket.connect(f"tcp://{address}")
+        socket.connect(f"tcp://{with_host(address, ip) if ip else address}")
 
     def listen(self, socket: Any, address: str) -> None:
         """Bind `socket` at `address`. With a key it serves only callers whose key is accepted

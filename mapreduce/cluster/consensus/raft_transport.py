@@ -9,12 +9,16 @@ Messages can be lost, as Raft allows: it repeats what a master lacks. None are q
 that is down. Messages of one master are never handled in another order than it sent them, because
 pysyncobj would delete newer entries of the log. A master that was paused may receive old messages,
 but those of an earlier term change nothing.
+
+A name may lead to the wrong master for a while. That one ignores the messages, or it would count a
+vote for another. The right one says that it hears nothing, and so is connected anew.
 """
 
 import logging
 import math
 import time
 from collections.abc import Callable, Collection
+from concurrent.futures import Future
 from contextlib import suppress
 from typing import Any
 
@@ -28,7 +32,7 @@ from zmq.error import Again, ZMQError
 from zmq.sugar.context import Context
 from zmq.utils import z85
 
-from dynamo import addresses, release
+from dynamo import addresses, host_names, release
 from dynamo.errors import UNDECODABLE
 from dynamo.keyfiles import KeyFile
 from dynamo.net.identity import Identity
@@ -63,6 +67,10 @@ class _Message(msgspec.Struct, array_like=True):
     version: str = release.BEFORE_NUMBERS
     protocols: dict[str, int] = {}
     """Those of the sender's release; empty before 0.2.0."""
+    receiver: str = ""
+    """The address that the message is meant for."""
+    hears: bool = True
+    """False if no messages of the receiver arrive at the sender."""
 
 
 _decoder = msgspec.msgpack.Decoder(_Message)
@@ -81,7 +89,12 @@ class _Peer:
         """What pysyncobj was told."""
         self._newest_ns = 0
         """When the newest message of this master was sent."""
+        self.reached_at = -math.inf
+        """When it last said that it hears this master, or was connected anew."""
         self._socket: Any = None
+        self._ip: Future[str] | None = None
+        """Set while the socket waits for it."""
+        self._had_ip = True
 
     def connect(self, context: Context, key: KeyFile | None) -> None:
         """Connect, or replace the connection. ZeroMQ also reconnects by itself, but not after each
@@ -92,14 +105,27 @@ class _Peer:
         self._socket.sndhwm = QUEUED
         self._socket.immediate = True  # queue nothing until there is a connection
         self._socket.handshake_ivl = int(SILENCE_S * 1000)
-        self.connected_at = time.monotonic()
+        self.connected_at = self.reached_at = time.monotonic()
         self._socket.ipv6 = addresses.is_ipv6(self.node.address)
+        self._ip = self._ip or host_names.look_up(self.node.address)
+        self.connect_if_resolved(key)
+
+    def connect_if_resolved(self, key: KeyFile | None) -> None:
+        if self._ip is None or not self._ip.done():
+            return
+        ip, self._ip = self._ip.result(), None
+        if not ip and self._had_ip:
+            log.warning("a master can't be reached: %s", host_names.problems([self.node.address]))
+        self._had_ip = bool(ip)
+        if not ip:
+            return
+        self.connected_at = self.reached_at = time.monotonic()
         # While the servers' key is changed, one of several is right. A socket with a key can't
         # return to none, so "" comes first.
         for server in sorted(server_keys(key)):
             if key and server:
                 secure_client(self._socket, key, server)
-            self._socket.connect(f"tcp://{self.node.address}")
+            self._socket.connect(f"tcp://{addresses.with_host(self.node.address, ip)}")
 
     @property
     def is_silent(self) -> bool:
@@ -129,12 +155,22 @@ class _Peer:
             return False
         self._newest_ns = message.sent_at_ns
         self.heard_at = time.monotonic()
+        if message.hears:
+            self.reached_at = self.heard_at
         return True
 
     def send(self, sender: str, content: dict[str, Any] | None = None) -> bool:
         """Return False if there is no connection, or if too many messages wait."""
         ours = release.VERSION, release.numbers(release.SERVER_TO_MASTER)
-        message = _Message(sender, time.monotonic_ns(), content, self._cluster, *ours)
+        message = _Message(
+            sender,
+            time.monotonic_ns(),
+            content,
+            self._cluster,
+            *ours,
+            self.node.address,
+            not self.is_silent,
+        )
         try:
             self._socket.send(msgspec.msgpack.encode(message), NOBLOCK)
         except Again:
@@ -227,6 +263,7 @@ class RaftTransport(Transport):  # type: ignore[misc]
             self._raft._SyncObj__pipeNotifier.notify()
         now = time.monotonic()
         for peer in self._peers.values():
+            peer.connect_if_resolved(self._key)
             if now - peer.greeted_at > HELLO_S and peer.send(self._me.address):
                 peer.greeted_at = now
             is_connected = peer.is_connected
@@ -236,7 +273,7 @@ class RaftTransport(Transport):  # type: ignore[misc]
                 tell(peer.node)
             if is_connected:
                 peer.connected_at = now
-            elif now - peer.connected_at > SILENCE_S:
+            if now - peer.connected_at > SILENCE_S or now - peer.reached_at > 2 * SILENCE_S:
                 peer.connect(self._context, self._key)
 
     def _read(self, *_: int) -> bool:
@@ -263,6 +300,8 @@ class RaftTransport(Transport):  # type: ignore[misc]
         try:
             message = _decoder.decode(data)
         except UNDECODABLE:
+            return
+        if message.receiver not in ("", self._me.address):
             return
         peer = self._peers.get(message.sender)
         if peer and peer.is_ours(message) and peer.hear(message) and message.content is not None:

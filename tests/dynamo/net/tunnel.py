@@ -19,7 +19,8 @@ class Tunnel:
         """Clear it to let nothing through."""
         self.is_open.set()
         self.carried_bytes = 0
-        self._target = split(target)
+        self.target = target
+        """Where new connections lead."""
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
         self._sockets = []
@@ -39,6 +40,10 @@ class Tunnel:
         for each in (self._listener, *self._sockets):
             each.close()
 
+    def cut(self):
+        """End the present connections."""
+        _shut_down(*self._sockets)
+
     def _start(self, work, *arguments):
         self._threads.append(thread := Thread(target=work, args=arguments))
         thread.start()
@@ -47,7 +52,11 @@ class Tunnel:
         with suppress(OSError):
             while True:
                 self._sockets.append(near := self._listener.accept()[0])
-                self._sockets.append(far := socket.create_connection(self._target))
+                try:
+                    self._sockets.append(far := socket.create_connection(split(self.target)))
+                except ConnectionRefusedError:
+                    near.close()
+                    continue
                 self._start(self._carry, near, far)
                 self._start(self._carry, far, near)
 

@@ -58,6 +58,8 @@ class ReportForwarder:
                 self.close()  # a client that timed out once may stay wedged
             raise Unreachable(f"the leading master at {leader} does not answer") from None
         except zerorpc.RemoteError as error:
+            if error.name == "NotLeader" and client is self._client:
+                self.close()  # its name may lead to another master by now
             raise DynamoError(f"the leading master rejected it: {error.msg}") from None
         return reply
 

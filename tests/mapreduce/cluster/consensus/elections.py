@@ -25,13 +25,20 @@ class Masters:
         )
         self.keys: dict[str, KeyFile | None] = {}
         """The current key of each master; none has one at first."""
+        self.listen: dict[str, str] = {}
         self.alive: dict[str, Election] = {}
 
     def start(self, *names: str, on_change: Callable[[], None] = lambda: None) -> None:
         for name in names or self.addresses:
             read_key = functools.partial(self.keys.get, name)
             self.alive[name] = Election(
-                name, self.addresses, self._folder / name, on_change, read_key, self.cluster
+                name,
+                self.addresses,
+                self._folder / name,
+                on_change,
+                read_key,
+                self.cluster,
+                self.listen.get(name, ""),
             )
 
     def end(self, name: str) -> None:
