@@ -292,7 +292,7 @@ class Node:
                 sent += self._refuse_removed(envelope, now)
                 continue
             self.members.mark_alive(envelope)
-            if envelope.latency_s:
+            if envelope.latency_s and envelope.sender in self.view.members:
                 self.monitor.hear(envelope, now)
             if envelope.may_wait_s and self.bulk.takes(envelope):
                 sent += self.bulk.add(envelope, now)
@@ -331,6 +331,7 @@ class Node:
 
     def status(self, now: float, wall: float) -> dict[str, Any]:
         """The status of each component, as text, numbers, lists and dicts with text keys only."""
+        self.admission.update(self.monitor.latency_s(now))  # an idle node makes no steps
         return {
             "name": self.name,
             "read_only": self.read_only,

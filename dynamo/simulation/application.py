@@ -3,7 +3,7 @@ so the usual checks show that repair and transfers end all the same."""
 
 from itertools import count
 
-from dynamo.protocol.messages import Envelope, Get, Item, ListKeys, Put
+from dynamo.protocol.messages import PAGE_LIMIT, Envelope, Get, Item, ListKeys, Put
 from dynamo.simulation.world import World
 
 NAME = "app"
@@ -39,5 +39,5 @@ class Application:
     def _list(self, node: str) -> None:
         timeout_s = self._world.plan.settings.timeout_s
         for _ in range(PAGES):
-            page = ListKeys(next(self._ids), NAME, "", KEYS, timeout_s=timeout_s)
+            page = ListKeys(next(self._ids), NAME, "", PAGE_LIMIT, timeout_s=timeout_s)
             self._world.network.send(Envelope(NAME, node, page, may_wait_s=timeout_s))

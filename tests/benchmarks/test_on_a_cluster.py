@@ -14,6 +14,7 @@ from benchmarks import (
     pieces,
     real_sorts,
     releases,
+    serving,
     straggler,
     tables,
     tasks,
@@ -147,3 +148,12 @@ def test_releases_are_compared_only_if_their_outputs_are_equal(capsys):
     assert "| 8.0 | 10.0 | 0.80 |" in capsys.readouterr().out
     with pytest.raises(SystemExit, match="the outputs of the sorts differ"):
         releases.report(ours, [{"sort": 10.0, "checksum": 2}])
+
+
+@pytest.mark.long
+def test_an_application_is_timed_beside_its_neighbours(capsys):
+    small = ["--scale", "0.002", "--missed", "300", "--seconds", "0.5", "--rounds", "1"]
+    serving.main([*small, "--only", "spin", "loaders", "return"])
+    rows = [line.split(" | ") for line in capsys.readouterr().out.splitlines()[2:5]]
+    assert all(float(row[4]) > 0 for row in rows)
+    assert all(float(row[6]) > 0 for row in rows[1:])

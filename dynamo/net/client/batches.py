@@ -21,8 +21,8 @@ from dynamo.values.ring import Ring
 BATCH_KEYS = 500
 BATCH_BYTES = 1 << 20
 """Limits of one batch; a single value may be larger."""
-SHORT_BATCH_KEYS = 100
-"""The limit beside an application, whose requests wait while a node writes a batch."""
+SHORT_BATCH_KEYS = 50
+"""The limit beside an application, whose requests wait while a node handles a batch."""
 FEW_KEYS = 8
 """A get of a batch with at most this many keys becomes one request for each key: values that are
 read a few at a time may be large, and the size of a reply is limited."""

@@ -411,11 +411,8 @@ class Client(Store):
         """`keys` in batches. A single key needs no ring, so it does not wait for one."""
         if len(keys) <= 1:
             return [keys] if keys else []
-        ring, router = self._known_ring(name, keys[0], timeout_s)[0], self._router
-        # A node cuts gets itself.
-        return batches_of(
-            keys, ring, size_bytes, lambda: name != "get" and router.has_application()
-        )
+        ring, _ = self._known_ring(name, keys[0], timeout_s)
+        return batches_of(keys, ring, size_bytes, is_short=self._router.has_application)
 
     def _send_all(
         self,

@@ -115,9 +115,11 @@ class Controller:
         room = self._rooms.get(request)
         if room is None or not self.latency_s:
             return
-        rest_s = self.rest_s(now - room.began_at, REQUEST_REST)
-        self._rooms[request] = room._replace(free_at=now + rest_s)
+        took_s = now - room.began_at
+        self._rooms[request] = room._replace(free_at=now + self.rest_s(took_s, REQUEST_REST))
         if self.is_late or self._full_at >= room.began_at:
-            headroom = min(max(MARGIN * self.target_s / self.latency_s, 0.5), 2.0)
+            # A request of the application that waits behind this one is not timed yet.
+            expected_s = max(self.latency_s, took_s)
+            headroom = min(max(MARGIN * self.target_s / expected_s, 0.5), 2.0)
             grown_bytes = self.window_bytes + (headroom - 1) * room.cost_bytes
             self.window_bytes = max(grown_bytes, SMALLEST_WINDOW_BYTES)

@@ -8,8 +8,9 @@ from dynamo.values.versions import values_bytes
 
 BulkRequest = Put | Get | ListKeys
 
-WRITTEN_KEY_BYTES = 8 << 10
-READ_KEY_BYTES = 2 << 10
+WRITTEN_KEY_BYTES = 16 << 10
+READ_KEY_BYTES = 8 << 10
+LISTED_KEY_BYTES = 4 << 10
 """The cost of a key without its value."""
 REQUEST_BYTES = 32 << 10
 """That of a request without its keys."""
@@ -36,8 +37,8 @@ class Costs:
         self._value_bytes[_kind(get)] = max(mean_bytes, self._value_bytes.get(_kind(get), 0) // 2)
 
     def fit(self, request: BulkRequest, window_bytes: float) -> tuple[BulkRequest, int]:
-        """The request to begin, and its cost. A get is cut to the window: its client asks again
-        for the keys that the reply lacks."""
+        """The request to begin, and its cost. Gets and pages are cut to the window: their
+        clients ask again for what a reply lacks."""
         if isinstance(request, Put):
             cost_bytes = len(request.items) * WRITTEN_KEY_BYTES + size_bytes(request)
         elif isinstance(request, Get):
@@ -45,7 +46,9 @@ class Costs:
             keys = request.keys[: max(int(window_bytes // each), 1)]
             request, cost_bytes = msgspec.structs.replace(request, keys=keys), len(keys) * each
         else:
-            cost_bytes = SMALLEST_WINDOW_BYTES
+            limit = min(request.limit, int(window_bytes // LISTED_KEY_BYTES))
+            request = msgspec.structs.replace(request, limit=limit)
+            cost_bytes = max(limit, 0) * LISTED_KEY_BYTES
         return request, REQUEST_BYTES + cost_bytes
 
 

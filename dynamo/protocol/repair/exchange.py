@@ -274,7 +274,7 @@ class Exchange:
         if walk.nodes:
             return self._make_request(GetTreeNodes, walk.partition, walk.level, tuple(walk.nodes))
         if walk.segments and self._repairs.wants_more:
-            segments = tuple(islice(walk.segments, SEGMENTS_LIMIT))
+            segments = tuple(islice(walk.segments, SEGMENTS_LIMIT // self._local.trees.slowdown))
             return self._make_request(ListSegments, walk.partition, segments)
         if walk.segments or not self._repairs.is_done:
             return []
@@ -353,7 +353,7 @@ class Exchange:
         self._repairs.add(differing.different, fetch=not self._push_only)
         self._repairs.add(differing.missing_there, fetch=False)
         if not any(differing):
-            self._pause_until = now + self._local.admission.pause_s(PAUSE_S)
+            self._pause_until = now + PAUSE_S
 
 
 def _joined(segments: Iterable[tuple[int, dict[str, bytes]]]) -> dict[str, bytes]:

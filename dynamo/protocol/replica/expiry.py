@@ -38,7 +38,12 @@ class Expiry:
         self._wall = wall
         self.dropped = 0
         """Number of ephemeral copies dropped since the start."""
-        self._first = next((when for when, _, _ in self._notes(EXPIRIES[0])), math.inf)
+        self._start = EXPIRIES[0]
+        """No entry on the disk is before this key. A scan of the whole index would step over all
+        that earlier slices have deleted."""
+        self._first_noted = EXPIRIES[1]
+        """The first of the entries that were staged in this step."""
+        self._first = next((when for when, _, _ in self._notes()), math.inf)
         """When the first copy expires; it is dropped `clock_slack_s` later."""
         self._just_noted = math.inf
         """The same for entries staged in this step, which a scan of the disk doesn't find yet."""
@@ -46,7 +51,9 @@ class Expiry:
 
     def note(self, when: float, partition: int, key: str) -> None:
         """Stage the entry of a copy that expires at `when`."""
-        self._staging.put(expiry_key(when, partition, key), b"", durable=False)
+        note = expiry_key(when, partition, key)
+        self._staging.put(note, b"", durable=False)
+        self._start, self._first_noted = min(self._start, note), min(self._first_noted, note)
         self._just_noted = min(self._just_noted, when)
         self._first = min(self._first, when)
         self.idle_until = -math.inf  # this machine's clock can be changed at any time
@@ -59,7 +66,7 @@ class Expiry:
         if self._wake_at <= now and self._wait_s <= 0:
             self._first = min(self._sweep(), self._just_noted)
             now += self._admission.rest_s(PAUSE_S)
-        self._just_noted = math.inf
+        self._just_noted, self._first_noted = math.inf, EXPIRIES[1]
         self._wake_at = self._next_wake(now)
         if self._first == math.inf:
             self.idle_until = math.inf
@@ -80,19 +87,18 @@ class Expiry:
     def _sweep(self) -> float:
         """Drop one slice. Returns the time of the first entry left; infinite if there is none."""
         due_by = self._wall() - self._settings.clock_slack_s
-        # A scan from the start of the index would step over all that earlier slices have deleted.
-        notes = self._notes(expiry_key(max(self._first, 0.0), 0, ""))
-        for number, (when, note, copy) in enumerate(notes):
+        for number, (when, note, copy) in enumerate(self._notes()):
+            self._start = min(note, self._first_noted)
             if when > due_by or number == self._settings.expiry_batch:
                 return when
             self._staging.delete(note)
             self._drop_if_due(copy, due_by)
         return math.inf
 
-    def _notes(self, start: bytes) -> Iterator[tuple[float, bytes, bytes]]:
+    def _notes(self) -> Iterator[tuple[float, bytes, bytes]]:
         """Expiry time, disk key of the entry and disk key of the copy, in order of time. Entries
         that can't be read stay on the disk."""
-        for note, _ in until_corrupt(self._staging.disk.scan(start, EXPIRIES[1])):
+        for note, _ in until_corrupt(self._staging.disk.scan(self._start, EXPIRIES[1])):
             when, copy = when_and_copy_of_expiry(note)
             yield when, note, copy
 

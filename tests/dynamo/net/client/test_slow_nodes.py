@@ -7,9 +7,10 @@ import pytest
 
 from dynamo.errors import Overloaded, Unreachable
 from dynamo.net.client import calls, router, second_requests, write_window
-from dynamo.net.client.batches import LARGE_BATCH, CoalescedOperation
+from dynamo.net.client.batches import LARGE_BATCH, CoalescedOperation, coalesce
 from dynamo.net.client.calls import Call, Operation
 from dynamo.net.client.node_choice import choose
+from dynamo.net.traffic import Traffic
 from dynamo.protocol.messages import (
     Condition,
     ErrorReason,
@@ -18,6 +19,7 @@ from dynamo.protocol.messages import (
     GetReply,
     Item,
     Overtaker,
+    Progress,
     Put,
     PutReply,
 )
@@ -47,6 +49,7 @@ class Nodes:
             links=self.links,
             favourites=["n1", "n2", "n3"],
             refused=None,
+            application_until=0.0,
             addresses=[],
             close=lambda: None,
         )
@@ -59,8 +62,8 @@ class Nodes:
     def _send(self, envelopes):
         self.sent += map(self.router._prepare, envelopes)
 
-    def call(self, request, is_strict=False):
-        operation = Operation("call", KEY, request, 10.0, is_strict=is_strict)
+    def call(self, request, is_strict=False, traffic=Traffic.OTHER):
+        operation = Operation("call", KEY, request, 10.0, is_strict=is_strict, traffic=traffic)
         call = Call([operation], lambda outcomes: outcomes[0])
         self.router.dispatch(call)
         gevent.idle()
@@ -249,3 +252,31 @@ def test_a_put_waits_for_overloaded_nodes_unless_its_own_timeout_ends(nodes, is_
     if not is_strict:
         assert nodes.answer(nodes.asked[0], PutReply, ("n1",)).message.first_try
     assert isinstance(put.result(0), Overloaded if is_strict else PutReply)
+
+
+def test_waiting_bulk_work_causes_no_second_request_and_only_its_own_timeout_ends_it(nodes):
+    nodes.refresh.application_until = nodes.now + 1000
+    patient, strict = (nodes.put(traffic=Traffic.BULK, is_strict=one) for one in (False, True))
+    assert [request.may_wait_s for request in nodes.sent] == [450.0, 4.5]
+    for _ in range(30):
+        nodes.wait(1.0)
+        nodes.router._on_replies([one.reply(Progress(one.message.id)) for one in nodes.sent])
+    assert nodes.asked == ["n1", "n1"]
+    assert not patient.done()
+    assert "after 10 s, while bulk work yields" in str(strict.result())
+
+
+def test_no_put_waits_in_its_client_behind_bulk_work(nodes, monkeypatch):
+    monkeypatch.setattr(write_window, "WINDOW_BYTES", MIB)
+    for _ in range(2):
+        nodes.put(bytes(MIB), traffic=Traffic.BULK)
+    nodes.put(traffic=Traffic.APPLICATION)
+    assert [request.is_application for request in nodes.sent] == [False, True]
+
+
+def test_coalesced_requests_are_still_those_of_an_application():
+    gets = [Get(id, (KEY,)) for id in range(200)]
+    kinds = [Traffic.APPLICATION, Traffic.BULK] * 100
+    operations = [Operation("get", KEY, get, 10.0, traffic=kind) for get, kind in zip(gets, kinds)]
+    batches = coalesce(operations, RING, 3, lambda: 0)
+    assert [(one.traffic, len(one.members)) for one in batches] == [(k, 100) for k in kinds[:2]]

@@ -3,6 +3,7 @@
 from types import SimpleNamespace
 
 import gevent
+import msgspec
 import pytest
 
 from dynamo.net import wire
@@ -21,7 +22,7 @@ from dynamo.protocol.messages import (
     StoreCopiesReply,
 )
 from dynamo.values import versions
-from tests.waiting import DEADLINE_S
+from tests.waiting import DEADLINE_S, FOREVER_S
 
 
 def put(id: int, size_bytes: int = 0) -> Envelope:
@@ -61,6 +62,25 @@ def test_a_session_is_settled_when_all_is_answered() -> None:
     session.answer(put(2).reply(StoreCopiesReply(2)))
     assert [e.message.id for e in session.collect(hold_s=60.0)] == [1, 2]
     assert session.idle
+
+
+def test_waiting_bulk_work_holds_no_exchange_that_others_need(monkeypatch) -> None:
+    monkeypatch.setattr("dynamo.net.server.session.APPLICATION_S", FOREVER_S)
+    session = Session(Metrics(0.0), of_client=True)
+
+    def exchange(request: Envelope, answered: int = 0, **marks: object) -> list[int]:
+        session.expect([msgspec.structs.replace(request, **marks)], bulk_waits=True)
+        held = gevent.spawn(session.collect, FOREVER_S)
+        gevent.idle()
+        if answered:
+            session.answer(request.reply(StoreCopiesReply(answered)))
+        return [reply.message.id for reply in held.get(timeout=DEADLINE_S)]
+
+    session.expect([msgspec.structs.replace(put(1), may_wait_s=450.0)], bulk_waits=True)
+    assert exchange(put(2), answered=2) == [2]
+    assert exchange(put(3), answered=3, is_application=True) == [3]
+    assert exchange(put(4), may_wait_s=450.0) == []
+    assert session.in_progress == 2
 
 
 def test_an_exchange_that_was_given_up_takes_no_answers_from_the_one_after_it() -> None:

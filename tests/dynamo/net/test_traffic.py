@@ -1,0 +1,124 @@
+"""How a real client marks its calls, and what real nodes do with the marks."""
+
+import contextlib
+import io
+import os
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from dynamo import files
+from dynamo.net.client import Client
+from dynamo.net.client.calls import Operation
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.processes import killing
+from tests.dynamo.net.conftest import addresses
+from tests.integration import releases
+from tests.running import running
+from tests.waiting import wait_until
+
+MANY = [f"marked:{number}" for number in range(100)]
+PIECE = store_keys.block("marked.1", 0, 0, 1, 0, 0)
+CALLS = {
+    "put": (lambda store: store.put("marked", b""), {"application"}),
+    "gets": (lambda store: [store.get("marked") for _ in range(3)], {"application"}),
+    "delete": (lambda store: store.delete("marked"), {"application"}),
+    "round": (lambda store: store.get_current("marked-lock"), {"application"}),
+    "99 keys": (lambda store: store.multi_get(MANY[1:]), {""}),
+    "100 keys": (lambda store: store.multi_get(MANY), {"bulk"}),
+    "100 deletes": (lambda store: store.multi_delete(MANY), {"bulk"}),
+    "piece": (lambda store: store.multi_get([PIECE]), {"bulk"}),
+    "backup": (lambda store: store.multi_get_versions(["marked"]), {"bulk"}),
+    "journal": (lambda store: store.multi_get([store_keys.JOBS + key for key in MANY]), {""}),
+    "short listing": (lambda store: list(store.list("marked:")), {""}),
+    "manifest": (lambda store: store.get("/marked"), {""}),
+    "file": (lambda store: files.write(store, "/marked", io.BytesIO(bytes(9999))), {"", "bulk"}),
+}
+OLD_CLIENT = """
+import sys
+from dynamo.net.client import Client
+
+with Client(sys.argv[1]) as store:
+    store.multi_put({f"old:{number}": b"old" for number in range(300)})
+    assert {one.value for one in store.multi_get(list(store.list("old:"))).values()} == {b"old"}
+"""
+
+
+@pytest.fixture
+def marks(client, monkeypatch):
+    """Those of the requests that `client`, or a new one, sends from now on."""
+    client.locate("key")
+    found, envelope = set(), Operation.envelope
+
+    def noting(operation, *arguments):
+        sent = envelope(operation, *arguments)
+        if "marked" in operation.key or sent.may_wait_s:  # not the leases of earlier tests
+            found.add("bulk" if sent.may_wait_s else "application" if sent.is_application else "")
+        return sent
+
+    monkeypatch.setattr(Operation, "envelope", noting)
+    return found
+
+
+@pytest.mark.parametrize("name", CALLS)
+def test_a_call_is_marked_by_its_kind(name, client, marks):
+    call, expected = CALLS[name]
+    call(client)
+    assert marks == expected
+
+
+def test_a_task_is_no_application(cluster, marks, monkeypatch):
+    monkeypatch.setenv(killing.MARK, "a task")
+    with Client(addresses(cluster)) as client:
+        client.get("marked")
+    assert marks == {""}
+
+
+@contextlib.contextmanager
+def application(client):
+    """Gets go on during the block, and none fails."""
+    ended = threading.Event()
+
+    def get():
+        while not ended.wait(0.1):
+            for request in [client.get_async("cart") for _ in range(30)]:
+                request.result()
+
+    with ThreadPoolExecutor(1) as thread:
+        getting = thread.submit(get)
+        try:
+            wait_until(lambda: any(one.get("yields") for one in bulk_work(client)), "yielding")
+            yield
+        finally:
+            ended.set()
+        getting.result()
+
+
+def bulk_work(client):
+    statuses = client.status().values()
+    return [status.get("bulk_work", {}) for status in statuses if isinstance(status, dict)]
+
+
+@pytest.mark.slow
+def test_bulk_work_yields_and_is_complete_also_beside_0_3(tmp_path, tmp_path_factory):
+    old = releases.earlier(releases.V0_3, tmp_path_factory)
+    target = "latency_target_ms = 0.01"
+    config = write_config(tmp_path, nodes=3, masters=0, workers=0, settings=target)
+    items, data = {f"new:{n}": os.urandom(9) for n in range(1500)}, os.urandom(4 << 20)
+    with running(config) as servers, Client(addresses(config), prefer="n1") as client:
+        servers.down(str, only=["node-n3"])
+        config.path.write_text(config.path.read_text().replace(target, ""))
+        old.run(tmp_path, "mapreduce", "up").check_returncode()
+        with application(client):
+            client.multi_put(items)
+            readings = client.multi_get(list(client.list("new:")))
+            assert {key: reading.value for key, reading in readings.items()} == items
+            files.write(client, "/data", io.BytesIO(data))
+            assert b"".join(files.read(client, "/data")) == data
+            old.run(tmp_path, "python", "-c", OLD_CLIENT, addresses(config)[0]).check_returncode()
+            line = "n1: bulk work yields to an application"
+            wait_until(lambda: line in releases.THIS.run(tmp_path, "dynamo", "stats").stdout, line)
+        assert any(one.get("rested_s") for one in bulk_work(client))
+        wait_until(lambda: not any(one.get("yields") for one in bulk_work(client)), "the end")

@@ -1,0 +1,162 @@
+"""What waits at a node whose application is late, and for how long."""
+
+from dataclasses import replace
+
+import pytest
+
+from dynamo.protocol.admission.monitor import RECENT_S, SMALL_BYTES, Monitor
+from dynamo.protocol.messages import (
+    Envelope,
+    ErrorReason,
+    ErrorReply,
+    Get,
+    GetReply,
+    Item,
+    Ping,
+    Pong,
+    Progress,
+    Put,
+    PutReply,
+    StoreCopies,
+    StoreCopiesReply,
+)
+from dynamo.values import versions
+from tests.dynamo.protocol.bench import SETTINGS, Bench, key_owned_by, ring_of
+from tests.dynamo.protocol.benches import version
+from tests.dynamo.protocol.records import store_copies
+
+CHUNK = bytes(1 << 20)
+
+
+class Late(Bench):
+    """A busy node with a late application. Its replicas don't answer, so it admits one chunk a
+    second."""
+
+    def step(self, *envelopes):
+        self.node.monitor.add(took_s=0.5, requests=100, now=self.now)
+        step = super().step(*envelopes)
+        self.node.admission.on_step(work_s=1.0, now=self.now)
+        return step
+
+    def load(self, ids, client="loader", may_wait_s=450.0, **marks):
+        puts = [Put(id, (Item(str(id), CHUNK),), 1.0, timeout_s=8.0, first_try=True) for id in ids]
+        requests = [Envelope(client, "n1", put, may_wait_s=may_wait_s, **marks) for put in puts]
+        return self.step(*requests).envelopes
+
+    @property
+    def written(self):
+        return [id for id in range(10) if self.copy(str(id)).versions]
+
+
+def of_kind(kind, envelopes):
+    return [one.message for one in envelopes if isinstance(one.message, kind)]
+
+
+def test_clients_take_turns_and_hear_that_they_wait():
+    bench = Late()
+    assert of_kind(Progress, bench.load([1, 2, 3, 4])) == [Progress(id) for id in (2, 3, 4)]
+    bench.load([9], client="other")
+    bench.at(1.0)
+    assert Progress(4) in of_kind(Progress, bench.at(2.0))
+    assert bench.written == [1, 2, 9]
+
+
+def test_unmarked_requests_and_copies_pass():
+    bench = Late()
+    bench.load([1, 2])
+    bench.load([3], may_wait_s=0.0)
+    bench.hears(store_copies(1, (("4", version("a")),)), sender="n2")
+    assert bench.written == [1, 3, 4]
+
+
+def test_nothing_waits_without_a_target():
+    bench = Late(settings=replace(SETTINGS, latency_target_s=0.0))
+    bench.load([1, 2, 3])
+    assert bench.written == [1, 2, 3]
+
+
+def test_all_begins_when_the_application_has_stopped():
+    bench = Late()
+    bench.load([1, 2, 3, 4])
+    bench.now = RECENT_S + 0.1
+    Bench.step(bench)
+    assert bench.written == [1, 2, 3, 4]
+
+
+def test_a_callers_own_timeout_ends_the_wait_and_includes_it():
+    bench = Late()
+    bench.load([1, 2, 3, 4], may_wait_s=4.0)
+    bench.at(4.0)
+    assert bench.written == [1, 2, 3, 4]
+    assert len(of_kind(ErrorReply, bench.at(8.0))) == 4
+
+
+def test_a_node_that_was_paused_begins_nothing_after_the_callers_timeout():
+    bench = Late()
+    bench.load([1, 2], may_wait_s=4.0)
+    assert [one.id for one in of_kind(ErrorReply, bench.at(9.0)) if one.is_unwritten] == [2]
+    assert bench.written == [1]
+
+
+def test_the_queue_is_bounded_in_bytes():
+    bench = Late(settings=replace(SETTINGS, pending_bytes=2 * len(CHUNK)))
+    [refusal] = of_kind(ErrorReply, bench.load([1, 2, 3]))
+    assert (refusal.id, refusal.reason, refusal.is_unwritten) == (3, ErrorReason.OVERLOADED, True)
+
+
+def test_an_overdue_node_gives_back_what_waits():
+    bench = Late()
+    bench.load([1, 2], may_return=True)
+    given_back = of_kind(ErrorReply, bench.node.give_back(0.5))
+    assert [(one.id, one.is_unwritten) for one in given_back] == [(1, False), (2, True)]
+    bench.at(2.0)
+    assert bench.written == [1]
+
+
+@pytest.mark.parametrize(("size_bytes", "keys"), [(10, 4), (len(CHUNK), 1)])
+def test_gets_are_cut_by_the_size_of_earlier_replies(size_bytes, keys):
+    bench, names = Late(), tuple(f"{{route}}{number}" for number in range(4))
+    bench.hears(Put(1, tuple(Item(name, bytes(size_bytes)) for name in names), 1.0))
+    get = Envelope("reader", "n1", Get(2, names, r=1), may_wait_s=450.0)
+    [first] = of_kind(GetReply, bench.step(get).envelopes)
+    bench.node.on_answered(get, first, 0.0, bench.now)
+    [second] = of_kind(GetReply, bench.step(get).envelopes)
+    assert (len(first.siblings), len(second.siblings)) == (1, keys)
+
+
+@pytest.mark.parametrize(("kind", "next_at"), [(Bench, 0.125), (Late, 0.375)])
+def test_hints_rest_for_twice_the_time_of_a_batch(kind, next_at):
+    bench = kind("n4", ring_of(4), replace(SETTINGS, handoff_batch=1))
+    route = key_owned_by(bench.ring, "n1", "n2", "n3")
+    hints = tuple((f"{{{route}}}{number}", version("a")) for number in range(2))
+    bench.hears(store_copies(1, hints, hint_for="n1"), sender="n2")
+    [first] = of_kind(StoreCopies, bench.at(1.0))
+    bench.now += 0.125
+    sent = bench.hears(StoreCopiesReply(first.id), sender="n1")
+    while not of_kind(StoreCopies, sent):
+        sent = bench.at(bench.node.next_wake())
+    assert bench.now == 1.0 + next_at
+
+
+def test_a_latency_travels_two_hops_and_no_further():
+    coordinator, replica, loader = Monitor(), Monitor(), Monitor()
+    both = [Envelope("a", "b", Ping(1)), Envelope("a", "b", Pong(1))]
+    coordinator.add(took_s=0.3, requests=100, now=0.0)
+    replica.hear(coordinator.tell(both, 0.0)[0], 0.0)
+    request, reply = replica.tell(both, 0.0)
+    loader.hear(reply, 0.0)
+    assert (request.latency_s, loader.latency_s(0.0)) == (0.0, 0.3)
+    assert loader.tell(both, 0.0) == both
+    assert loader.latency_s(RECENT_S + 0.1) == 0.0
+
+
+@pytest.mark.parametrize(("size_bytes", "latency_s"), [(SMALL_BYTES, 0.3), (SMALL_BYTES + 1, 0.0)])
+def test_only_small_values_are_an_applications(size_bytes, latency_s):
+    value = bytes(size_bytes)
+    copy = versions.update(versions.EMPTY, None, "a", value, 1.0)
+    put = Put(1, (Item("key", value),), 1.0), PutReply(1, ())
+    for request, reply in put, (Get(1, ("key",)), GetReply(1, (copy,), ())):
+        monitor = Monitor()
+        for _ in range(100):
+            monitor.on_answered(request, reply, took_s=0.3, now=0.0)
+        assert monitor.latency_s(0.0) == latency_s
