@@ -185,17 +185,17 @@ def chooser(partitions: Partitions, paths: Iterable[str]) -> Callable[[str], boo
 
 
 def near_misses(partitions: Partitions, paths: Iterable[str]) -> Iterator[str]:
-    """A warning for each column with a chosen value that the `paths` have only in another
+    """A warning for each column with a chosen value that the `paths` have in another
     spelling."""
     paths = list(paths)
     present = {one for path in paths for one in file_name(path).split("/")[:-1]}
     for name, chosen in partitions:
-        absent = {likely_values(one): one for one in chosen if one not in present}
-        is_read = chooser(((name, chosen),), paths if absent else ())
-        others = (one for one in sorted(present) if likely_values(one) in absent)
+        asked = {likely_values(one): one for one in chosen}
+        is_read = chooser(((name, chosen),), paths)
+        others = (one for one in sorted(present) if likely_values(one) in asked)
         if other := next((one for one in others if not is_read(f"{one}/")), None):
             yield (
-                f"partitions asks for {absent[likely_values(other)]}, so the folder {other} is not "
+                f"partitions asks for {asked[likely_values(other)]}, so the folder {other} is not "
                 f"read: spell the values of {name!r} as the folders do, whatever `types` says"
             )
 

@@ -49,10 +49,8 @@ def files_of(
     kind = archive_of(file_name(part.path))
     if part.stand_in:
         path, size_bytes = f"{part.path}/empty.parquet", len(part.stand_in)
-        yield (
-            msgspec.structs.replace(part, path=path, stop=size_bytes),
-            BlocksReader(iter([part.stand_in])),
-        )
+        empty = msgspec.structs.replace(part, path=path, stop=size_bytes, file_bytes=size_bytes)
+        yield empty, _StandIn()
     elif kind is None or getattr(read_format, "keeps_archives", False):
         yield part, reader
     elif kind == "zip" and part.source == "local":
@@ -63,6 +61,11 @@ def files_of(
             yield from _files_in(kind, part, file, warn)
     else:
         yield from _files_in(kind, part, reader.read(part, 0, part.stop), warn)
+
+
+class _StandIn:
+    def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
+        yield part.stand_in[start:stop]
 
 
 def _files_in(

@@ -3,10 +3,11 @@
 import csv
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Any
 
 from mapreduce.data.formats import hive
 from mapreduce.data.formats.contract import shown
-from mapreduce.data.outputs import is_main
+from mapreduce.data.outputs.parts import holds_output, is_main, is_part
 
 SHOWN = 5
 SHRINKAGE = 10
@@ -91,22 +92,35 @@ def lacking(table: str, old: Collection[str], new: Collection[str]) -> Iterator[
         )
 
 
-def misaligned(
-    table: str, old: str, new: str, delimiter: str, *, is_fixed_header: bool, may_lack: bool
-) -> Iterator[str]:
-    """For the first lines of an old and a new file. A header from the option `header` is fixed;
-    that of dicts gets the table's order later. An old partition `may_lack` the last columns."""
+def misaligned(table: str, old: str, new: str, form: Any, *, may_lack: bool) -> Iterator[str]:
+    """For the first lines of an old file and of a new one in the format `form`. The header of dicts
+    gets the table's order later. An old partition `may_lack` the last columns."""
+    delimiter, is_fixed = form.reads_back().separator, form.has_header and not form.dicts
     theirs, own = (next(csv.reader([line], delimiter=delimiter)) for line in (old, new))
-    has_other_delimiter = len(theirs) == 1 < len(own) and theirs[0] not in own
-    has_other_order = is_fixed_header and any(one != other for one, other in zip(theirs, own))
-    if has_other_delimiter or has_other_order:
+    difference = ""
+    if len(theirs) == 1 < len(own) and theirs[0] not in own:
+        difference = f"the delimiter {delimiter!r}"
+    elif is_fixed and any(one != other for one, other in zip(theirs, own)):
+        difference = f"the header {shown(new)}"
+    elif form.has_header and theirs and set(theirs).isdisjoint(own):
+        difference = "a header of their own"
+    if difference:
         yield (
-            f"the new files of the table {table} begin with {shown(new)}, and an older one with "
+            f"the new files of the table {table} have {difference}, and an older one begins with "
             f"{shown(old)}, so programs that read all files alike mix up the columns: give the "
             "format the table's header and delimiter, with new columns last"
         )
-    elif is_fixed_header and not may_lack:
+    elif is_fixed and not may_lack:
         yield from lacking(table, theirs, own)
+
+
+def exports(table: str, names: Iterable[str]) -> Iterator[str]:
+    """For merged files that no job has written."""
+    if found := [name for name in names if holds_output(name) and not is_part(name)]:
+        yield (
+            f"the table {table} has {_some(found)}, which no job has written, and whose rows are "
+            "read with the others: if they are a copy, move them elsewhere"
+        )
 
 
 def _some(names: Sequence[str]) -> str:

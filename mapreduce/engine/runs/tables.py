@@ -97,6 +97,7 @@ def _warnings(
     new = table_warnings.by_partition((part.name, part.size_bytes) for part in parts)
     if spec.overwrite_partitions:
         yield from table_warnings.shrunk(table, old, new)
+    yield from table_warnings.exports(table, update.files)
     yield from table_warnings.doubled(table, old, new)
     own = dict.fromkeys(part.schema for part in parts if is_main(part.name))
     # An old day that is written again need not have the columns that came later.
@@ -115,13 +116,11 @@ def _compare_first_lines(
     folder, kept = update.folder, update.kept(parts)
     part = next((one for one in parts if one.records and is_main(one.name)), None)
     if part and (name := max(kept, key=kept.__getitem__, default="")):
-        form: Any = formats.writing(spec.output_format)
         yield from table_warnings.misaligned(
             str(folder),
             _first_line(name, folder.read(name)),
             _first_line(part.name, folder.read_part(part)),
-            form.reads_back().separator,
-            is_fixed_header=form.has_header and not form.dicts,
+            formats.writing(spec.output_format),
             may_lack=spec.overwrite_partitions,
         )
 

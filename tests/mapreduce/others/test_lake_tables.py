@@ -153,6 +153,19 @@ def test_an_empty_table_tells_its_types(empty, options, tmp_path):
     assert pq.read_table(tmp_path / "out") == pa.Table.from_pylist(ROWS)[:0]
 
 
+@pytest.mark.slow
+def test_an_empty_table_is_like_an_empty_parquet_file(empty, tmp_path):
+    def seen(path):
+        whole = Dataset.read(path)
+        yield whole.schema(**INLINE), list(whole.to_pandas(**INLINE).columns)
+        for rows in whole.select("id"), Dataset.read(path, columns=["town"]):
+            rows.write(tmp_path / "out", format="parquet", overwrite=True, **INLINE)
+            yield pq.read_table(tmp_path / "out").schema
+
+    pq.write_table(pa.Table.from_pylist(ROWS)[:0], tmp_path / "none.parquet")
+    assert list(seen(empty)) == list(seen(tmp_path / "none.parquet"))
+
+
 def test_an_empty_table_has_no_records_in_any_way(empty, monkeypatch):
     assert (
         read(f"file://{empty}") == read(empty, format="files") == read(empty, columns=["id"]) == []

@@ -30,18 +30,21 @@ from mapreduce.engine.runs import table_warnings
 def test_writers_and_readers_hear_of_another_spelling(text, value, is_same, is_read):
     old, new = hive.folder("x", text), hive.folder("x", value)
     assert any(table_warnings.doubled("t", {old: [1]}, {new: [1]})) == is_same
-    missed = hive.near_misses(hive.partitions_of({"x": value}), [f"t/{old}/part-00000"])
-    assert any(missed) == (is_same and not is_read)
+    for folders in [old], [old, new]:
+        paths = [f"t/{one}/part-00000" for one in folders]
+        missed = hive.near_misses(hive.partitions_of({"x": value}), paths)
+        assert any(missed) == (is_same and not is_read)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "warning"),
     [
-        ("csv:header=a,b", "csv:header=b,a", "with 'b,a', and an older one with 'a,b'"),
+        ("csv:header=a,b", "csv:header=b,a", "header 'b,a', and an older one begins with 'a,b'"),
         ("tsv:compress=gzip", "tsv:header=b,a:compress=zstd", "mix up"),
         ("csv", "csv:header=a,c,b", "mix up"),
-        ("csv", "csv:delimiter=semicolon", "'a;b'"),
+        ("csv", "csv:delimiter=semicolon", "delimiter ';'"),
+        ("csv:header=no", "csv", "a header of their own"),
         ("csv:delimiter=pipe", "csv:header=a,b", "'a|b'"),
         ("csv:header=no", "csv:header=no:delimiter=tab", "'1,2'"),
         ("csv:header=no", "csv:header=a,b", "'1,2'"),
@@ -57,3 +60,14 @@ def test_appended_files_are_compared_with_the_table(old, new, warning, tmp_path,
         rows.write(tmp_path, format=format, append=True, runner="inline")
     said = capsys.readouterr().err
     assert warning in said if warning else not said
+
+
+def test_a_load_names_an_export_in_its_table(tmp_path, capsys):
+    rows, how = (
+        Dataset.from_items([{"a": 1}]),
+        {"format": "csv", "append": True, "runner": "inline"},
+    )
+    rows.write(tmp_path, **how)
+    (tmp_path / "merged.2024.csv").write_text("a\n1\n")
+    rows.write(tmp_path, **how)
+    assert "merged.2024.csv, which no job has written" in capsys.readouterr().err
