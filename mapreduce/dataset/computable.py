@@ -97,7 +97,7 @@ class Computable(Generic[T_co]):
           uploaded at first. If a task needs bytes in between, `take` uploads more and starts again.
         """
         check_count("count", count, 0)
-        return taking.taken(self._node, count, {"runner": runner, **options})
+        return taking.taken(self._node, count, {"runner": runner, **options})[0]
 
     def count(self, *, runner: Runner | None = None, **options: Any) -> int:
         """The number of items. A persisted dataset knows it without a job. `options` are those of
@@ -146,11 +146,12 @@ class Computable(Generic[T_co]):
         print(frames.text_of(self.take(count, **options)) or "no items")
 
     def schema(self, **options: Any) -> Any:
-        """The `pyarrow.Schema` of the first 1,024 rows, or of the first 16 MiB if that is less;
-        None if there are no items. `options` are those of `collect`."""
+        """The `pyarrow.Schema` of the first 1,024 rows, or of the first 16 MiB if that is less.
+        Without rows it has the known columns, or is None. `options` are those of `collect`."""
         check_pyarrow("schema()")
         schemas = self._then(batches.ToTables(*batches.limits(None)), batches.Schemas())
-        return next(iter(schemas.take(1, **options)), None)
+        found, result = taking.taken(schemas._node, 1, options)
+        return found[0] if found else frames.empty_table(result._frames()).schema or None
 
     def __iter__(self) -> Iterator[T_co]:
         """Run the job, and iterate over its items. They need not fit into memory."""
@@ -190,14 +191,13 @@ class Computable(Generic[T_co]):
         self, columns: Iterable[str] | None = None, *, runner: Runner | None = None, **options: Any
     ) -> Any:
         """The items as the rows of a DataFrame. `columns` names the fields of tuples, or selects
-        those of dicts. Without it, an empty result has no columns. `options` are those of
-        `collect`."""
+        those of dicts. `options` are those of `collect`."""
         import_pandas()
         result = actions.compute(
             self._node, {"runner": runner, **options}, None, actions.WITH_TABLES
         )
         report(result)
-        return frames.frame_of_parts(list(result._frames()), columns)
+        return frames.frame_of_batches(list(result._frames()), columns)
 
     def write(
         self,

@@ -126,11 +126,8 @@ class Dataset(Computable[T_co]):
           with a zone is refused for folders without one, and the reverse. The float 12.0 also finds
           the folder of 12. Other values must be spelled as in the folder.
 
-        Of Parquet files, only the `columns` and the fields of `types` are read. Columns are also
-        left out if `select`, `count_by`, `aggregate` or an action such as `sum` directly follows a
-        `read` without `types`, or its filters by expressions, and names fields instead of
-        functions. `count` without a filter reads only the footers.
-        With `skip_bad_records` or `--limit`, whole rows are read.
+        Columns that the pipeline does not use are not read:
+        see docs/reference/dataset-methods.md#unused-columns.
         """
         if format is not None:
             formats.reading(sources.with_header(format))
@@ -172,7 +169,7 @@ class Dataset(Computable[T_co]):
         """The rows of a DataFrame as dicts, with the named levels of its index. Missing values are
         None. For `per_task` see `from_items`."""
         items = Items(frames.rows_of(frame), per_task=per_task)
-        return Dataset(Source((), (items,), conversions=frames.orders_of(frame)))
+        return Dataset(Source((), (items,), conversions=frames.types_of(frame)))
 
     @staticmethod
     def range(count: int, *, per_task: int | None = None) -> Dataset[int]:
@@ -296,8 +293,7 @@ class Dataset(Computable[T_co]):
         return self._apply(to_tables, on_tables, batches.ToRows(), needs=needs)
 
     def select(self, *names: str | Sequence[str]) -> Dataset[dict[str, Any]]:
-        """Rows with only these fields, in this order. A row that lacks one is an error. Directly
-        after `read`, no other columns of Parquet files are read."""
+        """Rows with only these fields, in this order. A row that lacks one is an error."""
         return self._apply(rows.Select(rows.checked_names("select", names)))
 
     def drop(self, *names: str | Sequence[str]) -> Dataset[dict[str, Any]]:
@@ -607,7 +603,7 @@ class Dataset(Computable[T_co]):
         - "inner" drops them.
         - "left" keeps those of this dataset, "right" those of `other`, and "outer" both. The
           missing value or fields are None. To find the names of these fields, their side is read
-          twice; an empty side adds no fields.
+          twice; a side without rows adds its known columns, unless the other side has them.
         - "semi" gives this dataset's items that have a match, and "anti" those that have none.
 
         **A small side is broadcast**: each process loads it once, and the other side is not
@@ -631,7 +627,7 @@ class Dataset(Computable[T_co]):
             )
         if on is not None:
             names, sides = rows.checked_names("on", [on]), (self._node, _node_of(other))
-            left, right = (Dataset[Any](row_joins.keyed(side, names)) for side in sides)
+            left, right = map(Dataset[Any], row_joins.keyed(sides, names))
             pairs = left._join(right, how, broadcast, reducers)
             return Dataset(row_joins.merged(pairs._node, sides, names, how))
         return self._join(other, how, broadcast, reducers)

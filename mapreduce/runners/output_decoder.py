@@ -8,6 +8,7 @@ from dynamo.store import Store
 from mapreduce.api import Pair
 from mapreduce.data import formats, outputs
 from mapreduce.data.digests import Verifier
+from mapreduce.data.formats import Batch
 from mapreduce.data.formats.pickled import WritePickle
 from mapreduce.engine.plan import provenance, store_keys
 from mapreduce.errors import OutputChanged
@@ -29,17 +30,17 @@ class OutputDecoder(NamedTuple):
         written = formats.writing(self.output_format)
         if not isinstance(written, WritePickle):
             return written.decode(content, name)
-        return itertools.chain.from_iterable(self.frames(name, content))
+        return itertools.chain.from_iterable(one.pairs for one in self.frames(name, content))
 
-    def frames(self, name: str, content: Iterable[bytes]) -> Iterator[Iterable[Pair]]:
-        """`pairs` for each frame of a pickled file that has any."""
+    def frames(self, name: str, content: Iterable[bytes]) -> Iterator[Batch]:
+        """A batch for each frame of a pickled file."""
         written = formats.writing(self.output_format)
         assert isinstance(written, WritePickle)
         if name in self.digests:
             content = Verifier(f"{self.folder}/{name}", self.digests[name]).whole(content)
         elif self.digests:
             raise OutputChanged(f"{self.folder}/{name}")
-        return (one.pairs for one in written.batches(content, name, trust=self.trust) if one.size)
+        return written.batches(content, name, trust=self.trust)
 
     def check_names(self, names: Iterable[str]) -> None:
         """Raise `OutputChanged` if pickled files were added or removed."""

@@ -17,7 +17,7 @@ from typing import Any, overload
 import msgspec
 
 from mapreduce.api import Pair
-from mapreduce.data.formats import FILES, hive
+from mapreduce.data.formats import FILES, Batch, hive
 from mapreduce.data.formats.pickled import unpacked
 from mapreduce.data.locations import ITEMS, RANGE
 from mapreduce.engine.plan.notes import Note
@@ -118,8 +118,8 @@ class RunResult:
             pairs = self._decoder.pairs(name, self._read_part(name))
             yield from hive.added(pairs, name, partition_columns) if partition_columns else pairs
 
-    def _frames(self) -> Iterator[Iterable[Pair]]:
-        """The records in each frame of a pickled output. They may be an `ItemTable`."""
+    def _frames(self) -> Iterator[Batch]:
+        """Each frame of a pickled output. Its pairs may be an `ItemTable`."""
         for name in self.parts:
             yield from self._decoder.frames(name, self._read_part(name))
 

@@ -22,7 +22,7 @@ from urllib.parse import quote, unquote
 
 import msgspec
 
-from mapreduce.api import Pair
+from mapreduce.api import Pair, exact_columns
 from mapreduce.data import formats
 from mapreduce.data.formats.contract import Batch, ReadFormat, TableBatch, shown
 from mapreduce.data.formats.wanted import Wanted
@@ -273,6 +273,14 @@ def added(pairs: Iterable[Pair], path: str, types: Mapping[str, str]) -> Iterato
         yield key, row
 
 
+def _with_columns(batch: Batch, part: Slice) -> Batch:
+    whole = Batch(list(added(batch.pairs, part.path, dict(part.hive_columns))))
+    for own in exact_columns.each_in(batch.column_types):
+        in_path = {name: kind for name, (_, kind) in values(part).items() if name not in own}
+        whole.column_types = exact_columns.line_for({**own, **in_path})
+    return whole
+
+
 class WithColumns(ReadFormat):
     """Adds the partition columns to the records of a format with lines."""
 
@@ -280,10 +288,10 @@ class WithColumns(ReadFormat):
         self._format = read_format
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
-        batches, types = self._format.read(part, reader), dict(part.hive_columns)
+        batches = self._format.read(part, reader)
         if not _texts(part.path) or hasattr(self._format.of_file(part.path), "read_wanted"):
             return batches  # Parquet adds the columns itself
-        return (Batch(list(added(batch.pairs, part.path, types))) for batch in batches)
+        return (_with_columns(batch, part) for batch in batches)
 
     def read_wanted(self, part: Slice, reader: Reader, wanted: Wanted) -> Iterator[Batch]:
         read = getattr(self._format.of_file(part.path), "read_wanted", None)

@@ -4,16 +4,19 @@ import functools
 from collections.abc import Callable
 from typing import Any
 
+from mapreduce.api import exact_columns
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import formats
 from mapreduce.data.formats.pickled import TypedEncoder, WritePickle
 
 
 def encoder_factory(name: str, known: KnownTypes) -> Callable[[], formats.Encoder] | None:
-    """Creates encoders for the output format `name`; None if it stores no types."""
+    """Creates encoders for the output format `name`; None if it has no use for types."""
     written: Any = formats.writing(name)
     if isinstance(written, WritePickle):
         return functools.partial(TypedEncoder, written, known)
+    if getattr(written, "dicts", False):
+        return lambda: written.dict_encoder(lambda: exact_columns.complete_in(known.text))
     if not name.startswith("parquet"):
         return None
     from mapreduce.data.formats.parquet.writing import ParquetEncoder  # it needs pyarrow

@@ -4,10 +4,12 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from mapreduce.api.exact_columns import NO_TYPE, Columns
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import ItemTable, Layout
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
+from mapreduce.data.formats.wanted import Wanted
 from mapreduce.errors import JobError
 
 
@@ -56,6 +58,16 @@ def names_in(function: object) -> tuple[str, ...]:
     """The fields that a result of `function_of` returns; none for a function of the user."""
     parts = function.parts if isinstance(function, Fields) else [function]
     return tuple(part.name for part in parts if isinstance(part, Field))
+
+
+def used_by(function: object) -> Wanted:
+    """The fields that a result of `function_of` may look at."""
+    return Wanted(tuple(dict.fromkeys(names_in(function))) or None)
+
+
+def type_of(function: object, columns: Columns) -> str:
+    """The exact type of what a result of `function_of` returns."""
+    return columns.get(function.name, NO_TYPE) if type(function) is Field else NO_TYPE
 
 
 def key_in(table: ItemTable, function: object, *, allows_nan: bool = False) -> Layout:

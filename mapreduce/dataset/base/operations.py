@@ -9,12 +9,13 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any, ClassVar, NamedTuple, NoReturn
 
-from mapreduce.api import Context
+from mapreduce.api import Context, exact_columns
+from mapreduce.api.exact_columns import UNKNOWN, Columns
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.contract import shown
-from mapreduce.data.formats.wanted import Wanted
+from mapreduce.data.formats.wanted import ALL, ONLY_NAMES, Wanted
 from mapreduce.data.locations import ITEMS, RANGE
 from mapreduce.dataset.base.fields import Field
 from mapreduce.engine.usercode.awaiting import is_async
@@ -102,12 +103,16 @@ class Operation:
         """How many items it may take before it returns a result for the first."""
         return 0
 
-    def wanted(self, following: Wanted | None) -> Wanted | None:
-        """What it needs of each row, if the next operation needs `following`; None: all of it."""
-        return None
+    def wanted(self, following: Wanted) -> Wanted:
+        """What it needs of each row, if later operations need `following` of its results."""
+        return ALL
+
+    def columns_after(self, columns: Columns) -> Columns:
+        """The exact columns of its results, from those of its items."""
+        return UNKNOWN
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
-        """The known types of its results. If `run` adds to them, they must be a new object."""
+        """The known types of its results. `types` have their columns, and the items' hints."""
         return types
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
@@ -125,6 +130,30 @@ class Operation:
     def of_table(self, table: Any, /) -> ItemTable:
         """`apply` for an `ItemTable`, or in a reduce task for a `KeyRange`. Raises `NeedsRows`."""
         raise NotImplementedError
+
+
+class KeepsRows(Operation):
+    """It chooses, orders, packs or unpacks rows, and leaves their fields alone."""
+
+    @property
+    def looks_at(self) -> Wanted:
+        """The fields whose values it needs itself."""
+        return ONLY_NAMES
+
+    def wanted(self, following: Wanted) -> Wanted:
+        return following.union(self.looks_at)
+
+    def columns_after(self, columns: Columns) -> Columns:
+        return columns
+
+
+class MakesKeys(Operation):
+    """It makes keys, which a shuffle or a join compares."""
+
+    @property
+    def compares(self) -> Wanted:
+        """The fields that the keys may come from."""
+        return ALL
 
 
 @dataclass(frozen=True)
@@ -180,7 +209,16 @@ def fail(
     """Raise the error of a user's function, with a note that names it and its argument."""
     is_file = context.input and not context.input.startswith((ITEMS, RANGE))
     source = f" from {context.input!r}" if is_file else ""
-    raise raised_by(function, error, f", at the {noun} {shown(item)}{source}")
+    raise raised_by(function, error, f", at the {noun} {shown_as_read(item, context)}{source}")
+
+
+def shown_as_read(item: Any, context: Context) -> str:
+    """An item for a message, without the blanks that would pass for missing values."""
+    unread = exact_columns.unread_in(context.input_types.text)
+    if type(item) is not dict or item.keys().isdisjoint(unread):
+        return shown(item)
+    read = {name: item[name] for name in item if name not in unread or item[name] is not None}
+    return f"{shown(read)} (without unused fields)"
 
 
 def not_a_pair(method: str, item: Any) -> JobError:

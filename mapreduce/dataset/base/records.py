@@ -10,7 +10,13 @@ from mapreduce.data.formats.delimited.rows import RaggedRow
 from mapreduce.data.formats.pickled import NO_KEY, unpacked
 from mapreduce.data.formats.tabular import as_row, flat
 from mapreduce.data.formats.wanted import Wanted
-from mapreduce.dataset.base.operations import Aliasing, Items, OnTables, Operation
+from mapreduce.dataset.base.operations import (
+    Aliasing,
+    Items,
+    KeepsRows,
+    OnTables,
+    Operation,
+)
 from mapreduce.engine.usercode import current
 
 __all__ = [
@@ -33,7 +39,7 @@ __all__ = [
 
 
 @dataclass(frozen=True)
-class Values(Operation):
+class Values(KeepsRows):
     """Records without their positions."""
 
     table_format: str = ""
@@ -54,12 +60,12 @@ class Listed(Values):
     aliasing = Aliasing.SHARED
 
 
-class RejectInvalid(Operation):
+class RejectInvalid(KeepsRows):
     """Rejects the lines that a format with invalid=bytes could not read."""
 
     on_tables = OnTables.PASSES
 
-    def wanted(self, following: Wanted | None) -> Wanted | None:
+    def wanted(self, following: Wanted) -> Wanted:
         return following
 
     def apply(self, items: Items, context: Context) -> Items:
@@ -83,7 +89,7 @@ class Pairs(Operation):
         return items
 
 
-class Unpack(Operation):
+class Unpack(KeepsRows):
     """The items of records that `Pack` has made."""
 
     on_tables = OnTables.PASSES
@@ -114,7 +120,7 @@ class UnpackFiles(UnpackStored):
 # Writing -----------------------------------------------------------------------------------------
 
 
-class Pack(Operation):
+class Pack(KeepsRows):
     """Records for a pickled file."""
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:

@@ -5,11 +5,16 @@ from collections.abc import Sequence
 
 from mapreduce.api import Context, TaskObject
 from mapreduce.data.columnar.stream import TableStream
-from mapreduce.data.formats.wanted import Wanted
+from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base.fields import names_in
-from mapreduce.dataset.base.operations import Aliasing, Items, Operation, TypesAround
+from mapreduce.dataset.base.operations import (
+    Aliasing,
+    Items,
+    Operation,
+    TypesAround,
+)
 from mapreduce.dataset.base.records import Values
-from mapreduce.dataset.plan import table_path
+from mapreduce.dataset.plan import column_flow, table_path
 from mapreduce.dataset.shuffles.joins import LookupJoin
 from mapreduce.dataset.verbs.batches import ToRows
 from mapreduce.dataset.verbs.field_types import Typed
@@ -28,6 +33,9 @@ class Chain:
     union of a dataset with itself must read it twice.
     """
 
+    wanted_after = ALL
+    """What later tasks need of its results: see `pruning`."""
+
     def __init__(self, method: str, operations: Sequence[Operation], name: str = "") -> None:
         self.method = method
         self.operations = tuple(operations)
@@ -36,7 +44,9 @@ class Chain:
 
     def between(self, before: Sequence[Operation], after: Sequence[Operation]) -> "Chain":
         """A chain of the same name, with more operations."""
-        return Chain(self.method, (*before, *self.operations, *after), self.__name__)
+        chain = Chain(self.method, (*before, *self.operations, *after), self.__name__)
+        chain.wanted_after = self.wanted_after
+        return chain
 
     def __call__(self) -> TaskObject:
         task = TaskObject()
@@ -58,7 +68,7 @@ class _Method(OwnMethod):
             for name in operation.types
         }
         self.wanted = _wanted(
-            chain.operations, None, table_path.gains_from_tables(chain.operations)
+            chain.operations, chain.wanted_after, table_path.gains_from_tables(chain.operations)
         )
         self.wanted_for_keys = _wanted_for_keys(chain.operations)
         match chain.operations:
@@ -77,7 +87,7 @@ class _Method(OwnMethod):
         """Apply all but the first `begun` operations, whose results are `items`."""
         context = self._task.context
         types, aliasing = context.input_types, Aliasing.NONE
-        operations = self.__self__.operations
+        operations, wanted_after = self.__self__.operations, self.__self__.wanted_after
         knows_input = any(first.reads_files for first in operations[:1])
         current.set_input_known(knows_input)
         for at, operation in enumerate(operations):
@@ -86,10 +96,13 @@ class _Method(OwnMethod):
             if _needs_copies(operation, aliasing):
                 items, aliasing = _copies(items), Aliasing.NONE
             if at >= begun:
-                around = TypesAround(types, operation.types_after(types, context))
+                around = column_flow.types_around(operation, types, wanted_after, context)
                 items, types = _run(operations, at, items, around, context), around.after
             aliasing = max(aliasing, operation.aliasing)
         context.output_types = types
+        # So the columns are checked before any operation gets a row that has them.
+        context.input_types.on_growth = lambda: types.text
+        context.input_types.on_growth()
         return items
 
 
@@ -117,13 +130,13 @@ def _needs_copies(operation: Operation, aliasing: Aliasing) -> bool:
     return aliasing >= Aliasing.REUSED and operation.holds
 
 
-def _wanted(operations: Sequence[Operation], wanted: Wanted | None, as_tables: bool) -> Wanted:
+def _wanted(operations: Sequence[Operation], wanted: Wanted, as_tables: bool) -> Wanted:
     """What a chain needs of its input, if `wanted` is needed of its results."""
     if not (operations and isinstance(operations[0], Values)):
         return Wanted(as_tables=as_tables)
     for operation in reversed(operations[1:]):
         wanted = operation.wanted(wanted)
-    return (wanted or Wanted())._replace(as_tables=as_tables)
+    return wanted._replace(as_tables=as_tables)
 
 
 def _wanted_for_keys(operations: Sequence[Operation]) -> Wanted:
@@ -131,7 +144,7 @@ def _wanted_for_keys(operations: Sequence[Operation]) -> Wanted:
     match operations:
         case [*before, KeyBy(key=key)] if names := tuple(dict.fromkeys(names_in(key))):
             return _wanted(before, Wanted(names), table_path.gains_from_tables(operations))
-    return Wanted()
+    return ALL
 
 
 def _input_known_before(items: Items) -> Items:

@@ -15,7 +15,9 @@ from typing import Any
 
 from mapreduce.api import Input, Step
 from mapreduce.dataset.base import records
-from mapreduce.dataset.base.operations import Operation
+from mapreduce.dataset.base.operations import (
+    Operation,
+)
 from mapreduce.dataset.plan import sizes, sources, time_forms
 from mapreduce.dataset.plan.chains import Chain
 from mapreduce.dataset.plan.nodes import Apply, Join, Node, Placed, Shuffle, Source, Union, in_order

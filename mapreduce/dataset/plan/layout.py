@@ -8,7 +8,9 @@ from typing import Any
 from dynamo import sizes
 from mapreduce.data.locations import KEYS
 from mapreduce.dataset.base.arguments import check_count
-from mapreduce.dataset.base.operations import Operation
+from mapreduce.dataset.base.operations import (
+    Operation,
+)
 from mapreduce.dataset.plan.nodes import Node, Placed, Shuffle
 from mapreduce.dataset.shuffles import positions
 from mapreduce.dataset.verbs.groups import AllValues

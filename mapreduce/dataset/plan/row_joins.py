@@ -1,20 +1,26 @@
 """`join(on=)`: rows become pairs, and each match of the join of pairs becomes one row.
 
-A row without a match gets None for the other side's fields. Rows have no schema, so the names of
-these fields are collected from that side first, and are sent to every task.
+A row without a match gets None for the other side's fields. Rows may differ in their fields, so
+the names are collected from that side first, and are sent to every task.
 """
 
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from mapreduce.api import Context, Pair
+from mapreduce.api import Context, Pair, exact_columns
+from mapreduce.api.exact_columns import LEFT, NO_TYPE, RIGHT, Columns
+from mapreduce.api.known_types import KnownTypes, hints_in
 from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats.tabular import Row, as_row
+from mapreduce.data.formats.wanted import ONLY_NAMES, Wanted
+from mapreduce.dataset.base import remembered
 from mapreduce.dataset.base.fields import function_of, key_in
 from mapreduce.dataset.base.operations import (
     Items,
+    KeepsRows,
+    MakesKeys,
     OnTables,
     Operation,
     TypesAround,
@@ -29,9 +35,9 @@ _ABSENT_SIDES = {"left": (1,), "right": (0,), "outer": (0, 1)}
 """By kind of join, the sides that a result may lack."""
 
 
-def keyed(rows: Node, on: tuple[str, ...]) -> Node:
-    """The pairs to join."""
-    return Apply((rows,), (_KeyedRows(on),))
+def keyed(sides: tuple[Node, Node], on: tuple[str, ...]) -> list[Node]:
+    """The pairs to join, of each side."""
+    return [Apply((rows,), (_KeyedRows(on, mark),)) for rows, mark in zip(sides, (LEFT, RIGHT))]
 
 
 def merged(joined: Node, sides: tuple[Node, Node], on: tuple[str, ...], how: str) -> Node:
@@ -41,20 +47,34 @@ def merged(joined: Node, sides: tuple[Node, Node], on: tuple[str, ...], how: str
     for side in _ABSENT_SIDES.get(how, ()):
         names = Apply((sides[side],), (_FieldNames(),))
         in_one_task = Shuffle((names,), OneKey(), AllValues(), {"reducers": 1})
-        all_names = Apply((in_one_task,), (_FieldNames(), OneKey()))
+        all_names = Apply((in_one_task,), (_AllFieldNames(), OneKey()))
         with_names = Join((Apply((joined,), (OneKey(),)), all_names), "inner", True, {})
         joined = Apply((with_names,), (_FillAbsent(side, on),))
     return Apply((joined,), (_Merge(on),))
 
 
 @dataclass(frozen=True)
-class _KeyedRows(Operation):
+class _KeyedRows(KeepsRows, MakesKeys):
     on: tuple[str, ...]
+    mark: str = LEFT
+    """In the pipelines of earlier releases both sides have this one."""
     on_tables = OnTables.GAINS
 
     @property
     def label(self) -> str:
         return label_of("on", *self.on)
+
+    @property
+    def looks_at(self) -> Wanted:
+        return Wanted(self.on)
+
+    @property
+    def compares(self) -> Wanted:
+        return self.looks_at
+
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        mark = self.mark
+        return KnownTypes(types, change=lambda text: exact_columns.change_each(text, dict, mark))
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         key_of = function_of(self.on[0] if len(self.on) == 1 else self.on)
@@ -65,8 +85,21 @@ class _KeyedRows(Operation):
         return table.with_layout((key_in(table, key_of), table.row()))
 
 
-class _Values(Operation):
+def _of_sides(types: KnownTypes, *marks: str) -> KnownTypes:
+    """The types of rows with the columns of these sides."""
+
+    def change(text: str) -> str:
+        columns = exact_columns.unite(exact_columns.columns_in(text, mark) for mark in marks)
+        return f"{hints_in(text)}\n{exact_columns.line_for(columns)}"
+
+    return KnownTypes(types, change=change)
+
+
+class _Values(KeepsRows):
     on_tables = OnTables.GAINS
+
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        return _of_sides(types, LEFT)
 
     def apply(self, items: Items, context: Context) -> Items:
         return (row for _, row in items)
@@ -79,6 +112,15 @@ class _FieldNames(Operation):
     """One row of nulls, with the fields of all rows."""
 
     on_tables = OnTables.GAINS
+
+    def wanted(self, following: Wanted) -> Wanted:
+        return ONLY_NAMES
+
+    def columns_after(self, columns: Columns) -> Columns:
+        return dict.fromkeys(columns, NO_TYPE)
+
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        return remembered.only(types, ())
 
     def apply(self, items: Items, context: Context) -> Items:
         nulls: Row = {}
@@ -93,8 +135,16 @@ class _FieldNames(Operation):
         return self.apply(iter(items.map(lambda table: table.slice(0, 1))), context)
 
 
+class _AllFieldNames(_FieldNames):
+    """For a side without rows, the item is the tuple of its exact columns."""
+
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        for nulls in super().run(items, types, context):
+            yield nulls or tuple(exact_columns.complete_in(types.before.text))
+
+
 @dataclass(frozen=True)
-class _FillAbsent(Operation):
+class _FillAbsent(KeepsRows):
     """Puts a row of nulls in the place of an absent side. It has the other row's key."""
 
     side: int
@@ -105,7 +155,7 @@ class _FillAbsent(Operation):
         for _, ((key, both), nulls) in items:
             if both[self.side] is None:
                 present = both[1 - self.side]
-                filled = nulls | {name: present[name] for name in self.on}
+                filled = self._nulls(nulls, present) | {name: present[name] for name in self.on}
                 both = (present, filled) if self.side else (filled, present)
             yield key, both
 
@@ -115,7 +165,7 @@ class _FillAbsent(Operation):
             return table.with_layout((key, both))
         own, other = (columnar.joins.where_present(both[at]) for at in (self.side, 1 - self.side))
         assert other is not None  # each item has a side
-        names = list(nulls.value | dict.fromkeys(self.on))
+        names = list(self._nulls(nulls.value, other) | dict.fromkeys(self.on))
         filled = dict(own or {name: columnar.arrays.nulls(table.size) for name in names})
         if list(filled) != names:
             raise NeedsRows("the tables of one side of a join have different columns")
@@ -124,11 +174,20 @@ class _FillAbsent(Operation):
             filled[name] = columnar.arrays.choose(name, is_present, filled[name], other[name])
         return table.with_layout((key, (both[0], filled) if self.side else (filled, both[1])))
 
+    def _nulls(self, names: Row | tuple[str, ...], other: Row) -> Row:
+        """A side without rows adds only the fields that the other side lacks."""
+        if isinstance(names, dict):
+            return names
+        return {name: None for name in names if name in self.on or name not in other}
+
 
 @dataclass(frozen=True)
-class _Merge(Operation):
+class _Merge(KeepsRows):
     on: tuple[str, ...]
     on_tables = OnTables.GAINS
+
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        return _of_sides(types, LEFT, RIGHT)
 
     def apply(self, items: Items, context: Context) -> Items:
         on = self.on

@@ -18,7 +18,9 @@ from mapreduce.data.inputs import Files, InputSpec, content_sizes
 from mapreduce.data.inputs.numbers import parsed
 from mapreduce.data.locations import RANGE, is_open_file, is_uploaded
 from mapreduce.data.slices import Slice
-from mapreduce.dataset.base.operations import Operation
+from mapreduce.dataset.base.operations import (
+    Operation,
+)
 from mapreduce.dataset.base.records import (
     Listed,
     Pairs,
@@ -159,9 +161,11 @@ def has_tables(given: Input, store: Callable[[], Store | None]) -> bool:
     """True for Parquet files, and for a result that begins with a table."""
     name = Spelling.of(given.format or "").name
     if name == "pickle" and isinstance(given.path, RunResult):
-        return isinstance(next(given.path._frames(), None), ItemTable)
+        frames = (frame.pairs for frame in given.path._frames() if frame.size)
+        return isinstance(next(frames, None), ItemTable)
     if name == "auto" and (files := _files(given, store())):
-        return all(by_ending.format_of(file.path).startswith("parquet") for file in files)
+        names = (by_ending.format_of(file.path) for file in files if not file.stand_in)
+        return all(Spelling.of(one).name == "parquet" for one in names)
     return name == "parquet"
 
 

@@ -7,7 +7,10 @@ They end at the first operation that makes rows.
 import itertools
 from collections.abc import Sequence
 
-from mapreduce.dataset.base.operations import OnTables, Operation
+from mapreduce.dataset.base.operations import (
+    OnTables,
+    Operation,
+)
 from mapreduce.dataset.verbs.batches import ToRows
 
 

@@ -5,7 +5,9 @@ from dataclasses import replace
 from mapreduce.api import Input
 from mapreduce.data.formats.options import Spelling
 from mapreduce.dataset.base.arguments import check_choice
-from mapreduce.dataset.base.operations import Operation
+from mapreduce.dataset.base.operations import (
+    Operation,
+)
 from mapreduce.dataset.verbs.batches import MakesTimes
 from mapreduce.runners.result import import_pandas
 

@@ -10,8 +10,18 @@ from mapreduce.api import JOB_INPUTS, Step
 from mapreduce.data.formats import FILES, by_ending
 from mapreduce.data.locations import KEYS
 from mapreduce.dataset.base import records
-from mapreduce.dataset.base.operations import Operation
-from mapreduce.dataset.plan import compiler, explanation, layout, sizes, sources, time_forms
+from mapreduce.dataset.base.operations import (
+    Operation,
+)
+from mapreduce.dataset.plan import (
+    compiler,
+    explanation,
+    layout,
+    pruning,
+    sizes,
+    sources,
+    time_forms,
+)
 from mapreduce.dataset.plan.nodes import Node, Source, in_order
 from mapreduce.dataset.running import results
 from mapreduce.dataset.verbs import writers
@@ -31,6 +41,7 @@ WITH_TABLES = "\0pickle with tables"
 
 _OF_RUN = ("runner", "processes", "cluster", "progress")
 _OF_WRITE = ("file_size", "rejects", "overwrite", "append")
+_OF_REUSE = ("reuse", "reuse_despite_changes", "reuse_check")
 _OF_STEP = Step.__dataclass_fields__.keys() - {"inputs"}
 _OF_JOB = (
     inspect.signature(Job).parameters.keys() - _OF_STEP - {"steps", "output_format", "unknown"}
@@ -81,6 +92,9 @@ def job_of(
     def steps_to(node: Node, end: Operation, makes_files: bool) -> list[Step]:
         name = options["input_format"]
         steps = compiler.steps_of(node, end, name, small_sides, times, makes_files=makes_files)
+        # With reuse, a change to a late operation must not change the tasks before it.
+        if not any(map(options.get, _OF_REUSE)):
+            pruning.prune(steps)
         return rewrite(steps)
 
     def for_objects() -> list[Step]:
@@ -118,7 +132,7 @@ def persisted(last: Node, options: Options) -> Source:
     # Other tasks can import all but `__main__`.
     if how.get("runner") in ("cluster", "spark") or job.modules_by_value:
         modules = job.own_modules()
-    return Source((), (result,), None, {"runner": "local", **how}, modules, last.depth)
+    return Source((), (result,), None, {"runner": None, **how}, modules, last.depth)
 
 
 def check_has_inputs(last: Node) -> None:
@@ -156,7 +170,7 @@ def run_options(last: Node, options: Options) -> dict[str, Any]:
         given.setdefault("runner", "cluster")
     if how and (how.get("runner") == "cluster") != ((how | given).get("runner") == "cluster"):
         raise JobError(
-            f"the dataset was persisted by the runner {how.get('runner', 'local')}, where the "
+            f"the dataset was persisted by the runner {how['runner'] or 'local'}, where the "
             f"runner {given['runner']} can't read it: use one of them for both"
         )
     return how | given

@@ -6,13 +6,16 @@ import sys
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from mapreduce.api import Pair
+from mapreduce.api import exact_columns
+from mapreduce.api.exact_columns import NO_TYPE, UNKNOWN
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
-from mapreduce.data.formats import tabular
+from mapreduce.data.formats import Batch, tabular
 from mapreduce.data.formats.tabular import as_row, flat
 from mapreduce.dataset.base.category_orders import known_orders
-from mapreduce.dataset.base.operations import Operation
+from mapreduce.dataset.base.operations import (
+    Operation,
+)
 from mapreduce.dataset.base.records import Unpack, unpacked
 from mapreduce.dataset.base.remembered import Remember
 from mapreduce.errors import JobError
@@ -20,6 +23,8 @@ from mapreduce.runners.result import data_frame, import_pandas
 from mapreduce.terminal import safe_name
 
 CELL_CHARACTERS = 60
+_COLUMN_TYPES = {"b": "bool", "i": "int64", "f": "double", "str": "string", "string": "string"}
+"""By the name of a dtype, or by its kind."""
 
 
 def rows_of(frame: Any) -> list[dict[str, Any]]:
@@ -29,9 +34,18 @@ def rows_of(frame: Any) -> list[dict[str, Any]]:
     return list(tabular.rows_of(frame))
 
 
-def orders_of(frame: Any) -> tuple[Operation, ...]:
-    """What makes the order of a data frame's ordered categories known to later batches."""
-    return (Remember(text),) if (text := known_orders(frame)) else ()
+def types_of(frame: Any) -> tuple[Operation, ...]:
+    """What makes the columns of a data frame known, and the order of its ordered categories."""
+    columns = {name: _type_of(column) for name, column in tabular.flat_frame(frame).items()}
+    are_named = all(isinstance(name, str) for name in columns)
+    exact = exact_columns.line_for(columns if are_named else UNKNOWN)
+    return (Remember(f"{known_orders(frame)}\n{exact}"),)
+
+
+def _type_of(column: Any) -> str:
+    if len(column) and not column.count():  # pandas takes a column of gaps for floats
+        return NO_TYPE
+    return _COLUMN_TYPES.get(column.dtype.name) or _COLUMN_TYPES.get(column.dtype.kind, NO_TYPE)
 
 
 def warn_of_table(items: object) -> None:
@@ -57,14 +71,38 @@ def frame_of(items: Sequence[Any], columns: Iterable[str] | None) -> Any:
     return data_frame([_fields(item, names) for item in items], names)
 
 
-def frame_of_parts(parts: Sequence[Iterable[Pair]], columns: Iterable[str] | None) -> Any:
+def frame_of_batches(batches: Sequence[Batch], columns: Iterable[str] | None) -> Any:
     """`frame_of` for the records of `PackTables`."""
     names = None if columns is None else list(columns)
+    if not (parts := [batch.pairs for batch in batches if batch.size]):
+        return _empty_frame(_known_types(batches), names)
     tables = [Unpack().of_table(part) for part in parts if isinstance(part, ItemTable)]
     with contextlib.suppress(NeedsRows):
-        if tables and len(tables) == len(parts):
+        if len(tables) == len(parts):
             return _frame_of_table(columnar.arrays.concatenate(tables), names)
     return frame_of(list(unpacked(itertools.chain.from_iterable(parts))), names)
+
+
+def empty_table(batches: Iterable[Batch]) -> Any:
+    """The `pyarrow.Table` for a pickled result without items."""
+    from mapreduce.data.formats.arrow import row_tables  # it needs pyarrow
+
+    return row_tables.empty_table(_known_types(batches))
+
+
+def _known_types(batches: Iterable[Batch]) -> str:
+    return "\n".join(dict.fromkeys(batch.column_types for batch in batches))
+
+
+def _empty_frame(known_types: str, names: list[str] | None) -> Any:
+    known = exact_columns.complete_in(known_types)
+    names = list(known) if names is None else names
+    if known and known.keys() >= set(names):
+        with contextlib.suppress(ImportError):  # without pyarrow, the columns have no dtypes
+            from mapreduce.data.formats.arrow import row_tables
+
+            return row_tables.empty_frame(known_types)[names]
+    return frame_of([], names)
 
 
 def _frame_of_table(table: ItemTable, names: list[str] | None) -> Any:

@@ -13,7 +13,11 @@ from typing import Any, NamedTuple
 
 from mapreduce.api import Context, Input, Pair, Step, inputs_in
 from mapreduce.dataset.base import records
-from mapreduce.dataset.base.operations import Items, Operation
+from mapreduce.dataset.base.operations import (
+    Items,
+    KeepsRows,
+    Operation,
+)
 from mapreduce.dataset.plan import sources
 from mapreduce.dataset.plan.chains import Chain
 from mapreduce.dataset.plan.nodes import Node
@@ -38,8 +42,8 @@ class Limits(NamedTuple):
 
 
 @as_one_action()
-def taken(last: Node, count: int, options: actions.Options) -> list[Any]:
-    """The first `count` items."""
+def taken(last: Node, count: int, options: actions.Options) -> tuple[list[Any], RunResult]:
+    """The first `count` items, and the result that they are from."""
     actions.check_has_inputs(last)
     limits = Limits(splits=1, first_bytes=FIRST_BYTES, surplus=1)
     while True:
@@ -51,7 +55,7 @@ def taken(last: Node, count: int, options: actions.Options) -> list[Any]:
             limits = limits._replace(**{gap.limit: getattr(limits, gap.limit) * MORE})
         else:
             report(result)
-            return items
+            return items, result
 
 
 def _run(last: Node, count: int, limits: Limits, options: actions.Options) -> RunResult:
@@ -152,13 +156,13 @@ class _Postponed(Operation):
         return _up_to_gap(iter([(GAP, "splits")]))
 
 
-class _StopAtGap(Operation):
+class _StopAtGap(KeepsRows):
     def apply(self, items: Items, context: Context) -> Items:
         return _up_to_gap(items)
 
 
 @dataclass(frozen=True)
-class _Limit(Operation):
+class _Limit(KeepsRows):
     """The first records, and a gap unless they are followed by those of the next task."""
 
     count: int

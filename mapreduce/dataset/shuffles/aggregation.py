@@ -13,18 +13,27 @@ from typing import Any, NamedTuple
 
 import mapreduce.values.aggregates as aggregates
 from mapreduce.api import Context, Pair
+from mapreduce.api.exact_columns import NO_TYPE, Columns
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
-from mapreduce.data.formats.wanted import Wanted
+from mapreduce.data.formats.wanted import ALL, ONLY_NAMES, Wanted
 from mapreduce.dataset.base import remembered
 from mapreduce.dataset.base.arguments import check_choice
-from mapreduce.dataset.base.fields import Field, function_of, key_columns, names_in
+from mapreduce.dataset.base.fields import (
+    Field,
+    function_of,
+    key_columns,
+    names_in,
+    type_of,
+    used_by,
+)
 from mapreduce.dataset.base.operations import (
     Function,
     Items,
+    MakesKeys,
     OnTables,
     Operation,
     check_function,
@@ -104,6 +113,23 @@ class _Column(NamedTuple):
             )
         return value if type(value) in IMMUTABLE else snapshot(value)
 
+    def result_type(self, kind: str) -> str:
+        """For values of the exact type `kind`. Without a hint, a column is written wider."""
+        is_integer = kind.startswith(("int", "uint", "bool"))
+        is_float, is_decimal = kind in ("halffloat", "float", "double"), kind.startswith("decimal")
+        match self.fold:
+            case "min" | "max":
+                return kind
+            case "count" | "count_distinct":
+                return "int64"
+            case "sum" if is_decimal:
+                return f"decimal128(38,{kind.partition(',')[2]}"
+            case "sum" if is_integer:
+                return "int64"
+            case "sum" | "mean" if not (is_integer or is_float or is_decimal):
+                return kind if kind.startswith("duration") else NO_TYPE
+        return "double"
+
 
 def operations_for(key: Key, results: Mapping[str, Asked]) -> tuple[Operation, Operation]:
     """What runs before and after the shuffle. Raises `JobError` for bad arguments."""
@@ -119,7 +145,10 @@ def operations_for(key: Key, results: Mapping[str, Asked]) -> tuple[Operation, O
     for function in (*keys.values(), *(one.of for one in columns if one.of is not None)):
         check_function("aggregate", function)
     folds = tuple((one.name, one.fold) for one in columns)
-    return PartialRows(tuple(keys.values()), columns), FinalRows(tuple(keys), folds)
+    before = PartialRows(tuple(keys.values()), columns)
+    namesakes = (one.name for one in columns if one.of == Field(one.name))
+    inherited = None if before.wanted(ALL) == ALL else (*keys, *namesakes)
+    return before, FinalRows(tuple(keys), folds, inherited)
 
 
 def _column(name: str, wanted: Asked) -> _Column:
@@ -141,7 +170,7 @@ def _column(name: str, wanted: Asked) -> _Column:
 
 
 @dataclass(frozen=True)
-class PartialRows(Operation):
+class PartialRows(MakesKeys):
     """For each block of items, pairs of a key and its partial results."""
 
     keys: tuple[Function, ...]
@@ -156,17 +185,29 @@ class PartialRows(Operation):
         functions = (*self.keys, *(one.of for one in self.columns))
         return any(one is not None and type(one) is not Field for one in functions)
 
-    def wanted(self, following: Wanted | None) -> Wanted | None:
+    def wanted(self, following: Wanted) -> Wanted:
         if self.may_change or any(one.of is None and one.fold != "count" for one in self.columns):
-            return None
+            return ALL
         keys, results = self._fields()
         names = dict.fromkeys([*keys, *(field for field, _ in results if field is not None)])
         return Wanted(tuple(names))
 
     @property
+    def compares(self) -> Wanted:
+        compared = (one.of for one in self.columns if one.fold != "count")
+        return functools.reduce(Wanted.plus, map(used_by, (*self.keys, *compared)), ONLY_NAMES)
+
+    def columns_after(self, columns: Columns) -> Columns:
+        """Those of the final rows."""
+        keys = {
+            key.name if type(key) is Field else "key": type_of(key, columns) for key in self.keys
+        }
+        return keys | {one.name: one.result_type(type_of(one.of, columns)) for one in self.columns}
+
+    @property
     def on_tables(self) -> OnTables:
         return OnTables.FOLDS.only_if(
-            bool(self.wanted(None)) and all(one.fold in _IN_TABLES for one in self.columns)
+            self.wanted(ALL) != ALL and all(one.fold in _IN_TABLES for one in self.columns)
         )
 
     def of_table(self, table: ItemTable) -> ItemTable:
@@ -214,6 +255,8 @@ class FinalRows(Operation):
     key_names: tuple[str, ...]
     folds: tuple[tuple[str, str], ...]
     """The name of each result, and that of its fold."""
+    inherited: tuple[str, ...] | None = None
+    """The fields that are from those of their name. None: functions may have returned any."""
 
     @property
     def label(self) -> str:
@@ -232,7 +275,11 @@ class FinalRows(Operation):
                 row[name] = fold.final([partial])
             yield row
 
+    def columns_after(self, columns: Columns) -> Columns:
+        return columns
+
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        types = types if self.inherited is None else remembered.only(types, self.inherited)
         chosen = (name for name, fold in self.folds if fold in ("min", "max"))
         return remembered.after_sums(types, (*self.key_names, *chosen))
 

@@ -10,15 +10,19 @@ from dataclasses import dataclass, field
 from typing import IO, Any, Literal
 
 from mapreduce.api import Context, Pair
+from mapreduce.api.exact_columns import UNKNOWN, Columns
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import columnar
 from mapreduce.data.batching import Batcher, batches
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows, Same
+from mapreduce.data.formats.wanted import ONLY_NAMES, Wanted
 from mapreduce.dataset.base.operations import (
     FOLD_SHARE,
     Aliasing,
     Items,
+    KeepsRows,
+    MakesKeys,
     OnTables,
     Operation,
     TypesAround,
@@ -51,8 +55,15 @@ class _Unmatched:
     pickled: bytes
 
 
+class InJoin(KeepsRows):
+    """Its results are pairs. The columns of the sides of `join(on=)` pass under their own marks."""
+
+    def columns_after(self, columns: Columns) -> Columns:
+        return UNKNOWN
+
+
 @dataclass(frozen=True)
-class Tag(Operation):
+class Tag(InJoin, MakesKeys):
     """Marks each value with its side, for `MergeJoin`."""
 
     is_left: bool
@@ -79,7 +90,7 @@ class Tag(Operation):
 
 
 @dataclass(frozen=True)
-class MergeJoin(Operation):
+class MergeJoin(InJoin):
     """Joins groups in which all values of the right side come first. These are kept, on the disk
     if they are many, and those of the left side stream past them."""
 
@@ -175,7 +186,7 @@ class UsesSmallSide(Operation):
 
 
 @dataclass(frozen=True)
-class LookupJoin(UsesSmallSide):
+class LookupJoin(UsesSmallSide, InJoin):
     """Joins pairs with the small side. If the user has not chosen it, it `may_spill`: functions can
     have made it far larger than its sources."""
 
@@ -243,7 +254,7 @@ class LookupJoin(UsesSmallSide):
         return [table.with_layout((key, (value, Same(other)))) for other in found]
 
 
-class SmallSide(ExpectPairs):
+class SmallSide(ExpectPairs, InJoin):
     """The pairs that can match."""
 
     on_tables = OnTables.GAINS
@@ -259,7 +270,7 @@ class SmallSide(ExpectPairs):
         return table.with_layout(table.pair())  # no key in a table is NaN
 
 
-class Swap(Operation):
+class Swap(InJoin):
     """Makes a right join of the left join of the other side."""
 
     on_tables = OnTables.GAINS
@@ -277,6 +288,12 @@ class MarkKeys(Operation):
 
     on_tables = OnTables.FOLDS
 
+    def wanted(self, following: Wanted) -> Wanted:
+        return ONLY_NAMES
+
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        return KnownTypes()
+
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         for item in items:
             match item:
@@ -291,7 +308,7 @@ class MarkKeys(Operation):
 
 
 @dataclass(frozen=True)
-class WithMatch(Operation):
+class WithMatch(InJoin):
     """Of a left join with marked keys, the left pairs that have a match, or those that don't."""
 
     has_match: bool

@@ -19,7 +19,13 @@ from mapreduce.api import Context, Pair
 from mapreduce.data import formats
 from mapreduce.data.formats import typed_output
 from mapreduce.data.formats.contract import blocks_for
-from mapreduce.dataset.base.operations import Items, Operation, label_of
+from mapreduce.data.formats.wanted import ALL, ONLY_NAMES, Wanted
+from mapreduce.dataset.base.operations import (
+    Items,
+    KeepsRows,
+    Operation,
+    label_of,
+)
 from mapreduce.dataset.shuffles.joins import UsesSmallSide
 from mapreduce.engine.shuffle.columns import Files
 from mapreduce.errors import JobError
@@ -27,7 +33,7 @@ from mapreduce.errors import JobError
 FILES_LIMIT = 10_000
 
 
-class Number(Operation):
+class Number(KeepsRows):
     """Records ((run, index), item)."""
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
@@ -45,6 +51,9 @@ class Measure(Operation):
     @property
     def label(self) -> str:
         return "count" if self.writer is None else "measure"
+
+    def wanted(self, following: Wanted) -> Wanted:
+        return ONLY_NAMES if self.writer is None else ALL
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         for run, records in itertools.groupby(items, lambda record: record[0][0]):
@@ -101,7 +110,7 @@ class WithIndex(Place):
         return ((item, run.start + index) for run, index, item in placed)
 
 
-class ToParts(Place):
+class ToParts(Place, KeepsRows):
     """Pairs of the key (reducer,) and an item. Each reducer gets equally many neighbours."""
 
     @property
@@ -116,7 +125,7 @@ class ToParts(Place):
 
 
 @dataclass(frozen=True)
-class ToFiles(Place):
+class ToFiles(Place, KeepsRows):
     """Pairs of the key (reducer, file) and an item. The files are as few as `file_bytes` allows,
     and equally large if the items of a run are."""
 
@@ -146,10 +155,11 @@ def reducer_of(key: tuple[int, ...]) -> int:
 
 
 @dataclass(frozen=True)
-class EachFile(Operation):
+class EachFile(KeepsRows):
     """Passes the values of each group through `writer`, for a file of their own."""
 
     writer: Operation
+    looks_at = ALL
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         return Files(self.writer.apply(values, context) for _, values in items)

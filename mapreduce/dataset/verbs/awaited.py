@@ -7,7 +7,13 @@ from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Context
-from mapreduce.dataset.base.operations import Items, Operation, fail, label_of, not_a_pair
+from mapreduce.dataset.base.operations import (
+    Items,
+    Operation,
+    fail,
+    label_of,
+    not_a_pair,
+)
 from mapreduce.dataset.verbs.batches import items_of, lists
 from mapreduce.dataset.verbs.functions import items_in
 from mapreduce.engine.usercode import awaiting

@@ -6,12 +6,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from mapreduce.api import Context
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.api import Context, exact_columns
+from mapreduce.api.known_types import KnownTypes, hints_in
 from mapreduce.data import batching, columnar
 from mapreduce.data.columnar.stream import Part, TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import by_ending, tabular
+from mapreduce.data.formats.wanted import ALL
 from mapreduce.dataset.base import remembered
 from mapreduce.dataset.base.batch_formats import CONVERSIONS
 from mapreduce.dataset.base.operations import (
@@ -19,6 +20,7 @@ from mapreduce.dataset.base.operations import (
     Aliasing,
     Call,
     Items,
+    KeepsRows,
     OnTables,
     Operation,
     TypesAround,
@@ -66,9 +68,10 @@ class MakesTimes(Operation):
     def _note(self, table: Any, types: KnownTypes, context: Context) -> None:
         """Add the types of a table that the user's function has returned."""
         line = _tables().line_of(table, in_pandas=self.in_pandas)
-        if line.orders and types.text.count("\n") >= MOST_LINES:
+        if line.orders and hints_in(types.text).count("\n") >= MOST_LINES:
             line = line._replace(orders={})
         types.add(text := str(line))
+        types.add(exact_columns.line_for(line.exact(table.column_names)))
         context.returned_types.add(text)
 
 
@@ -106,7 +109,7 @@ class MapLists(Call, InBatches, MakesTimes):
             except Exception as error:
                 fail(self.function, error, batch, context, "batch")
             if table is None:
-                types.after.add(types.before.text)
+                types.after.add(hints_in(types.before.text))
             else:
                 self._note(table, types.after, context)
                 results = _tables().rows_of(table, in_pandas=self.in_pandas)
@@ -117,11 +120,12 @@ class MapLists(Call, InBatches, MakesTimes):
 
 
 @dataclass(frozen=True)
-class ToTables(InBatches):
+class ToTables(InBatches, KeepsRows):
     size: int
     budget_bytes: int = 0
     holds = False  # `plain` copies each row at once
     on_tables = OnTables.GAINS
+    looks_at = ALL
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         def of_rows(items: Items) -> Items:
@@ -185,7 +189,7 @@ class MapTables(Call, MakesTimes):
                 yield result
 
 
-class ToRows(MakesTimes):
+class ToRows(MakesTimes, KeepsRows):
     def apply(self, items: Items, context: Context) -> Items:
         rows_of = functools.partial(_tables().rows_of, in_pandas=self.in_pandas)
         return itertools.chain.from_iterable(map(rows_of, items))
@@ -203,12 +207,12 @@ class ToRows(MakesTimes):
         return TableStream(map(part_of, filter(len, items)), context)
 
 
-class Schemas(Operation):
+class Schemas(KeepsRows):
     def apply(self, items: Items, context: Context) -> Items:
         return (table.schema for table in items)
 
 
-class TablesToParquet(Operation):
+class TablesToParquet(KeepsRows):
     """Takes the place of `ToRows` at the end of a job, so that columns keep their types."""
 
     def apply(self, items: Items, context: Context) -> Items:

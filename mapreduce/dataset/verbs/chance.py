@@ -4,16 +4,22 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from mapreduce.api import Context, Pair
+from mapreduce.data.formats.wanted import ALL
 from mapreduce.dataset.base.draws import Draws
-from mapreduce.dataset.base.operations import Items, Operation, label_of
+from mapreduce.dataset.base.operations import (
+    Items,
+    KeepsRows,
+    label_of,
+)
 
 
 @dataclass(frozen=True)
-class Sample(Operation):
+class Sample(KeepsRows):
     fraction: float
     seed: int
     depth: int
     """Its place in the pipeline. A sample of a sample needs other numbers from the same seed."""
+    looks_at = ALL
 
     @property
     def label(self) -> str:
@@ -30,10 +36,11 @@ class Sample(Operation):
 
 
 @dataclass(frozen=True)
-class RandomKeys(Operation):
+class RandomKeys(KeepsRows):
     seed: int
     depth: int
     """As for `Sample`."""
+    looks_at = ALL
 
     @property
     def label(self) -> str:
@@ -45,7 +52,7 @@ class RandomKeys(Operation):
 
 
 @dataclass(frozen=True)
-class Part(Operation):
+class Part(KeepsRows):
     """The items whose number is between two neighbouring `bounds`. The number depends on nothing
     but an item's value, so the parts of a split are disjoint even if other jobs compute them."""
 
@@ -53,6 +60,7 @@ class Part(Operation):
     index: int
     seed: int
     depth: int
+    looks_at = ALL
 
     @property
     def label(self) -> str:

@@ -13,7 +13,12 @@ from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.wanted import Wanted, mentions
-from mapreduce.dataset.base.operations import Items, OnTables, Operation, TypesAround
+from mapreduce.dataset.base.operations import (
+    Items,
+    KeepsRows,
+    OnTables,
+    TypesAround,
+)
 from mapreduce.dataset.verbs import batches
 from mapreduce.errors import JobError
 
@@ -32,7 +37,7 @@ def is_expression(value: object) -> bool:
 
 
 @dataclass(frozen=True, eq=False)
-class Where(Operation):
+class Where(KeepsRows):
     """The items for which the condition is true. It sees the columns that `map_batches` would get
     of their rows, with categories as their values."""
 
@@ -58,10 +63,8 @@ class Where(Operation):
     def reads_ahead(self) -> int:
         return batches.DEFAULT_SIZE
 
-    def wanted(self, following: Wanted | None) -> Wanted | None:
-        if following is None:
-            return None
-        return following._replace(conditions=f"{self.condition} {following.conditions}")
+    def wanted(self, following: Wanted) -> Wanted:
+        return following.plus(Wanted((), conditions=(str(self.condition),)))
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         if isinstance(items, TableStream):

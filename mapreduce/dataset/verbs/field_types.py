@@ -12,16 +12,18 @@ from decimal import Decimal
 from typing import Any
 
 from mapreduce.api import Context
+from mapreduce.api.exact_columns import NO_TYPE, Columns
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import as_row
-from mapreduce.data.formats.wanted import Wanted
+from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base.operations import (
     Items,
     OnTables,
     Operation,
     label_of,
+    shown_as_read,
 )
 from mapreduce.engine.usercode import current
 from mapreduce.errors import JobError
@@ -55,6 +57,15 @@ _PARSERS: dict[Any, Callable[[str], Any]] = {
     **{kind: kind.fromisoformat for kind in (date, datetime, time)},
 }
 """For the types that don't parse all their texts when they are called."""
+_COLUMN_TYPES: dict[Any, str] = {
+    int: "int64",
+    float: "double",
+    bool: "bool",
+    str: "string",
+    date: "date32[day]",
+    time: "time64[us]",
+}
+"""Only values tell the places of a decimal, and whether a datetime has a zone."""
 
 
 @dataclass(frozen=True)
@@ -78,9 +89,15 @@ class Typed(Operation):
     def label(self) -> str:
         return label_of("types", *self.types)
 
-    def wanted(self, following: Wanted | None) -> Wanted | None:
-        names = tuple(dict.fromkeys((*self.columns, *self.types)))
-        return Wanted(names, may_lack=True) if self.columns else None
+    def wanted(self, following: Wanted) -> Wanted:
+        """Its fields are checked even if nothing uses them, and a rejected row is kept whole."""
+        if self.rejects and not self.columns:
+            return ALL
+        return following.plus(Wanted(tuple(self.types)))
+
+    def columns_after(self, columns: Columns) -> Columns:
+        named = (name for name in self.types if isinstance(name, str))
+        return {**columns, **{name: _COLUMN_TYPES.get(self.types[name], NO_TYPE) for name in named}}
 
     def apply(self, items: Items, context: Context) -> Items:
         parsers = [(name, _PARSERS.get(kind, kind)) for name, kind in self.types.items()]
@@ -109,9 +126,10 @@ class Typed(Operation):
                         current.context().reject(given, f"{name} does not fit its type")
                         break
                     raise JobError(
-                        f"the field {name!r} is {shown(value)} in the row {shown(row)} of "
-                        f"{context.input!r}: {error}; give types a function that reads such "
-                        'texts, list them in nulls, or drop these rows with on_error="reject"'
+                        f"the field {name!r} is {shown(value)} in the row "
+                        f"{shown_as_read(row, context)} of {context.input!r}: {error}; give types "
+                        "a function that reads such texts, list them in nulls, or drop these rows "
+                        'with on_error="reject"'
                     ) from error
             else:
                 yield row

@@ -11,8 +11,8 @@ from types import CoroutineType, GeneratorType
 from typing import Any
 
 from mapreduce.api import Context
-from mapreduce.api.known_types import KnownTypes
 from mapreduce.data.formats import tabular
+from mapreduce.data.formats.wanted import ALL
 from mapreduce.dataset.base.category_orders import known_orders
 from mapreduce.dataset.base.operations import (
     MOST_LINES,
@@ -20,6 +20,7 @@ from mapreduce.dataset.base.operations import (
     Call,
     Function,
     Items,
+    KeepsRows,
     TypesAround,
     fail,
     not_a_pair,
@@ -72,8 +73,9 @@ class MapValues(Call):
                     raise not_a_pair("map_values", item)
 
 
-class Filter(Call):
+class Filter(Call, KeepsRows):
     method = "filter"
+    looks_at = ALL
 
     def apply(self, items: Items, context: Context) -> Items:
         function = self.function
@@ -93,9 +95,6 @@ class ReturnsMany(Call, ABC):
 
     may_grow = True
     aliasing = Aliasing.SHARED
-
-    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
-        return KnownTypes(types)
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         orders: set[str] = set()

@@ -10,6 +10,7 @@ from typing import Any
 
 import mapreduce.values.aggregates as aggregates
 from mapreduce.api import Context, Pair, Reducer
+from mapreduce.api.exact_columns import UNKNOWN, Columns
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
@@ -22,6 +23,7 @@ from mapreduce.dataset.base.operations import (
     Call,
     Function,
     Items,
+    KeepsRows,
     OnTables,
     Operation,
     TypesAround,
@@ -51,6 +53,9 @@ class Aggregate(Operation):
         function = self.function
         for key, values in items:
             yield key, function(values)
+
+    def columns_after(self, columns: Columns) -> Columns:
+        return columns if self.key_fields else UNKNOWN
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
         if self.name in ("sum", "count", "mean"):
@@ -112,7 +117,7 @@ class Keys(Operation):
         return map(operator.itemgetter(0), items)
 
 
-class AllValues(Operation):
+class AllValues(KeepsRows):
     on_tables = OnTables.GAINS
 
     def apply(self, items: Items, context: Context) -> Items:
@@ -142,7 +147,7 @@ class OwnValues(AllValues):
         return (key if value is None else value for key, value in pairs)
 
 
-class FirstValues(Operation):
+class FirstValues(KeepsRows):
     on_tables = OnTables.GAINS
 
     def apply(self, items: Items, context: Context) -> Items:

@@ -5,15 +5,19 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from mapreduce.api import Context, Pair
+from mapreduce.api.exact_columns import UNKNOWN, Columns
+from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import ItemTable, Same
 from mapreduce.data.formats.wanted import Wanted
-from mapreduce.dataset.base.fields import Field, key_in, names_in
+from mapreduce.dataset.base import remembered
+from mapreduce.dataset.base.fields import Field, key_in, names_in, type_of, used_by
 from mapreduce.dataset.base.operations import (
     Function,
     Items,
+    KeepsRows,
+    MakesKeys,
     OnTables,
-    Operation,
     TypesAround,
     check_function,
     fail,
@@ -24,7 +28,7 @@ from mapreduce.errors import is_pair
 
 
 @dataclass(frozen=True)
-class KeyBy(Operation):
+class KeyBy(KeepsRows, MakesKeys):
     """Pairs of the key of an item and the item, for the user's call of `method`."""
 
     method: str
@@ -42,6 +46,14 @@ class KeyBy(Operation):
     @property
     def may_change(self) -> bool:
         return self.key is not None
+
+    @property
+    def looks_at(self) -> Wanted:
+        return used_by(self.key)
+
+    @property
+    def compares(self) -> Wanted:
+        return self.looks_at
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         function = self.key
@@ -79,9 +91,16 @@ class CountBy(KeyBy):
     def on_tables(self) -> OnTables:
         return OnTables.FOLDS.only_if(isinstance(self.key, Field))
 
-    def wanted(self, following: Wanted | None) -> Wanted | None:
-        names = names_in(self.key)
-        return Wanted(tuple(dict.fromkeys(names))) if names else None
+    def wanted(self, following: Wanted) -> Wanted:
+        return self.looks_at
+
+    def columns_after(self, columns: Columns) -> Columns:
+        if not isinstance(self.key, Field):
+            return UNKNOWN
+        return {"key": type_of(self.key, columns), "value": "int64"}
+
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        return remembered.only(types, names) if (names := names_in(self.key)) else types
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         if self.key is None:
@@ -109,7 +128,7 @@ class OwnKeys(KeyBy):
         return ((item, None if type(item) is str else item) for item in items)
 
 
-class OneKey(Operation):
+class OneKey(KeepsRows):
     """Pairs that all meet in one group."""
 
     on_tables = OnTables.GAINS
@@ -122,7 +141,7 @@ class OneKey(Operation):
 
 
 @dataclass(frozen=True)
-class ExpectPairs(Operation):
+class ExpectPairs(MakesKeys):
     """Explains the usual mistake, which shows in the first item. The shuffle checks the others."""
 
     call: str
@@ -139,7 +158,7 @@ class ExpectPairs(Operation):
         return items
 
 
-class Unchanged(Operation):
+class Unchanged(KeepsRows):
     """For items that are already what a shuffle takes or gives."""
 
     on_tables = OnTables.PASSES

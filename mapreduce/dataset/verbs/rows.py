@@ -6,17 +6,20 @@ from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Context, Pair
+from mapreduce.api.exact_columns import NO_TYPE, Columns
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows, Same
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import Row, as_row
-from mapreduce.data.formats.wanted import Wanted
+from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base import remembered
 from mapreduce.dataset.base.fields import key_columns
 from mapreduce.dataset.base.operations import (
     Items,
+    KeepsRows,
+    MakesKeys,
     OnTables,
     Operation,
     TypesAround,
@@ -63,8 +66,14 @@ class Select(Operation):
     def label(self) -> str:
         return label_of("select", *self.names)
 
-    def wanted(self, following: Wanted | None) -> Wanted:
+    def wanted(self, following: Wanted) -> Wanted:
         return Wanted(self.names)
+
+    def columns_after(self, columns: Columns) -> Columns:
+        return {name: columns.get(name, NO_TYPE) for name in self.names}
+
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        return remembered.only(types, self.names)
 
     def apply(self, items: Items, context: Context) -> Items:
         names = self.names
@@ -89,7 +98,7 @@ class SelectOrNone(Select):
     def label(self) -> str:
         return label_of("columns", *self.names)
 
-    def wanted(self, following: Wanted | None) -> Wanted:
+    def wanted(self, following: Wanted) -> Wanted:
         return super().wanted(following)._replace(may_lack=True)
 
     def apply(self, items: Items, context: Context) -> Items:
@@ -146,6 +155,15 @@ class Drop(Operation):
     def label(self) -> str:
         return label_of("drop", *self.names)
 
+    def wanted(self, following: Wanted) -> Wanted:
+        return following.minus(self.names)
+
+    def columns_after(self, columns: Columns) -> Columns:
+        return {name: kind for name, kind in columns.items() if name not in self.names}
+
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        return remembered.without(types, self.names)
+
     def apply(self, items: Items, context: Context) -> Items:
         for item in items:
             row = as_row(item)
@@ -173,6 +191,13 @@ class Rename(Operation):
     @property
     def label(self) -> str:
         return label_of("rename", *self.names)
+
+    def wanted(self, following: Wanted) -> Wanted:
+        used = tuple(old for old, new in self.names.items() if following.includes(new))
+        return following.minus(self.names).union(Wanted(used))
+
+    def columns_after(self, columns: Columns) -> Columns:
+        return {self.names.get(name, name): kind for name, kind in columns.items()}
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
         return remembered.renamed(types, self.names)
@@ -219,10 +244,11 @@ class _RowKey(tuple[Any, ...]):
     row: Row
 
 
-class DistinctKeys(Operation):
+class DistinctKeys(KeepsRows, MakesKeys):
     """Pairs of each item and 1. A dict, which can't be a key, gets a stand-in."""
 
     on_tables = OnTables.FOLDS
+    looks_at = ALL
 
     @property
     def label(self) -> str:

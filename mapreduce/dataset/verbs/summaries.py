@@ -11,12 +11,13 @@ from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.wanted import Wanted
-from mapreduce.dataset.base.fields import Field, key_in
+from mapreduce.dataset.base.fields import Field, key_in, used_by
 from mapreduce.dataset.base.operations import (
     FOLD_SHARE,
     Call,
     Function,
     Items,
+    KeepsRows,
     OnTables,
     Operation,
     TypesAround,
@@ -29,7 +30,7 @@ from mapreduce.values.canonical import comparable
 
 
 @dataclass(frozen=True)
-class Top(Operation):
+class Top(KeepsRows):
     """The largest items, in descending order."""
 
     count: int
@@ -47,6 +48,10 @@ class Top(Operation):
     @property
     def may_change(self) -> bool:
         return self.key is not None
+
+    @property
+    def looks_at(self) -> Wanted:
+        return used_by(self.key)
 
     def apply(self, items: Items, context: Context) -> Items:
         ranked = KeyBy("top", self.key).apply(items, context)
@@ -70,7 +75,7 @@ class Top(Operation):
 
 
 @dataclass(frozen=True)
-class First(Operation):
+class First(KeepsRows):
     count: int
     stops_early = True
 
@@ -79,7 +84,9 @@ class First(Operation):
         return label_of("limit", self.count)
 
     def apply(self, items: Items, context: Context) -> Items:
-        return itertools.islice(items, self.count)
+        if not self.count:
+            next(items, None)  # so that its columns become known
+        yield from itertools.islice(items, self.count)
 
 
 class FoldItems(Call):
@@ -104,7 +111,7 @@ class CountItems(Operation):
 
     on_tables = OnTables.GAINS
 
-    def wanted(self, following: Wanted | None) -> Wanted:
+    def wanted(self, following: Wanted) -> Wanted:
         return Wanted(())
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:

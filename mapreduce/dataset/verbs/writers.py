@@ -14,9 +14,15 @@ from mapreduce.data.formats import arrays
 from mapreduce.data.formats.contract import BLOCK_BYTES, BLOCK_PAIRS, shown
 from mapreduce.data.formats.separators import separator
 from mapreduce.data.formats.tabular import as_row, fields_of, flat, plain
+from mapreduce.data.formats.wanted import ALL
 from mapreduce.data.locations import KEYS
 from mapreduce.data.row_loops import has_plain_values
-from mapreduce.dataset.base.operations import Items, OnTables, Operation
+from mapreduce.dataset.base.operations import (
+    Items,
+    KeepsRows,
+    OnTables,
+    Operation,
+)
 from mapreduce.dataset.base.records import Pack
 from mapreduce.dataset.verbs.keying import ExpectPairs
 from mapreduce.engine.shuffle.columns import Copies, TextLines
@@ -27,12 +33,13 @@ _PLAIN = frozenset([str, int, float, bool])
 
 
 @dataclass(frozen=True)
-class Rows(Operation):
+class Rows(KeepsRows):
     """Records for a format that writes only their values: what `convert` makes of the items."""
 
     convert: Callable[[Any], Any] | None = None
     takes_tables: bool = False
     """True if a table can be written as it is, instead of its rows."""
+    looks_at = ALL
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         return Copies(self._records(items))

@@ -16,6 +16,8 @@ NOTES_LIMIT = 100
 """A run has at most this many, as its record is read twice a second."""
 SHARED = "shared:"
 """How the subject of one of `Context.shared_warnings` begins."""
+OF_ALL_WRITERS = "output"
+"""The subject of a note that counts only if each task that writes the output has one."""
 
 
 class Note(msgspec.Struct, frozen=True, kw_only=True):

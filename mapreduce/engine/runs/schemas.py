@@ -63,7 +63,8 @@ def unify(
 
 def _one_header(parts: Sequence[Part], table: str) -> tuple[str, list[Part]]:
     """The common schema, and the parts that have another."""
-    headers = [table or "[]", *(part.schema for part in parts)]
+    deciding = [part for part in parts if part.records] or parts
+    headers = [table or "[]", *(part.schema for part in deciding)]
     names = list(dict.fromkeys(name for header in headers for name in json.loads(header)))
     return json.dumps(names), [part for part in parts if json.loads(part.schema) != names]
 

@@ -132,7 +132,8 @@ class MapOutput(msgspec.Struct, frozen=True, omit_defaults=True):
 
 def for_reducer(outputs: Iterable[MapOutput], partition: int) -> tuple[Piece, ...]:
     """The pieces that the reduce task of a partition is sent, in order of map task. Of those with
-    the same column types only the first names them."""
+    the same column types only the first names them. The task gets all types, also those of maps
+    without a pair for it, such as the other side of a join."""
     pieces, named = [], set[str]()
     for output in sorted(outputs, key=attrgetter("map_index")):
         for piece in output.of_partition(partition):
@@ -141,4 +142,8 @@ def for_reducer(outputs: Iterable[MapOutput], partition: int) -> tuple[Piece, ..
                 pieces.append(piece)
             elif piece.records:  # else it has nothing but the types
                 pieces.append(msgspec.structs.replace(piece, column_types=""))
+        if (text := output.column_types) and text not in named:
+            named.add(text)
+            place = output.map_index, output.attempt, partition
+            pieces.append(Piece(*place, 0, 0, 0, 0, column_types=text, origin=output.origin))
     return tuple(pieces)

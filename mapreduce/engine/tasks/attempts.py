@@ -108,7 +108,7 @@ def run_attempt(
         counters=dict(counters),
         seconds=time.perf_counter() - started,
         waited_seconds=task.waited_s,
-        notes=output_types.warnings(task)
+        notes=tuple(output_types.warnings(task, parts))
         + notes.distinct(task.notes)
         + notes.of_rows(task.context.reasons_for_rows)
         + notes.of_context(task.context.warnings, task.context.shared_warnings),

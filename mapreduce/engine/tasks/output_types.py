@@ -13,14 +13,16 @@ from typing import Any
 
 import msgspec
 
-from mapreduce.api import REDUCERS, Listed, Mapper, Max, Min, Pair, Reducer
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.api import REDUCERS, Listed, Mapper, Max, Min, Pair, Reducer, exact_columns
+from mapreduce.api.exact_columns import NO_TYPE
+from mapreduce.api.known_types import KnownTypes, hints_in
 from mapreduce.data import formats, inputs
 from mapreduce.data.codecs import archive_of, codec_of
 from mapreduce.data.formats import typed_output
 from mapreduce.data.locations import file_name
+from mapreduce.data.outputs import Part, is_main
 from mapreduce.data.slices import Slice
-from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.notes import OF_ALL_WRITERS, Note
 from mapreduce.engine.plan.specs import MapTask
 from mapreduce.engine.shuffle.columns import Results
 from mapreduce.engine.tasks.attempt_context import AttemptContext
@@ -69,18 +71,40 @@ def record_types(task: AttemptContext, pairs: Iterable[Pair]) -> Iterable[Pair]:
     return Results(map(note, pairs.results))
 
 
-def warnings(task: AttemptContext) -> tuple[Note, ...]:
-    """Of the columns of a dataset whose rows have lost some of their meaning."""
+def warnings(task: AttemptContext, parts: Iterable[Part]) -> Iterator[Note]:
+    """Of the columns of a dataset that have lost some of their meaning, or that nothing tells."""
     context = task.context
     if context.output_types is None:
-        return ()
-    if not (seen := KnownTypes(context.input_types, context.returned_types).text):
-        return ()
-    losses = dict(_types().merged(seen).losses)
-    if isinstance(task.task_spec, MapTask) and task.step.reducer is not None:
-        losses |= dict.fromkeys(_strings_in(context.output_types), _AS_STRINGS)
-    texts = (f"the column {name!r} {losses[name]}" for name in sorted(losses))
-    return tuple(Note(topic="warning", text=text) for text in texts)
+        return
+    if seen := hints_in(KnownTypes(context.input_types, context.returned_types).text):
+        for name, loss in sorted(_types().merged(seen).losses.items()):
+            yield Note(topic="warning", text=f"the column {name!r} {loss}")
+    empty = [part for part in parts if is_main(part.name) and not part.records]
+    if empty and (form := _open_parquet(task)):
+        has_names = form.columns or exact_columns.complete_in(context.output_types.text)
+        yield from _unknown_types(empty[0].schema, has_names=bool(has_names))
+
+
+def _unknown_types(description: str, *, has_names: bool) -> Iterator[Note]:
+    """For a Parquet file without rows."""
+    from mapreduce.data.formats.arrow.column_types import type_name  # these need pyarrow
+    from mapreduce.data.formats.parquet.schemas import described
+
+    columns = {name: type_name(kind) for name, kind in described(description).items()}
+    unknown = [name for name, kind in columns.items() if kind == NO_TYPE]
+    if has_names and not unknown:
+        return
+    what, names, kinds = "its columns", "NAME,NAME", "TYPE,TYPE"
+    if has_names:
+        what, names = f"the type of {', '.join(map(repr, unknown))}", ",".join(columns)
+        kinds = ",".join("TYPE" if name in unknown else columns[name] for name in columns)
+    yield Note(
+        topic="warning",
+        subject=OF_ALL_WRITERS,
+        text=f"the output has no rows that could tell {what}, so other programs may misread it "
+        f'beside other outputs: write it with format="parquet:columns={names}:types={kinds}", '
+        "where TYPE is int64, double, string or the like",
+    )
 
 
 @contextlib.contextmanager
@@ -92,15 +116,18 @@ def with_hints(task: AttemptContext) -> Iterator[None]:
     except TypeError as error:
         context = task.context
         if context.output_types is not None:
-            for name in _strings_in(KnownTypes(context.input_types, context.returned_types)):
-                error.add_note(f"the column {name!r} {_AS_STRINGS}")
+            seen = KnownTypes(context.input_types, context.returned_types)
+            for warning in time_strings_in(seen.text).values():
+                error.add_note(warning)
         raise
 
 
-def _strings_in(known: KnownTypes) -> list[str]:
-    """The columns whose times have become strings, unless the user has chosen times=text."""
-    texts = _types().merged(known.text).texts if known.text else {}
-    return [name for name, kind in texts.items() if str(kind) != "null"]
+def time_strings_in(text: str) -> dict[str, str]:
+    """By name, a warning for each column whose times have become strings, unless the user has
+    chosen times=text."""
+    texts = _types().merged(text).texts if hints_in(text) else {}
+    names = sorted(name for name, kind in texts.items() if str(kind) != NO_TYPE)
+    return {name: f"the column {name!r} {_AS_STRINGS}" for name in names}
 
 
 def _types() -> Any:

@@ -145,6 +145,9 @@ def _notes(
 ) -> tuple[Note, ...]:
     """What the attempts have to say, and what follows from their results together."""
     said = [note for result in results for note in result.notes if not _is_shared(note)]
+    writers = results[len(subjob.layout.splits) :] if subjob.reducers else results
+    if not all(map(_is_about_output, writers)):
+        said = [note for note in said if note.subject != notes.OF_ALL_WRITERS]
     said += _shared_notes(subjob, results)
     said += isolation_cost.notes(results)
     said += library_versions.notes([result for result in results if not result.reused_as])
@@ -153,6 +156,10 @@ def _notes(
         said += stragglers.notes(subjob.layout.splits, results, _seconds(status), inputs)
     said += subjob.hook_notes(subjob)
     return tuple(replace(note, step=subjob.step + 1) for note in notes.distinct(said))
+
+
+def _is_about_output(result: FullResult) -> bool:
+    return any(note.subject == notes.OF_ALL_WRITERS for note in result.notes)
 
 
 def _is_shared(note: Note) -> bool:

@@ -196,7 +196,7 @@ def test_explain_marks_where_tables_and_rows_begin(sales, capsys):
 )
 def test_the_notes_name_the_column_that_needed_rows(other, reason):
     both = stored("a", {"k": [2], "v": [1]}).union(stored("b", {"k": [1], "v": other}))
-    result = both.sort("k").select("k").write("out.parquet", **INLINE)
+    result = both.sort("k").map(dict).select("k").write("out.parquet", **INLINE)
     assert list(result) == [{"k": 1}, {"k": 2}]
     assert any(reason in str(note) for note in result.notes)
 

@@ -59,6 +59,13 @@ _FAMILIES = {
         types.is_large_list_view,
     ),
 }
+_DETECTED = {
+    "text": pyarrow.string(),
+    "bytes": pyarrow.binary(),
+    "date": pyarrow.date32(),
+    "time": pyarrow.time64("us"),
+    "duration": pyarrow.duration("us"),
+}
 _CONFLICTS = {
     frozenset(["text", "bytes"]): "texts and bytes",
     frozenset(["number", "bool"]): "numbers and true or false",
@@ -182,6 +189,22 @@ def canonical(kind: Any) -> Any:
     """A type without the details that its name omits, such as "not null". Parts are written with
     such types, so equal names mean equal schemas. Raises ValueError if there is none."""
     return _type(type_name(kind))
+
+
+def detected(kind: Any) -> Any:
+    """The type that the values of a canonical one get when they come as Python objects."""
+    match family(kind):
+        case "number" if types.is_decimal(kind):
+            return pyarrow.decimal128(DECIMAL_DIGITS, min(DECIMAL_DIGITS, kind.scale))
+        case "number":
+            return pyarrow.int64() if types.is_integer(kind) else pyarrow.float64()
+        case "timestamp" | "local timestamp":
+            return pyarrow.timestamp("us", kind.tz)
+        case "list":
+            return pyarrow.list_(detected(kind.value_type))
+        case "struct":
+            return pyarrow.struct({field.name: detected(field.type) for field in kind})
+    return _DETECTED.get(family(kind), kind)
 
 
 def storable(kind: Any) -> Any:

@@ -10,6 +10,7 @@ from typing import Any
 import pyarrow
 from pyarrow import types
 
+from mapreduce.api import exact_columns
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.arrow import (
     categories,
@@ -18,9 +19,9 @@ from mapreduce.data.formats.arrow import (
     columns,
     table_sizes,
 )
-from mapreduce.data.formats.arrow.column_types import canonical
+from mapreduce.data.formats.arrow.column_types import canonical, detected
 from mapreduce.data.formats.arrow.tables import PAIRS, TablePairs
-from mapreduce.data.formats.arrow.travelling_types import Line, line_for, merged
+from mapreduce.data.formats.arrow.travelling_types import Line, line_for, merged, without_values
 from mapreduce.data.formats.contract import shown
 from mapreduce.errors import JobError
 
@@ -33,26 +34,39 @@ _LISTS = (pyarrow.ListType, pyarrow.LargeListType, pyarrow.FixedSizeListType)
 def table_of(rows: Sequence[tabular.Row], known_types: str = "") -> Any:
     """A table with a column for each field that any of the `plain` rows has. Raises `JobError` if
     a column can't hold its values."""
-    known = merged(known_types)
     fields = ((name, [row.get(name) for row in rows]) for name in column_building.field_names(rows))
-    return _table(fields, known.array, known)
+    return _table(fields, Line.array, known_types)
 
 
 def table_of_columns(named: Mapping[str, Any], known_types: str) -> Any:
     """`table_of` for rows that are in columns already. These are copied, because the pickle of a
     slice has all of its array."""
-    known = merged(known_types)
     copies = ((name, pyarrow.concat_arrays([column])) for name, column in named.items())
-    return _table(copies, known.retype, known)
+    return _table(copies, Line.retype, known_types)
 
 
-def _table(fields: Iterable[tuple[str, Any]], build: Callable[[str, Any], Any], known: Line) -> Any:
-    built = {}
+def empty_table(known_types: str) -> Any:
+    """A table with the exact columns, and no rows."""
+    fields = ((name, ()) for name in exact_columns.complete_in(known_types))
+    return _table(fields, Line.array, known_types)
+
+
+def empty_frame(known_types: str) -> Any:
+    """The same as a data frame, with the dtypes that Python's values would give it."""
+    fields = empty_table(known_types).schema
+    plain = {field.name: pyarrow.nulls(0, detected(canonical(field.type))) for field in fields}
+    return pyarrow.table(plain).to_pandas()
+
+
+def _table(
+    fields: Iterable[tuple[str, Any]], build: Callable[[Line, str, Any], Any], known_types: str
+) -> Any:
+    known, built = merged(known_types), {}
     for name, values in fields:
         with _fitting(name):
-            column = build(name, values)
-        is_empty = types.is_null(column.type)
-        column = pyarrow.nulls(len(values), known.schema.get(name)) if is_empty else column
+            column = build(known, name, values)
+        if types.is_null(column.type):
+            column = pyarrow.nulls(len(values), without_values(known_types).get(name))
         built[name] = known.in_order(name, column)
     return pyarrow.Table.from_arrays(list(built.values()), list(built))
 

@@ -1,7 +1,7 @@
 """Tables of Apache Arrow: the input of mappers with `map_table`, and the pairs that they return."""
 
 import csv
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import groupby, islice
 from typing import Any
 
@@ -170,3 +170,11 @@ def with_constants(table: Any, columns: Mapping[str, tuple[Any, str]]) -> Any:
             column = pyarrow.repeat(pyarrow.scalar(value, kind), table.num_rows)
             table = table.append_column(name, column)
     return table
+
+
+def with_blanks(batch: Any, names: Sequence[str], unread: Collection[str]) -> Any:
+    """A record batch with the columns `names`, of which the `unread` have only nulls."""
+    blank = pyarrow.nulls(batch.num_rows)
+    chosen = [blank if name in unread else batch.column(name) for name in names]
+    fields = [(name, blank.type) if name in unread else batch.field(name) for name in names]
+    return pyarrow.RecordBatch.from_arrays(chosen, schema=pyarrow.schema(fields))

@@ -1,4 +1,4 @@
-"""The text of `mapreduce.api.known_types`, and columns that get their types back from it.
+"""The hints in `mapreduce.api.known_types`, and columns that get their types back from them.
 
     text = line *(LF line)
     line = fields TAB fields [TAB JSON [TAB fields]]        `fields` as in `column_types`
@@ -12,12 +12,14 @@ gives the same values again: a time keeps its zone, and a string becomes a time 
 import contextlib
 import functools
 import json
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
 import pyarrow
 
+from mapreduce.api import exact_columns
+from mapreduce.api.exact_columns import NO_TYPE, UNREAD, Columns
 from mapreduce.data.formats.arrow import categories, columns, naive_utc
 from mapreduce.data.formats.arrow.column_building import Fit, array
 from mapreduce.data.formats.arrow.column_casts import UNFIT, cast
@@ -25,9 +27,12 @@ from mapreduce.data.formats.arrow.column_types import (
     Schema,
     canonical,
     common_type,
+    detected,
     family,
     parse_schema,
+    parse_types,
     schema_text,
+    type_name,
 )
 
 _NONE: Mapping[str, Any] = MappingProxyType({})
@@ -86,6 +91,10 @@ class Line(NamedTuple):
         """The array `name` as ordered categories, if it was that and has no other values."""
         return categories.ordered(column, self.orders[name]) if name in self.orders else column
 
+    def exact(self, names: Iterable[str]) -> Columns:
+        """The exact columns of its table, which has these `names`."""
+        return {name: type_name(self.schema.get(name, pyarrow.null())) for name in names}
+
 
 def line_for(fields: Iterable[Any], texts: Collection[str] = ()) -> Line:
     """The line for a `pyarrow.Schema`, without the columns whose types have no name."""
@@ -113,7 +122,7 @@ def _extension(field: Any) -> str:
 
 
 def _lines(text: str) -> list[Line]:
-    """A line without a tab is from the journal of an earlier release, and had no names."""
+    """A line without a tab has exact columns, or is from the journal of an earlier release."""
     return [Line.parsed(line) for line in text.split("\n") if "\t" in line]
 
 
@@ -136,6 +145,22 @@ def merged(text: str) -> Line:
                 schema[name] = common_type(schema.get(name, kind), kind)
     orders = {name: one for name, own in listings.items() if (one := categories.common(own))}
     return Line(schema, texts, orders, losses, in_utc)
+
+
+@functools.lru_cache(maxsize=16)
+def without_values(text: str) -> Schema:
+    """For columns without values, the types that values would give them."""
+    schema = dict(merged(text).schema)
+    for name, exact in exact_columns.columns_in(text).items():
+        if exact not in (NO_TYPE, UNREAD):
+            [kind] = parse_types(exact)
+            if name not in schema or not _are_of_one_class(schema[name], kind):
+                schema[name] = detected(kind)
+    return schema
+
+
+def _are_of_one_class(one: Any, other: Any) -> bool:
+    return bool(detected(one).id == detected(other).id)
 
 
 # Changes -----------------------------------------------------------------------------------------
@@ -167,5 +192,14 @@ def renamed(text: str, names: tuple[tuple[str, str], ...]) -> str:
     def changed(part: Mapping[str, Any]) -> dict[str, Any]:
         stay = (name for name in part if name in new or name not in new.values())
         return {new.get(name, name): part[name] for name in stay}
+
+    return "\n".join(str(Line(*map(changed, line))) for line in _lines(text))
+
+
+def of_columns(text: str, is_kept: Callable[[str], bool]) -> str:
+    """Only for some columns."""
+
+    def changed(part: Mapping[str, Any]) -> dict[str, Any]:
+        return {name: part[name] for name in filter(is_kept, part)}
 
     return "\n".join(str(Line(*map(changed, line))) for line in _lines(text))

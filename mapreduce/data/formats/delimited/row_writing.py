@@ -11,7 +11,7 @@ import functools
 import itertools
 import json
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -44,11 +44,16 @@ class _Columns:
 class _DictEncoder(BlockEncoder):
     """Its schema is the list of the names that the rows have set, as JSON."""
 
-    def __init__(self, columns: _Columns, *arguments: Any) -> None:
+    def __init__(
+        self, columns: _Columns, head_if_empty: Callable[[], bytes], *arguments: Any
+    ) -> None:
         super().__init__(*arguments)
+        self._head_if_empty = head_if_empty
         self._columns = columns
 
     def finish(self) -> bytes:
+        if not self._columns.names:
+            self._head = self._head_if_empty()
         if self._columns.names and not self._columns.has_other_rows:
             self.schema = json.dumps(list(map(str, self._columns.names)))
         return super().finish()
@@ -82,20 +87,30 @@ class WriteRows(BlockFormat, ABC):
         return not (self.dicts and self.has_header)
 
     def encoder(self, first_part: bool = True) -> Encoder:
-        if not self.dicts:
-            return super().encoder(first_part)
+        return self.dict_encoder(list) if self.dicts else super().encoder(first_part)
+
+    def dict_encoder(self, known_names: Callable[[], Iterable[str]]) -> Encoder:
+        """For dicts=yes. A file that ends without rows has the `known_names` as its header."""
         compressor = None if self.compress == "no" else Compressor(self.compress)
         columns = _Columns()
+
+        def head_if_empty() -> bytes:
+            columns.names = names = dict.fromkeys(known_names() if self.has_header else ())
+            lines = [self.header_line(list(names))] if names else []
+            return encoded(lines, [(None, names)], self.errors)
+
         write = self._write_dicts if self.has_header else self._write_without_header
-        return _DictEncoder(columns, functools.partial(write, columns), b"", compressor)
+        of_pairs = functools.partial(write, columns)
+        return _DictEncoder(columns, head_if_empty, of_pairs, b"", compressor)
 
     def with_header(
         self, names: Sequence[str], blocks: Iterable[bytes], part_name: str, schema: str
     ) -> Iterator[tuple[bytes, int]]:
         """A file that was written with dicts=yes and has that `schema`, with the columns `names`,
         in blocks with their numbers of rows."""
-        encoder, empty = self.encoder(), dict.fromkeys(names)
-        rows, own = (row for _, row in self.decode(blocks, part_name)), json.loads(schema)
+        encoder, empty = self.dict_encoder(lambda: names), dict.fromkeys(names)
+        decoded = self.decode(blocks, part_name) if blocks else ()
+        rows, own = (row for _, row in decoded), json.loads(schema)
         pairs = ((None, empty | (row if self.has_header else dict(zip(own, row)))) for row in rows)
         for batch in blocks_for(encoder, pairs):
             yield encoder.add(batch), len(batch)

@@ -25,7 +25,7 @@ from typing import Any, ClassVar, Literal, Self
 
 import msgspec
 
-from mapreduce.api import Pair
+from mapreduce.api import Pair, exact_columns
 from mapreduce.data.dicts import dicts_of
 from mapreduce.data.formats.contract import (
     Batch,
@@ -109,14 +109,17 @@ class ReadRows(LineFormat):
         blocks = self._content(part, reader, top.position)
         keeps_ragged = self.invalid == "bytes" and bool(self.header) and not self.pairs
         named = self._with_names(part, reader, blocks, top, keeps_ragged=keeps_ragged)
+        known = ""
         for names, rows, positions in named:
+            if names and not known:
+                known = exact_columns.line_for(dict.fromkeys(names, "string"))
             if self.pairs:
                 yield Batch(self._as_pairs(part, list(rows), positions))
             elif keeps_ragged and not _all_fit(rows, names):
                 values = (self._dict_or_ragged(row, names) for row in rows)
-                yield Batch(list(zip(positions, values)))
+                yield Batch(list(zip(positions, values))).with_types(known)
             else:
-                yield _batch(rows, positions, names if self.header else None)
+                yield _batch(rows, positions, names if self.header else None).with_types(known)
 
     def _dict_or_ragged(self, row: Row, names: Row) -> dict[Any, Any] | RaggedRow:
         if len(row) == len(names):

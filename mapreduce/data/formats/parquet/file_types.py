@@ -3,6 +3,8 @@
 from collections.abc import Collection, Iterator
 from typing import Any
 
+from mapreduce.api import exact_columns
+from mapreduce.api.exact_columns import UNREAD
 from mapreduce.data.formats.arrow import categories
 from mapreduce.data.formats.arrow.travelling_types import Line, line_for
 
@@ -11,23 +13,35 @@ class FileTypes:
     """The known types (`mapreduce.api.known_types`) of a `pyarrow.parquet.ParquetFile`.
 
     `row_type` has the columns that are read, and `texts` names those whose times become strings.
-    `is_whole` is True unless the user has chosen the columns.
+    `unread` names the blanks. `is_whole` is True unless the user has chosen the columns.
     """
 
-    def __init__(self, file: Any, row_type: Any, texts: Collection[str], *, is_whole: bool) -> None:
-        line = line_for(row_type, texts)
+    def __init__(
+        self,
+        file: Any,
+        row_type: Any,
+        texts: Collection[str],
+        unread: Collection[str],
+        *,
+        is_whole: bool,
+    ) -> None:
+        line = line_for((field for field in row_type if field.name not in unread), texts)
         listings = categories.listings_of_file(file.metadata.metadata)
         orders = {name: listings[name] for name in line.schema if name in listings}
         absent = dict(_absent_indexes(file.schema_arrow)) if is_whole else {}
         self._line = line._replace(orders=orders, losses={**line.losses, **absent})
-        self._text = str(self._line)
+        columns = line.exact(field.name for field in row_type)
+        self._columns = exact_columns.line_for({**columns, **dict.fromkeys(unread, UNREAD)})
+        self._text = f"{self._line}\n{self._columns}"
         self.of_tables = str(Line(losses=absent, in_utc=line.in_utc))
         """The known types of its tables, which tell the rest themselves."""
 
     def known(self, batch: Any = None) -> str:
         """For the rows of a record batch, which may have ordered categories of its own."""
         own = {} if batch is None else categories.listings_in(batch)
-        return str(self._line._replace(orders={**self._line.orders, **own})) if own else self._text
+        if not own:
+            return self._text
+        return f"{self._line._replace(orders={**self._line.orders, **own})}\n{self._columns}"
 
     def with_orders(self, batch: Any) -> Any:
         """A record batch with the ordered categories that the footer lists."""

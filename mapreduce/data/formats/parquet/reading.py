@@ -14,7 +14,7 @@ from mapreduce.data.formats import hive
 from mapreduce.data.formats.contract import Batch, ReadFormat, TableBatch, as_pair, check_pyarrow
 from mapreduce.data.formats.parquet.opening import explained, group_ranges, groups_in, source_of
 from mapreduce.data.formats.separators import check_key_fields
-from mapreduce.data.formats.wanted import ItemBatch, Wanted
+from mapreduce.data.formats.wanted import ALL, ItemBatch, Wanted
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
 
@@ -53,22 +53,27 @@ class ReadParquet(ReadFormat):
             return group_ranges(ParquetFile(source_of(part, reader)()), part)
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
-        return self.read_all(part, reader, Wanted())
+        return self.read_all(part, reader, ALL)
 
     def read_wanted(self, part: Slice, reader: Reader, wanted: Wanted) -> Iterator[Batch]:
         import mapreduce.data.formats.parquet.some_columns as some_columns  # it needs pyarrow
 
-        if wanted.names is None or self.pairs or self.columns or not part.file_bytes:
+        keeps_names = wanted.names is None or wanted.keeps_names or self.pairs or self.columns
+        if keeps_names or not part.file_bytes:
             return self.read_all(part, reader, wanted)
         return some_columns.read(self, part, reader, wanted)
 
     def read_all(self, part: Slice, reader: Reader, wanted: Wanted) -> Iterator[Batch]:
-        """`read_wanted` with all columns of the file, or of the option `columns`."""
+        """`read_wanted` with all columns of the file, or of the option `columns`. Some may be
+        blank."""
         from mapreduce.data.formats.parquet.times import check_zones, text_columns
 
-        file, selection = self._opened(part, reader, as_tables=False)
+        file, selection = self._opened(part, reader, wanted, as_tables=False)
         if file.metadata.num_rows and not any(groups_in(file, part)):
-            return  # a slice within a large row group; deciding the types may read many pages
+            # A slice within a large row group. To decide the form of times may read many pages.
+            if not self.pairs:
+                yield Batch([]).with_types(self._file_types(file, selection, set()).known())
+            return
         if self.times != "text":
             check_zones(part.path, file, selection.stored)
         with explained(part):
@@ -121,9 +126,12 @@ class ReadParquet(ReadFormat):
     def _file_types(self, file: Any, selection: "_Selection", texts: set[str]) -> Any:
         from mapreduce.data.formats.parquet.file_types import FileTypes
 
-        return FileTypes(file, self._row_type(file, selection), texts, is_whole=not self.columns)
+        row_type = self._row_type(file, selection)
+        return FileTypes(file, row_type, texts, selection.unread, is_whole=not self.columns)
 
-    def _opened(self, part: Slice, reader: Reader, *, as_tables: bool) -> tuple[Any, "_Selection"]:
+    def _opened(
+        self, part: Slice, reader: Reader, wanted: Wanted = ALL, *, as_tables: bool
+    ) -> tuple[Any, "_Selection"]:
         """The file, and the columns to return. INT96 times, as written by Spark and Hive, are read
         as nanoseconds, or as microseconds if any in these columns is outside the range of
         nanoseconds. By default pyarrow would silently return wrong times for those."""
@@ -138,6 +146,8 @@ class ReadParquet(ReadFormat):
             options |= _buffering(part, metadata)
             file = ParquetFile(source(), coerce_int96_timestamp_unit="us", **options)
             selection = self._selection(part, file.schema_arrow.names, as_tables=as_tables)
+            if wanted.keeps_names and not self.pairs:
+                selection = selection.with_blanks(file.schema_arrow.names, wanted)
             if has_int96_for_nanoseconds(file, selection.stored):
                 file = ParquetFile(source(), **options)
             return file, selection._replace(in_utc=in_utc(file))
@@ -196,18 +206,31 @@ class _Selection(NamedTuple):
     """The value and type of each partition column."""
     in_utc: dict[str, Any]
     """The marked types of the columns with times that are `naive_utc`."""
+    unread: frozenset[str] = frozenset()
+    """Those of the `names` that are blank."""
+
+    def with_blanks(self, stored: list[str], wanted: Wanted) -> "_Selection":
+        names = self.names or [*stored, *self.in_path]
+        unread = frozenset(name for name in names if not wanted.includes(name))
+        if not unread or len(set(names)) < len(names):
+            return self
+        in_path = {name: one for name, one in self.in_path.items() if name not in unread}
+        return self._replace(names=names, in_path=in_path, unread=unread)
 
     @property
     def stored(self) -> list[str] | None:
         """The columns to read from the file; None: all."""
-        return self.names and [name for name in self.names if name not in self.in_path]
+        made = self.unread.union(self.in_path)
+        return self.names and [name for name in self.names if name not in made]
 
     def of(self, batch: Any) -> Any:
         """The selected columns, for a batch of the stored ones."""
         from mapreduce.data.formats.arrow import naive_utc  # these need pyarrow
-        from mapreduce.data.formats.arrow.tables import with_constants
+        from mapreduce.data.formats.arrow.tables import with_blanks, with_constants
 
         batch = with_constants(naive_utc.in_zone(batch, self.in_utc, None), self.in_path)
+        if self.names and self.unread:
+            return with_blanks(batch, self.names, self.unread)
         return batch if self.names is None else batch.select(self.names)
 
 

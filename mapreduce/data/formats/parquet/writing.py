@@ -11,7 +11,7 @@ from typing import Any
 import pyarrow
 import pyarrow.parquet
 
-from mapreduce.api import Pair
+from mapreduce.api import Pair, exact_columns
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data.formats.arrow import categories, naive_utc
 from mapreduce.data.formats.arrow.column_building import Fit, array, field_names
@@ -25,7 +25,7 @@ from mapreduce.data.formats.arrow.column_types import (
     storable,
 )
 from mapreduce.data.formats.arrow.columns import values as python_values
-from mapreduce.data.formats.arrow.travelling_types import Line, merged
+from mapreduce.data.formats.arrow.travelling_types import Line, merged, without_values
 from mapreduce.data.formats.contract import BLOCK_PAIRS, check_pairs, fitting_pairs, shown
 from mapreduce.data.formats.parquet.dictionaries import repeating_columns
 from mapreduce.data.formats.parquet.options import ParquetOptions
@@ -123,16 +123,17 @@ class ParquetEncoder:
     def finish(self) -> bytes:
         self._prefer_known()
         if not self._file.rows:
-            preferred = list(self._preferred.schema)
+            preferred = list(exact_columns.complete_in(self._known.text) or self._preferred.schema)
             names = (self._form.has_open_columns and preferred) or self._form.names
             self._file.add({name: self._array(name, []) for name in names}, 0)
         return self._file.finish()
 
     def _prefer_known(self) -> None:
-        self._preferred = known = merged(self._known.text)
+        self._preferred = known = merged(text := self._known.text)
         in_utc = known.schema.keys() & known.in_utc.keys()
         marked = {name: self._marked(name, pyarrow.nulls(0, known.schema[name])) for name in in_utc}
-        self._file.guesses = {**known.schema, **{name: one.type for name, one in marked.items()}}
+        in_zones = {name: column.type for name, column in marked.items()}
+        self._file.guesses = {**without_values(text), **in_zones}
         self._file.orders = known.orders
 
     def _fields(self, pairs: list[Pair]) -> Iterable[tuple[str, Sequence[Any]]]:

@@ -1,0 +1,50 @@
+"""Passes the known types through the operations of a task, and checks what each operation gets."""
+
+from mapreduce.api import Context, exact_columns
+from mapreduce.api.exact_columns import LEFT, RIGHT
+from mapreduce.api.known_types import KnownTypes
+from mapreduce.data.formats.wanted import ONLY_NAMES, Wanted
+from mapreduce.dataset.base.operations import (
+    MakesKeys,
+    Operation,
+    TypesAround,
+)
+from mapreduce.dataset.base.records import Pack
+from mapreduce.engine.tasks.output_types import time_strings_in
+from mapreduce.errors import JobError
+
+
+def types_around(
+    operation: Operation, before: KnownTypes, wanted_after: Wanted, context: Context
+) -> TypesAround:
+    """`wanted_after` is what later tasks, or the user, need of this task's results. The checks run
+    when the types of the results are read, and have changed."""
+
+    def change(text: str) -> str:
+        if unread := exact_columns.unread_in(text):
+            used = wanted_after if isinstance(operation, Pack) else operation.wanted(ONLY_NAMES)
+            for name in filter(used.includes, unread):
+                raise _was_not_read(name, operation)
+        if isinstance(operation, MakesKeys) and not _has_keys_already(text):
+            context.warnings += [
+                warning
+                for name, warning in time_strings_in(text).items()
+                if operation.compares.includes(name) and warning not in context.warnings
+            ]
+        return exact_columns.change_each(text, operation.columns_after)
+
+    return TypesAround(before, operation.types_after(KnownTypes(before, change=change), context))
+
+
+def _has_keys_already(text: str) -> bool:
+    """True within `join(on=)`."""
+    return any(exact_columns.each_in(text, mark) for mark in (LEFT, RIGHT))
+
+
+def _was_not_read(name: str, operation: Operation) -> JobError:
+    """A mistake in `pruning` must not pass for missing values."""
+    return JobError(
+        f"{operation.label or 'the output'} needs the column {name!r}, which was taken for unused "
+        "and not read. That is a bug in dynamo-mapreduce: please report it, and meanwhile name the "
+        "columns in read(columns=[...])"
+    )
