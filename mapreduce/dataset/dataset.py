@@ -463,7 +463,7 @@ class Dataset(Computable[T_co]):
         equal keys."""
         if key is None:
             ones, items = rows.DistinctKeys(), rows.DistinctItems()
-            return self._shuffle(ones, items, combiner=operator.add, reducers=reducers)
+            return self._shuffle(ones, items, combiner=rows.first_of, reducers=reducers)
         before, after = keying.FirstBy("distinct", function_of(key)), groups.FirstValues()
         return self._shuffle(before, after, combiner=groups.KeepFirst, reducers=reducers)
 

@@ -38,8 +38,7 @@ nulls = pyarrow.nulls
 
 
 def rows_in(table: Any, *, in_pandas: bool) -> ItemTable:
-    """The rows of a table or record batch of pyarrow. Those of a table are copied, as a user's
-    function may fill the same array of numpy again. `in_pandas` is for times="pandas"."""
+    """The rows of a table or record batch of pyarrow. `in_pandas` is for times="pandas"."""
     names = table.schema.names
     if len(set(names)) != len(names) or not names:
         raise NeedsRows
@@ -59,7 +58,8 @@ def carried(name: str, column: Any) -> Column:
             raise NeedsRows(f"the column {name!r} has the type {column.type}")
         kind = canonical(column.type)
         if isinstance(column, pyarrow.ChunkedArray):
-            column = pyarrow.concat_arrays([cast(chunk, kind) for chunk in column.chunks])
+            chunks = [cast(chunk, kind) for chunk in column.chunks]
+            column = chunks[0] if len(chunks) == 1 else pyarrow.concat_arrays(chunks)
         column = cast(column, kind)
         column.validate(full=True)
     except UNFIT as error:
@@ -153,7 +153,10 @@ def without_items(table: ItemTable) -> ItemTable:
 
 def _of_one_type(chunks: Sequence[Column]) -> list[Column]:
     """Raises TypeError unless the types differ only in what Python's values don't show."""
-    kinds = {chunk.type for chunk in chunks} - {pyarrow.null()} or {pyarrow.null()}
+    if all(chunk.type == chunks[0].type for chunk in chunks):
+        return list(chunks)
+    # Writers name the items of a list differently. Such types are equal, but their hashes are not.
+    kinds = {canonical(chunk.type) for chunk in chunks} - {pyarrow.null()}
     common = kinds if len(kinds) == 1 else set(map(_widest, kinds))
     if len(common) > 1:
         raise TypeError(" and ".join(sorted(map(type_name, kinds))))

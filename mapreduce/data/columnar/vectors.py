@@ -11,6 +11,7 @@ import pyarrow
 import pyarrow.compute
 from pyarrow import types
 
+from mapreduce.data.formats.arrow.column_casts import item_type
 from mapreduce.data.formats.arrow.column_types import family
 
 Column = Any
@@ -99,10 +100,15 @@ def _widths(column: Column) -> Vector | int:
             return vector_of(pyarrow.compute.binary_length(column)) + 4
         case "struct":
             return sum(map(_widths, column.flatten()))
+        case "map":
+            return _widths(column.cast(pyarrow.list_(item_type(column.type))))
         case "list":
             lengths = vector_of(column.value_lengths()).astype("int64")
-            return lengths * (column.nbytes // max(1, lengths.sum()))
-    return column.nbytes // max(1, len(column))
+            if not numpy.ndim(of_items := _widths(column.flatten())):
+                return lengths * of_items
+            before = numpy.append(0, numpy.cumsum(of_items, dtype="int64"))
+            return numpy.diff(before[lengths.cumsum()], prepend=0)
+    return -(-column.nbytes // max(1, len(column)))
 
 
 def portions(widths: Vector, budget_bytes: int) -> Iterator[slice]:

@@ -134,7 +134,9 @@ class TableBatch(Batch):
 
     def chosen(self, places: Sequence[int]) -> Iterator[Pair]:
         """Each is a key and a table of one row, which does not keep the whole table in memory."""
-        rows = self.table.take(places)
+        from mapreduce.data.formats.arrow.copies import rows_at  # it needs pyarrow
+
+        rows = rows_at(self.table, places)
         return ((key, rows.slice(at, 1)) for at, key in enumerate(_at(places, self.keys())))
 
 

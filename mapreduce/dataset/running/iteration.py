@@ -42,7 +42,8 @@ class Batching:
     def of_tables(
         self, tables: Iterable[Any], batch_format: str, *, in_pandas: bool = False
     ) -> Iterator[Any]:
-        from mapreduce.data.formats.arrow.windows import copy_of, picker, windows  # needs pyarrow
+        from mapreduce.data.formats.arrow.copies import copy_of  # these need pyarrow
+        from mapreduce.data.formats.arrow.windows import picker, windows
 
         order = random.Random(self.seed)
         convert = functools.partial(CONVERSIONS[batch_format], in_pandas=in_pandas)
@@ -50,7 +51,7 @@ class Batching:
             if self.seed is not None or self.ranks > 1:
                 yield from map(convert, map(picker(window), self._places(len(window), order)))
             elif len(window) == self.size or not self.drop_last:
-                yield convert(copy_of(window))
+                yield convert(copy_of(window.combine_chunks()))
             del window  # before the next one is read
 
     @property

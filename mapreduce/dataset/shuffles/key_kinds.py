@@ -3,6 +3,7 @@
 import datetime
 import itertools
 import numbers
+import uuid
 from collections.abc import Iterable, Iterator
 from typing import Any
 
@@ -17,6 +18,9 @@ _KINDS: dict[type, str] = {
     bytes: "bytes",
     datetime.datetime: "datetime",
     datetime.date: "date",
+    datetime.time: "time",
+    datetime.timedelta: "timedelta",
+    uuid.UUID: "UUID",
 }
 
 
@@ -29,7 +33,8 @@ def kind_of(key: Any) -> str:
     if isinstance(key, tuple):
         kinds = list(map(kind_of, key))
         return f"({', '.join(kinds)})" if all(kinds) else ""
-    return next((name for kind, name in _KINDS.items() if isinstance(key, kind)), "")
+    name = next((name for kind, name in _KINDS.items() if isinstance(key, kind)), "")
+    return f"{name} with a zone" if name and getattr(key, "tzinfo", None) else name
 
 
 def compare(sample: Iterable[Any], others: Iterable[Any], context: Context) -> None:

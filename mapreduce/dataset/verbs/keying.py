@@ -161,7 +161,7 @@ class ExpectPairs(MakesKeys):
 class Unchanged(KeepsRows):
     """For items that are already what a shuffle takes or gives."""
 
-    on_tables = OnTables.PASSES
+    on_tables = OnTables.GAINS  # through the shuffle
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         return items

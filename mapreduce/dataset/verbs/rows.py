@@ -273,6 +273,11 @@ class DistinctKeys(KeepsRows, MakesKeys):
         return columnar.groups.first_pairs(table.with_layout((key, row)))
 
 
+def first_of(first: Any, _: Any) -> Any:
+    """The combiner. It may get rows and ones together, if a task goes back from tables to rows."""
+    return first
+
+
 class DistinctItems(FirstValues):
     def apply(self, items: Items, context: Context) -> Items:
         for key, values in items:

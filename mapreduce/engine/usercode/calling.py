@@ -292,9 +292,10 @@ def _table_to_pairs(returned: Any) -> Iterable[Pair]:
     """Convert a table to pairs. Raises `BadPair` for any other object."""
     if not _is_table(returned):
         raise BadPair(f"{shown(returned)} is not a list of pairs: return pairs, or None")
+    from mapreduce.data.formats.arrow.copies import copy_of  # these need pyarrow
     from mapreduce.data.formats.arrow.tables import TablePairs
 
-    return TablePairs(returned)
+    return TablePairs(copy_of(TablePairs(returned).rows))
 
 
 def take_emitted(context: Context) -> list[Pair]:

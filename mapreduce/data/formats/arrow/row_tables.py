@@ -20,6 +20,7 @@ from mapreduce.data.formats.arrow import (
     table_sizes,
 )
 from mapreduce.data.formats.arrow.column_types import canonical, detected
+from mapreduce.data.formats.arrow.copies import copy_of
 from mapreduce.data.formats.arrow.tables import PAIRS, TablePairs
 from mapreduce.data.formats.arrow.travelling_types import Line, line_for, merged, without_values
 from mapreduce.data.formats.contract import shown
@@ -211,13 +212,13 @@ def _objects(column: Any, in_pandas: bool) -> Any:
 
 
 def as_table(value: Any, like: Any = None) -> Any:
-    """A table, a data frame or a dict of columns, as a table. Columns of Python's objects get the
+    """A copy of a table, a data frame or a dict of columns. Columns of Python's objects get the
     types of their namesakes in the table `like`, if they fit."""
     is_frame = tabular.is_pandas(value)
     if is_frame:
         value = dict(tabular.flat_frame(value).items())
     elif tabular.is_table(value):
-        return TablePairs(value).rows
+        return copy_of(TablePairs(value).rows)
     elif not isinstance(value, Mapping):
         raise JobError(
             f"{shown(value)} is not a table: return a pyarrow.Table, a DataFrame or a dict of "
@@ -237,7 +238,7 @@ def as_table(value: Any, like: Any = None) -> Any:
     if len({len(column) for column in built.values()}) > 1:
         sizes = ", ".join(f"{name!r} has {len(column):,}" for name, column in built.items())
         raise JobError(f"the columns of a table need the same number of values, but {sizes}")
-    return pyarrow.table(built)
+    return copy_of(pyarrow.table(built))
 
 
 def _column(values: Any, of_objects: Callable[[list[Any]], Any]) -> Any:

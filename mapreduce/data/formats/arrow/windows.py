@@ -35,13 +35,6 @@ def _joined(tables: list[Any]) -> Any:
     return pyarrow.concat_tables(categories.alike(tables), promote_options="permissive")
 
 
-def copy_of(window: Any) -> Any:
-    """All rows of a window, in arrays of their own."""
-    whole = window.combine_chunks()
-    chunks = ([pyarrow.concat_arrays([one]) for one in column.chunks] for column in whole.columns)
-    return pyarrow.Table.from_arrays(list(map(pyarrow.chunked_array, chunks)), schema=whole.schema)
-
-
 def picker(window: Any) -> Callable[[Sequence[int]], Any]:
     """A function that returns the rows at some places of a window."""
     if window.nbytes <= LARGE_ROW_BYTES * len(window):

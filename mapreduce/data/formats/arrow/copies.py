@@ -1,0 +1,33 @@
+"""Copies of tables that share no memory with the original."""
+
+from collections.abc import Sequence
+from typing import Any
+
+import pyarrow
+from pyarrow import types
+
+
+def copy_of(table: Any) -> Any:
+    """A table made of arrays of numpy is only a view, and a function may fill those again."""
+    columns = [pyarrow.chunked_array(map(_copy, one.chunks), one.type) for one in table.columns]
+    return pyarrow.Table.from_arrays(columns, schema=table.schema) if columns else table
+
+
+def _copy(column: Any) -> Any:
+    if not types.is_dictionary(column.type):
+        return pyarrow.concat_arrays([column])
+    indices, values = _copy(column.indices), _copy(column.dictionary)
+    return pyarrow.DictionaryArray.from_arrays(indices, values, ordered=column.type.ordered)
+
+
+def rows_at(table: Any, places: Sequence[int]) -> Any:
+    """The rows of a table at some places."""
+    columns = [_take(column, places) for column in table.columns]
+    return pyarrow.Table.from_arrays(columns, schema=table.schema)
+
+
+def _take(column: Any, places: Sequence[int]) -> Any:
+    try:
+        return column.take(places)
+    except pyarrow.ArrowNotImplementedError:  # as for string_view
+        return pyarrow.array([column[at].as_py() for at in places], column.type)
