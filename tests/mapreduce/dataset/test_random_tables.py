@@ -1,4 +1,5 @@
-"""Random chains of verbs on random tables give what the same chains give on rows."""
+"""Random chains of verbs on random tables give what the same chains give on rows, with all
+columns read. Without rows, they give the same columns."""
 
 import random
 from datetime import UTC, date, datetime, time, timedelta
@@ -13,6 +14,7 @@ import pytest
 
 from mapreduce import Dataset
 from mapreduce.data.formats.parquet.writing import ParquetEncoder
+from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.base import operations
 from mapreduce.dataset.plan import table_path
 from mapreduce.dataset.shuffles import joins
@@ -51,6 +53,7 @@ KEYS = [
     pa.array([2**64 - 1, 2**63], "uint64"),
 ]
 NESTED = [
+    pa.array([["x" * 300], ["y"], [], []]),
     pa.array([[], [1, None], [2]], pa.list_(pa.int16())),
     pa.array([{"a": 1, "b": ["x"]}, {"a": None, "b": None}]),
     pa.array([[("a", 1.5)], []], pa.map_(pa.string(), pa.float32())),
@@ -68,6 +71,8 @@ class Drawing:
     """Draws a pipeline whose rows always have the keys `k` and `j`, and the number `v`. Unless it
     `is_awkward`, nothing in it needs rows."""
 
+    most_rows = 99
+
     def __init__(self, seed: int, folder: Path) -> None:
         self.random = random.Random(seed)
         self.is_awkward = self.random.random() < 0.3
@@ -79,12 +84,24 @@ class Drawing:
         return self.random.choice(choices)
 
     def source(self, pools) -> Dataset:
+        """Files, maybe with the batches of a function, which names the items of lists otherwise."""
+        files = self.files(pools)
+        return files.union(self.batches(self.files(pools))) if self.pick(0, 0, 1) else files
+
+    def batches(self, data):
+        return data.map_batches(with_copy, size=3, format="arrow").drop("copy")
+
+    def files(self, pools) -> Dataset:
         folder = self.folder / next(self.names)
         folder.mkdir(exist_ok=True)
         for number in range(self.pick(1, 2, 3)):
-            size = self.pick(0, 1, 5, 14) if number else self.pick(2, 9)
-            table = pa.table({name: self.column(pool, size) for name, pool in pools.items()})
-            pq.write_table(table, folder / f"{number}.parquet", row_group_size=self.pick(4, 99))
+            size = self.pick(0, 1, 5, 14) if number else self.pick(2, 2, 9, 9, 40)
+            gained = {"new": NUMBERS[0]} if number and self.is_awkward and "x" in pools else {}
+            table = pa.table(
+                {name: self.column(pool, size) for name, pool in (pools | gained).items()}
+            )
+            layout = {"row_group_size": self.pick(4, 99), "use_compliant_nested_type": number != 1}
+            pq.write_table(table[: self.most_rows], folder / f"{number}.parquet", **layout)
         return Dataset.read(folder, columns=self.pick(None, list(pools)))
 
     def column(self, pool, size):
@@ -100,6 +117,8 @@ class Drawing:
             data = self.pick(*verbs)(data, {"reducers": self.pick(1, 2, 3)})
         return self.pick(
             *[data] * 5,
+            data.drop("k"),
+            data.rename({"k": "v", "v": "k"}).select("k"),
             data.count_by("k", reducers=2),
             data.aggregate(None, n="count", mean=("v", "mean")),
             data.aggregate("j", v=("v", "sum"), first=("k", "min"), reducers=2),
@@ -130,6 +149,7 @@ class Drawing:
         return self.pick(
             data.distinct(self.key(), **options),
             data.select("v", "k", "j").distinct(**options),
+            *([data.distinct(**options)] * 4 if self.is_awkward else []),
             data.top(self.pick(0, 1, 6, 99), self.key()),
             data.filter(pc.field("k").is_valid() | pc.field("v").is_null()),
         )
@@ -138,7 +158,7 @@ class Drawing:
         return self.pick(
             lambda: data.union(data),
             lambda: data.select("j", "v", "k").rename({"k": "was"}).rename({"was": "k"}),
-            lambda: data.map_batches(with_copy, size=3, format="arrow").drop("copy"),
+            lambda: self.batches(data),
             lambda: data.persist(**INLINE),
         )()
 
@@ -163,7 +183,11 @@ class Drawing:
 
 
 def with_copy(table):
-    return table.append_column("copy", table["v"])
+    columns = dict(zip(table.column_names, table.columns))
+    for name, column in columns.items():
+        if pa.types.is_list(column.type):
+            columns[name] = pa.array(column.to_pylist(), pa.list_(column.type.value_type))
+    return pa.table({**columns, "copy": table["k"]})
 
 
 def outcome(seed: int, folder: Path, output: str):
@@ -176,12 +200,13 @@ def outcome(seed: int, folder: Path, output: str):
 
 
 def make_memory_tiny(patch: pytest.MonkeyPatch) -> None:
-    """A few rows fill each buffer."""
+    """A few rows fill each buffer. The buffers keep their ratios: a task that goes back to rows
+    has tables in its later buffers."""
     for module, name in [
         *((operations, "FOLD_SHARE"), (item_collector, "RUN_SHARE")),
         *((key_ranges, name) for name in ("HELD_SHARE", "MERGE_SHARE", "PORTION_SHARE")),
     ]:
-        patch.setattr(module, name, 1 << 20)
+        patch.setattr(module, name, getattr(module, name) << 18)
     patch.setattr(runs, "FAN_IN", 3)
     patch.setattr(runs, "_LEAST_BLOCK_BYTES", 1)
 
@@ -191,6 +216,7 @@ def test_tables_give_what_rows_give(seed, tmp_path, monkeypatch):
     monkeypatch.setattr(joins, "BLOCK_VALUES", 3)
     with monkeypatch.context() as patch:
         patch.setattr(table_path, "gains_from_tables", lambda operations: False)
+        patch.setattr(Wanted, "includes", lambda wanted, name: True)
         expected, failed = outcome(seed, tmp_path, "by rows")
     if seed % 2:
         make_memory_tiny(monkeypatch)
@@ -200,3 +226,29 @@ def test_tables_give_what_rows_give(seed, tmp_path, monkeypatch):
     found, notes = outcome(seed, tmp_path, "by tables")
     assert found == expected
     assert not (stays_in_tables and notes)
+
+
+class ByNames(Drawing):
+    """Only verbs that name fields, on files of one schema."""
+
+    def __init__(self, seed: int, folder: Path, most_rows: int) -> None:
+        super().__init__(seed, folder)
+        self.is_awkward, self.most_rows = False, most_rows
+
+    def pick(self, *choices):
+        """Only values tell whether the largest numbers need more than the usual types."""
+        largest = NUMBERS[-1], *KEYS[-2:]
+        return super().pick(*(one for one in choices if not any(one is x for x in largest)))
+
+    def batches(self, data):
+        return data
+
+
+@pytest.mark.parametrize("seed", lengths.first(range(300), quick=4, in_ci=25))
+def test_an_emptied_input_gives_the_same_columns(seed, tmp_path):
+    def schema(most_rows):
+        output = tmp_path / f"{most_rows}.parquet"
+        result = ByNames(seed, tmp_path, most_rows).pipeline().write(output, **INLINE)
+        return pq.read_schema(output / result.parts[0])
+
+    assert schema(0) == schema(99)
