@@ -92,13 +92,13 @@ class Exporter:
 
 
 def _serve_http(address: str, application: Callable[..., Iterable[bytes]]) -> None:
-    from wsgiref.simple_server import WSGIRequestHandler, make_server  # slow to import
-
-    from prometheus_client.exposition import ThreadingWSGIServer
+    from socketserver import ThreadingMixIn
+    from wsgiref.simple_server import WSGIRequestHandler, WSGIServer, make_server  # slow to import
 
     host, port = addresses.split(address)
 
-    class Server(ThreadingWSGIServer):
+    class Server(ThreadingMixIn, WSGIServer):
+        daemon_threads = True
         address_family = socket.getaddrinfo(host, port)[0][0]
 
     class Handler(WSGIRequestHandler):

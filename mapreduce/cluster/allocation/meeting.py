@@ -28,6 +28,7 @@ Topic = Literal[
     "questions",  # from a program: paths that all hosts must see
     "answers",  # QUESTION-RANK: the paths that a member does not see
     "programs",  # JOB: the process that waits for it
+    "leftovers",  # JOB: the output of a job that has failed
     "inheritances",
 ]
 SILENCE_S = 120.0

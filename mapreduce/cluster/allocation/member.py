@@ -13,7 +13,7 @@ from typing import Any
 from dynamo import ending
 from dynamo.cpus import usable_memory_bytes
 from dynamo.errors import NodeFailed, RequestError
-from mapreduce.cluster.allocation import servers, slurm
+from mapreduce.cluster.allocation import leftovers, servers, slurm
 from mapreduce.cluster.allocation.command import Command, leaving_ctrl_c
 from mapreduce.cluster.allocation.kept import Kept
 from mapreduce.cluster.allocation.layout import MASTER, Card, Layout
@@ -51,6 +51,9 @@ class Member:
         self._meeting, self._step, self._kept = meeting, step, kept
         self._stack = stack.enter_context(contextlib.ExitStack())
         self._watch = Watch(meeting, step)
+        self._scratch = self._stack.enter_context(
+            tempfile.TemporaryDirectory(prefix="mapreduce-", ignore_cleanup_errors=True)
+        )
 
     def lead(self, words: Sequence[str], interface: str | None) -> int:
         meeting, kept = self._meeting, self._kept
@@ -112,9 +115,6 @@ class Member:
 
     def _card(self, layout: Layout, ip: str) -> Card:
         hold = self._stack.enter_context
-        self._scratch = hold(
-            tempfile.TemporaryDirectory(prefix="mapreduce-", ignore_cleanup_errors=True)
-        )
         data = str(self._kept.data if self._kept else self._scratch)
         if re.search(r"\s[#;]|[\r\n]", data):
             raise RequestError(f"cluster.ini can't name {data!r}: use a folder without # and ;")
@@ -168,6 +168,7 @@ class Member:
         if not rank:
             wait_for(lambda: len(meeting.names("left")) == self._step.size, LEAVE_S, POLL_S / 4)
         with contextlib.suppress(OSError):  # without a first member, all others come here
+            leftovers.remove(meeting)
             if meeting.names("failures") and any(meeting.logs.iterdir()):
                 logs = meeting.folder.with_name(f"mapreduce-logs-{self._step.name}")
                 meeting.logs.chmod(0o700)

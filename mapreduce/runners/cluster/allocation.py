@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
+from mapreduce.cluster.allocation import leftovers
 from mapreduce.cluster.allocation.meeting import SILENCE_S, Meeting
 from mapreduce.cluster.launch.processes import start_time, wait_for
 from mapreduce.data import inputs, outputs
@@ -60,6 +61,7 @@ def run(folder: str, spec: JobSpec, code: bytes, progress: Progress | None) -> R
         _warn_once("the cache for reuse ends with this cluster: give it --keep FOLDER")
     check_spec(spec)
     sent = _for_cluster(spec, _caller(meeting, start["variables"]))
+    leftovers.remove(meeting)
     output = _checked_output(spec, sent.name)
     _check_shared(meeting, sent)
     cluster = _cluster(folder, os.getpid())
@@ -67,6 +69,10 @@ def run(folder: str, spec: JobSpec, code: bytes, progress: Progress | None) -> R
         try:
             Submission(cluster._to, sent, code, local=()).start()
             result = cluster._result_of(sent, progress or False)
+        except BaseException:
+            if sent.output.startswith(_FILE):
+                leftovers.note(meeting, sent.name, sent.output, output.update)
+            raise
         finally:
             output.abandon()
     result.output = spec.output

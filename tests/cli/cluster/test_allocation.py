@@ -141,6 +141,26 @@ def test_no_process_outlives_a_killed_member(start):
     assert psutil.wait_procs(children, DEADLINE_S)[1] == []
 
 
+FAILING = """
+import os
+from mapreduce import Dataset
+from mapreduce.data.outputs.parts import tag_for
+from mapreduce.errors import JobFailed
+
+for _ in range(2):
+    try:
+        Dataset.range(1).map(lambda number: 1 / number).write("out", max_attempts=1)
+    except JobFailed as error:  # what an attempt does that is killed late
+        os.makedirs("out/_temporary/" + tag_for(str(error).split("'")[1]))
+"""
+
+
+@pytest.mark.long
+def test_late_files_of_a_failed_job_are_removed(start):
+    Path("job.py").write_text(FAILING)
+    assert (start("python job.py").wait(DEADLINE_S), Path("out").exists()) == (0, False)
+
+
 WHERE = """
 import os
 from mapreduce import Dataset, hadoop
@@ -150,7 +170,7 @@ def where(_):
 
 class Where(hadoop.Mapper):
     def map(self, key, value, context):
-        context.write(where(key), "")
+        context.write(key, hadoop.Text(where(key)))
 
 one = Dataset.range(1)
 for how in ({}, {"runner": "local"}, {"processes": 1}):
@@ -161,7 +181,7 @@ job.set_mapper_class(Where)
 job.add_input_path("where.py")
 job.set_output_path("of-hadoop")
 job.wait_for_completion()
-print(job.result()[0][0])
+print(job.result()[0][1])
 """
 
 
