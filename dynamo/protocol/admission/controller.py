@@ -23,7 +23,7 @@ requests spend in the client and on the network."""
 SMALLEST_WINDOW_BYTES = 1 << 20
 """One chunk, or a batch that costs as much."""
 LEAST_BYTES_PER_S = 32 << 20
-BUSY_SHARE = 1 / 4
+BUSY_SHARE = 1 / 3
 """The least rate of a node that only waits. It falls to none for one that computes for this share
 of the time."""
 REQUEST_REST, SWEEP_REST = 1, 2
