@@ -76,9 +76,10 @@ USED_ONLY_IN = {
     "cloudpickle": ("mapreduce.engine.usercode.shipping.pickling",),
     "lz4": ("dynamo.files.manifest", "mapreduce.data.codecs"),
     "pyarrow": (
-        *named("mapreduce.data", "columnar formats.arrow formats.parquet"),
+        *named("mapreduce.data", "columnar formats.arrow formats.parquet sql"),
         "mapreduce.engine.shuffle.tables",
     ),
+    "duckdb": ("mapreduce.data.sql.database",),
     "pyinstrument": ("mapreduce.features.diagnostics.profiling",),
     "click": ("dynamo.cli",),
     "rich": ("dynamo.cli", "mapreduce.runners.bars"),

@@ -17,6 +17,8 @@ Columns = Mapping[str, str]
 NO_TYPE = "null"
 UNREAD = "unread"
 """In the place of a type: nothing uses this column, so the reader has left it blank."""
+ANY_DATETIME, ANY_DECIMAL = "any datetime", "any decimal"
+"""In the place of a type: only values tell the zone, or the places. SQL types nulls by them."""
 OTHERS = "\0others"
 """In the place of a name: rows may have further fields."""
 UNKNOWN: Columns = {OTHERS: NO_TYPE}
@@ -60,7 +62,7 @@ def unite(several: Iterable[Columns]) -> Columns:
     kinds: dict[str, set[str]] = {}
     for columns in several:
         for name, kind in columns.items():
-            kinds.setdefault(name, set()).update({kind} - {NO_TYPE})
+            kinds.setdefault(name, set()).update({kind} - {NO_TYPE, ANY_DATETIME, ANY_DECIMAL})
     return {
         name: UNREAD if UNREAD in own else own.pop() if len(own) == 1 else NO_TYPE
         for name, own in kinds.items()

@@ -35,7 +35,7 @@ from mapreduce.data.row_loops import classes_of
 
 _TIMES = (datetime, time, timedelta)
 _UNIFORM = frozenset([NoneType, bool, int, float, str, bytes, date, Decimal, list, tuple, dict])
-"""Frequent classes whose values all have the same `_variant`."""
+"""Frequent classes whose values all have the same variant."""
 
 
 class Fit(enum.Enum):
@@ -61,7 +61,7 @@ def array(values: Sequence[Any], kind: Any = None, *, fit: Fit = Fit.EXACT) -> A
     if (len(classes) == 1 and classes <= _UNIFORM) or _are_alike_moments(values, classes):
         return _of_one_variant(values, kind, fit)
     positions = defaultdict(list)
-    for at, variant in enumerate(map(type if classes <= _UNIFORM else _variant, values)):
+    for at, variant in enumerate(map(type if classes <= _UNIFORM else variant_of, values)):
         positions[variant].append(at)
     parts = [
         _of_one_variant([values[at] for at in group], kind, fit)
@@ -82,7 +82,7 @@ def _are_alike_moments(values: Sequence[Any], classes: set[type]) -> bool:
     return len(zones) == 1 or NoneType not in zones
 
 
-def _variant(value: Any) -> object:
+def variant_of(value: Any) -> object:
     """What determines the type of a value: its class, and details of times and numpy's values."""
     if isinstance(value, _TIMES):
         return type(value), getattr(value, "tzinfo", None) is None, getattr(value, "unit", "")
@@ -172,7 +172,7 @@ def _with_items(kind: Any, item_type: Any) -> Any:
 
 def _are_stackable(values: Sequence[Any]) -> bool:
     """True for numpy arrays of numbers that differ only in their length. Their items need not
-    become Python objects. `values` are of one `_variant`."""
+    become Python objects. `values` are of one variant."""
     first = values[0]
     is_array = type(first) is getattr(sys.modules.get("numpy"), "ndarray", None)
     if not is_array or first.dtype.kind not in "biuf":

@@ -1,0 +1,98 @@
+"""The one door to DuckDB: a database in memory that has no files, downloads or threads."""
+
+import contextlib
+import json
+import re
+import threading
+from collections.abc import Iterator, Mapping
+from types import SimpleNamespace
+from typing import Any
+
+import duckdb
+import pyarrow
+
+VERSION = duckdb.__version__
+Error = duckdb.Error
+BinderError = duckdb.BinderException
+Node = dict[str, Any]
+"""A part of a parse tree. Expressions have a "class"."""
+
+_TABLE = "the rows of a batch"
+_CONFIG: dict[str, Any] = {
+    "threads": 1,
+    "enable_external_access": False,
+    "autoinstall_known_extensions": False,
+    "python_enable_replacements": False,
+}
+_SETTINGS = """
+    set TimeZone = 'UTC'; set Calendar = 'gregorian';
+    set enable_progress_bar = false; set lock_configuration = true
+"""
+_of_thread = threading.local()
+
+
+def _connection() -> Any:
+    if not hasattr(_of_thread, "connection"):
+        connection = duckdb.connect(config=_CONFIG)
+        connection.execute(_SETTINGS)
+        _of_thread.connection = connection
+    return _of_thread.connection
+
+
+def query(text: str, values: Mapping[str, Any] | None = None) -> Any:
+    """A relation. It knows its `types`, and is computed when it is read."""
+    return _connection().sql(text, params=values or None)
+
+
+def first_column(relation: Any) -> Any:
+    return pyarrow.RecordBatchReader.from_stream(relation).read_all().column(0).combine_chunks()
+
+
+@contextlib.contextmanager
+def table_of(columns: Mapping[str, Any], size: int) -> Iterator[str]:
+    """The name by which queries can read these columns."""
+    columns = columns or {_TABLE: pyarrow.nulls(size)}
+    table = pyarrow.Table.from_arrays(list(columns.values()), list(columns))
+    # For a table itself, DuckDB would use pyarrow's scanner, with its threads and with pandas.
+    _connection().register(_TABLE, SimpleNamespace(__arrow_c_stream__=table.__arrow_c_stream__))
+    try:
+        yield f'"{_TABLE}"'
+    finally:
+        _connection().unregister(_TABLE)
+
+
+def cause(error: Exception) -> str:
+    """A message without our query, lists of overloads, and advice on settings."""
+    text = re.split(r"\n\nLINE |\n\tCandidate|(, or|\nUse) SET ", str(error))[0]
+    return " ".join(text.split()).rstrip(".")
+
+
+def statements(text: str) -> list[Node]:
+    """The parse trees of a query. Raises ValueError for bad syntax."""
+    serialize = "select json_serialize_sql($text::text, skip_null := true, skip_empty := true)"
+    tree = json.loads(query(serialize, {"text": text}).fetchall()[0][0])
+    if tree["error"]:
+        raise ValueError(tree["error_message"])
+    return [statement["node"] for statement in tree["statements"]]
+
+
+def children(tree: Any) -> Iterator[Node]:
+    """The expressions directly below a node."""
+    for part in tree.values() if isinstance(tree, dict) else tree:
+        if isinstance(part, dict) and "class" in part:
+            yield part
+        elif isinstance(part, dict | list):
+            yield from children(part)
+
+
+def nodes(node: Node) -> Iterator[Node]:
+    """A node, and all expressions below it."""
+    yield node
+    for child in children(node):
+        yield from nodes(child)
+
+
+def receiver(call: Node) -> list[str]:
+    """The names before the function in a call such as `who.name.upper()`."""
+    names: list[str] = call["qualified_name"]["path"][:-1]
+    return [] if names == ["main"] else names  # the schema of DuckDB's functions

@@ -1,0 +1,29 @@
+"""An expression that `parsing` has accepted. It is plain data, so reuse can fingerprint it."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from mapreduce.data.sql.paths import Paths, branches
+
+
+@dataclass(frozen=True)
+class Expression:
+    text: str
+    paths: Paths
+    values: Mapping[str, Any]
+    """Those of its own parameters."""
+    has_decimals: bool
+    """True if it has a decimal value, or a cast to a decimal. A literal such as 1.19 is neither."""
+    is_cast: bool
+    """True if it ends with a cast, so that its type does not depend on the row."""
+    duckdb_version: str
+    """Only for fingerprints: another version may compute another result."""
+
+    @property
+    def fields(self) -> Mapping[str, Paths]:
+        """The fields of a row that it names, each with the paths into its value."""
+        return branches(self.paths)
+
+    def __str__(self) -> str:
+        return " ".join(self.text.split())

@@ -1,0 +1,94 @@
+"""The type that a field has in SQL: that of its column where the exact columns tell it, and
+otherwise that of its own value."""
+
+import contextlib
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+import pyarrow
+from pyarrow import types
+
+from mapreduce.api.exact_columns import ANY_DATETIME, ANY_DECIMAL, NO_TYPE, OTHERS, UNREAD, Columns
+from mapreduce.data.columnar.tables import Column, NeedsRows
+from mapreduce.data.formats.arrow.column_building import Fit, array
+from mapreduce.data.formats.arrow.column_casts import UNFIT, cast
+from mapreduce.data.formats.arrow.column_types import family, parse_types
+from mapreduce.data.formats.arrow.travelling_types import Line
+
+USUAL_DIGITS = 18
+"""The precision of a decimal whose column's is unknown, if it fits. With 38 digits, DuckDB would
+round `if(sale, price * 0.9, price)` to the places of `price`."""
+_OF_NULLS = {ANY_DATETIME: "timestamp[us]", ANY_DECIMAL: f"decimal({USUAL_DIGITS},0)"}
+
+
+class FieldType:
+    """What the schemas that a task has read say of one field."""
+
+    def __init__(self, name: str, schemas: Iterable[Columns]) -> None:
+        names = sorted({schema.get(name, NO_TYPE) for schema in schemas} - {NO_TYPE, UNREAD})
+        self._exact = [parse_types(one)[0] for one in names if one not in _OF_NULLS]
+        [self.of_nulls] = parse_types(_OF_NULLS.get(names[0], names[0]) if names else NO_TYPE)
+        self.only = self._exact[0] if len(names) == len(self._exact) == 1 else None
+        """None if it is unknown, or if files disagree."""
+
+    def column_of(self, values: Sequence[Any]) -> Column | None:
+        """None unless the field has one type, which all values fit."""
+        if self.only is not None:
+            with contextlib.suppress(*UNFIT):
+                return array(values, self.only, fit=Fit.TEXTS)
+        return None
+
+    def retype(self, column: Column) -> Column:
+        """A column of an `ItemTable`, whose width may be an accident of the kernels before."""
+        if types.is_null(column.type):
+            return pyarrow.nulls(len(column), self.of_nulls)
+        if column.type in self._exact or family(column.type) != "number":
+            return column
+        typed = Line({} if self.only is None else {"": self.only}).retype("", column)
+        if types.is_null(typed.type):
+            return column
+        try:
+            return typed if typed.type in self._exact else with_usual_digits(typed)
+        except UNFIT:
+            raise NeedsRows(f"SQL gets decimals of more than {USUAL_DIGITS} digits") from None
+
+
+def with_usual_digits(column: Column) -> Column:
+    """For a column whose type was detected. Raises one of `UNFIT` if a decimal has more."""
+    return cast(column, _usual(column.type))
+
+
+def _usual(kind: Any) -> Any:
+    if types.is_struct(kind):
+        return pyarrow.struct({field.name: _usual(field.type) for field in kind})
+    if types.is_list(kind):
+        return pyarrow.list_(_usual(kind.value_type))
+    has_room = types.is_decimal(kind) and kind.scale <= USUAL_DIGITS
+    return pyarrow.decimal128(USUAL_DIGITS, kind.scale) if has_room else kind
+
+
+def empty_columns(schema: Columns) -> dict[str, Column]:
+    return {name: pyarrow.nulls(0, FieldType(name, [schema]).only) for name in schema}
+
+
+def hint(schema: Columns, names: Iterable[str]) -> str:
+    """The line of known types by which these fields are written with their exact types."""
+    known = (name for name in names if schema[name] != NO_TYPE)
+    return str(Line({name: parse_types(schema[name])[0] for name in known}))
+
+
+def example_of_schema(schema: Columns) -> dict[str, Any]:
+    return example_row(empty_columns({name: schema[name] for name in schema if name != OTHERS}))
+
+
+def example_row(columns: Mapping[str, Column]) -> dict[str, Any]:
+    """A row with all nested fields of these columns, for `paths.Search`."""
+    return {name: _example(column.type) for name, column in columns.items()}
+
+
+def _example(kind: Any) -> Any:
+    if types.is_struct(kind):
+        return {field.name: _example(field.type) for field in kind}
+    if family(kind) == "list":
+        return [_example(kind.value_type)]
+    return None if types.is_null(kind) else True

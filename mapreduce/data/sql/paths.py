@@ -1,0 +1,89 @@
+"""The fields that an expression names. `Items[1].sku` has the path `("items", ITEM, "sku")`."""
+
+import difflib
+import functools
+import string
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from mapreduce.data.formats import tabular
+
+Path = tuple[str, ...]
+"""Its names are in `lower` case. The empty path stands for the whole value."""
+Paths = tuple[Path, ...]
+
+ITEM = "ITEM"
+"""The step into the items of a list. No name in a path has capitals."""
+MOST_NAMES = 1000
+"""A suggestion is the nearest of at most so many names."""
+_LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
+
+
+@functools.lru_cache(maxsize=4096)
+def lower(name: object) -> str:
+    """DuckDB ignores the case of ASCII letters only."""
+    return str(name).translate(_LOWER)
+
+
+@functools.lru_cache(maxsize=1024)
+def branches(paths: Paths) -> Mapping[str, Paths]:
+    """The rests of the paths, by their first step.
+
+    >>> branches((("id",), ("who", "age"), ("who", "name")))
+    {'id': ((),), 'who': (('age',), ('name',))}
+    """
+    firsts = dict.fromkeys(path[0] for path in paths if path)
+    return {one: tuple(path[1:] for path in paths if path[:1] == (one,)) for one in firsts}
+
+
+def spelling(name: str, names: Iterable[str]) -> str | None:
+    """Which of `names` a path means. Raises ValueError for several: DuckDB would take the first."""
+    found = [one for one in names if lower(one) == name]
+    if len(found) > 1:
+        raise ValueError(
+            f"the fields {found[0]!r} and {found[1]!r} differ only in case: rename one"
+        )
+    return found[0] if found else None
+
+
+def dotted(path: Path) -> str:
+    return ".".join(step for step in path if step != ITEM)
+
+
+class Search:
+    """Looks for paths in rows, to tell a misspelt name from a field that only some rows have.
+
+    >>> search = Search([("id",), ("who", "nmae")])
+    >>> search.look_at([{"ID": None}, {"who": {"name": "Ann"}}])
+    >>> [search.nearest(path) for path in search.missing]
+    ['who.name']
+    """
+
+    def __init__(self, paths: Iterable[Path]) -> None:
+        self.missing: dict[Path, set[Path]] = {path: set() for path in paths}
+        """For each path that no row has had, the fields that were there instead."""
+
+    def look_at(self, rows: Iterable[tabular.Row]) -> None:
+        for row in rows:
+            if not self.missing:
+                return
+            for path in [path for path in self.missing if self._has(row, path, 0)]:
+                del self.missing[path]
+
+    def nearest(self, path: Path) -> str | None:
+        names = {lower(dotted(one)): dotted(one) for one in sorted(self.missing[path])}
+        return next(map(names.get, difflib.get_close_matches(dotted(path), names)), None)
+
+    def _has(self, value: Any, path: Path, depth: int) -> bool:
+        if set(path[depth:]) <= {ITEM}:
+            return True
+        if path[depth] == ITEM and isinstance(value, list | tuple):
+            return any(self._has(item, path, depth + 1) for item in value)
+        if (fields := tabular.fields_of(value)) is None:
+            return value is not None  # the keys of a map or of a JSON text are data
+        for name in fields:
+            if lower(name) == path[depth]:
+                return self._has(fields[name], path, depth + 1)
+        if len(others := self.missing[path]) < MOST_NAMES:
+            others.update((*path[:depth], str(name), *path[depth + 1 :]) for name in fields)
+        return False

@@ -1,0 +1,70 @@
+"""Refuses expressions whose result would depend on more than their row."""
+
+import functools
+import re
+from collections import defaultdict
+
+from mapreduce.data.sql import database
+from mapreduce.data.sql.database import Node
+
+CLOCK_WORDS = ("current_date", "current_time", "current_timestamp", "localtime", "localtimestamp")
+"""DuckDB parses them as fields, and reads the clock if there is no such column."""
+CLOCK = 'reads the clock: write $now, and pass values={"now": datetime.now()}'
+
+_AGGREGATE = "needs many rows: use aggregate(), and join its result or pass it in values"
+_WINDOW = "needs other rows: use map_groups(function, by=..., sort=...)"
+_VOLATILE = "differs from call to call: use sample() or shuffle(), or hash a field"
+_CLASSES = {
+    "WINDOW": f"a window {_WINDOW}",
+    "SUBQUERY": "subqueries, ANY and ALL are for other rows: use join(), pass an action's result "
+    "in values, or write `x in list`",
+    "STAR": "* and COLUMNS stand for several fields: name each",
+    "POSITIONAL_REFERENCE": "fields have no positions: name them",
+}
+_FUNCTIONS = {
+    "unnest|unlist": "makes several rows: use flat_map()",
+    r"now|today|transaction_timestamp|(get_)?current_(local)?(date|time|timestamp)": CLOCK,
+    r"current_\w+|txid_current|version|getvariable": "depends on the machine: pass it in values",
+}
+"""DuckDB's catalog does not tell these from `year` and `+`, which depend on the time zone."""
+
+
+def objection(tree: Node) -> str | None:
+    """Why an expression is refused, with the remedy."""
+    for node in database.nodes(tree):
+        if node["class"] in _CLASSES:
+            return _CLASSES[node["class"]]
+        if node["class"] == "FUNCTION" and not node["is_operator"]:
+            name = node["function_name"].lower()
+            count = len(node.get("arguments", ())) + bool(database.receiver(node))
+            if reason := CLOCK if (name, count) == ("age", 1) else _objection_to(name):
+                return f"{name}() {reason}"
+    return None
+
+
+@functools.cache
+def _objection_to(function: str) -> str | None:
+    for pattern, reason in _FUNCTIONS.items():
+        if re.fullmatch(pattern, function):
+            return reason
+    for kind, stability, macro in _catalog().get(function, ()):
+        if kind in ("aggregate", "window"):
+            return _AGGREGATE if kind == "aggregate" else _WINDOW
+        if stability == "VOLATILE" and function != "error":
+            return _VOLATILE
+        if kind == "macro":
+            if any(word in macro.lower() for word in CLOCK_WORDS):
+                return CLOCK
+            if inner := objection(database.statements(f"select {macro}")[0]["select_list"][0]):
+                return f"is a macro in which {inner}"
+    return None
+
+
+@functools.cache
+def _catalog() -> dict[str, list[list[str]]]:
+    """The overloads of each function."""
+    overloads = defaultdict(list)
+    columns = "lower(function_name), function_type, stability, macro_definition"
+    for name, *overload in database.query(f"select {columns} from duckdb_functions()").fetchall():
+        overloads[name].append(overload)
+    return overloads

@@ -1,0 +1,73 @@
+"""Gives the result of an expression a type that rows and files can hold.
+
+DuckDB makes the casts: Arrow would turn the decimal 19.99 into the float 19.990000000000002.
+"""
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import pyarrow
+
+from mapreduce.data.formats.arrow.column_casts import cast
+from mapreduce.data.formats.arrow.column_types import canonical
+from mapreduce.data.sql import database
+
+_NESTED = ("list", "array", "struct", "tuple", "map")
+_REFUSED = (
+    "bignum",
+    "bit",
+    "geometry",
+    "interval",
+    "time with time zone",
+    "type",
+    "union",
+    "variant",
+)
+_REPLACEMENTS = {"hugeint": "bigint", "uhugeint": "bigint"}
+"""Arrow would get these integers as decimals."""
+_MICROSECONDS = """if(
+    year(result) <> 0 or month(result) <> 0,
+    error('an interval with months has no fixed length: use date_diff(''month'', first, last)'),
+    epoch_us(result)
+)"""
+
+
+def leaves(kind: Any) -> Iterator[Any]:
+    """The flat types in a type of DuckDB."""
+    if kind.id not in _NESTED:
+        yield kind
+        return
+    for _, child in kind.children[:1] if kind.id == "array" else kind.children:
+        yield from leaves(child)
+
+
+def column_of(select: str, values: Mapping[str, Any], *, keeps_decimals: bool) -> Any:
+    """The column `result` of a query. Raises `database.Error`, or one of `column_casts.UNFIT`.
+
+    `size * 1.19` is a decimal for an integer and a float for a float, and JSON has both in one
+    field. So decimals become floats unless the user has brought decimals in.
+    """
+    relation = database.query(select, values)
+    [kind] = relation.types
+    is_interval = kind.id == "interval"
+    converted = _MICROSECONDS if is_interval else _conversion(kind, keeps_decimals)
+    if converted != "result":
+        relation = database.query(f"select {converted} from ({select})", values)
+    column = database.first_column(relation)
+    if is_interval:
+        return column.view(pyarrow.duration("us"))
+    # The first array names the children of lists. DuckDB calls them "l", which `cast` ignores.
+    empty = pyarrow.nulls(0, canonical(column.type))
+    return pyarrow.concat_arrays([empty, cast(column, empty.type)])
+
+
+def _conversion(kind: Any, keeps_decimals: bool) -> str:
+    """Unlike a cast, `replace_type` needs no names of nested fields, which come from the data."""
+    replacements = _REPLACEMENTS if keeps_decimals else _REPLACEMENTS | {"decimal": "double"}
+    converted = "result"
+    for name, leaf in {str(leaf): leaf for leaf in leaves(kind)}.items():
+        if leaf.id in _REFUSED:
+            raise TypeError(f"no field can have the type {kind}: cast the result, as with ::text")
+        if leaf.id in replacements:
+            converted = f"replace_type({converted}, null::{name}, null::{replacements[leaf.id]})"
+    return converted

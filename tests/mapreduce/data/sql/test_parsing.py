@@ -1,0 +1,95 @@
+"""What is refused at the call, and which fields an expression names."""
+
+import contextlib
+import random
+import re
+import sys
+
+import duckdb
+import numpy
+import pytest
+
+from mapreduce.data import sql
+from mapreduce.data.sql.evaluation import evaluate
+from mapreduce.data.sql.parsing import parse
+from mapreduce.data.sql.paths import dotted
+from mapreduce.errors import JobError
+
+REFUSED = {
+    "write one expression": [
+        *("", "a >", "a, b", "a,", "a;", "1; select 2", "a from b", "a where b", "distinct a"),
+        *("a) + (b", "1 union select 2", "a order by 1", "a /* open"),
+    ],
+    "would be an alias": ["size > 5 paid", "a as b", "Unit Price"],
+    "use aggregate()": ["a - AVG(a)", "count(*)", "geometric_mean(a)", "a.sum()"],
+    "use map_groups(": ["sum(a) over ()", "lag(a)"],
+    "use flat_map()": ["unnest(a)", "regexp_split_to_table(a, ' ')"],
+    "use join()": ["a in (select 1)", "exists (from 'a.csv')"],
+    "name each": ["*", "greatest(*columns('a.*'))"],
+    "no positions": ["#1"],
+    "use sample()": ["random()", "[uuid() for one in a]"],
+    "reads the clock": [
+        *("now()", "today()", "Current_Date", "localtimestamp", "age(a)", "a.age()"),
+        *("ago(interval 1 day)", "current_localtime()", "current_date.year()"),
+    ],
+    "depends on the machine": ["current_setting('memory_limit')", "version()"],
+    "need names": ["a = ?", "$1"],
+    'values={"town"': ["a = $town"],
+    "no type in SQL": ["$odd"],
+}
+
+
+@pytest.mark.parametrize("remedy", REFUSED)
+def test_a_refusal_names_the_remedy(remedy):
+    for text in REFUSED[remedy]:
+        with pytest.raises(JobError, match=re.escape(remedy)):
+            parse(text, {"odd": object()})
+
+
+@pytest.mark.parametrize(
+    ("text", "fields"),
+    [
+        ("Kind = 'error' -- or other", ["kind"]),
+        (
+            '"Unit Price" * current_price + "localtime"',
+            ["unit price", "current_price", "localtime"],
+        ),
+        ("age(a, b) > interval 1 day or error('no')", ["a", "b"]),
+        ("who.name.upper() || who['Town']", ["who.name", "who.town"]),
+        ("items[n + 1].sku", ["items.sku", "n"]),
+        ("[x.a + y for x in xs if x.b]", ["xs", "xs.b", "xs.a", "y"]),
+        ("list_sum(list_apply(xs, lambda x, i: x * i)) + i", ["xs", "xs", "i"]),
+        ("body -> 'a' ->> key", ["body", "key"]),
+    ],
+)
+def test_fields_are_neither_literals_nor_variables(text, fields):
+    assert list(map(dotted, parse(text, {}).paths)) == fields
+
+
+def test_an_expression_has_a_copy_of_its_own_values():
+    values = {"Ids": [1], "towns": {"b", "a"}, "n": numpy.int64(1), "unused": object()}
+    expression = parse("$n in $ids and 'a' in $TOWNS", values)
+    values["Ids"].clear()
+    assert expression.values == {"n": 1, "ids": [1], "towns": ["a", "b"]}
+    assert evaluate(expression, {}, 1).to_pylist() == [True]
+
+
+def test_any_text_gives_a_value_for_each_row_or_a_job_error():
+    words = [*"a()[].,;+*'\"1\0é", "a", "a.b", "[1]", "['b']", "$v", "--", "->", "::int", "len(a)"]
+    words += ["lambda x: x", "list_apply(a,", "not", "null", "from", "default", "{'a': a}"]
+    generator, accepted = random.Random(1), 0
+    for _ in range(400):
+        text = " ".join(generator.choices(words, k=generator.randint(1, 4)))
+        with contextlib.suppress(JobError):
+            assert len(evaluate(parse(text, {"v": 1}), {}, 3)) == 3
+            accepted += 1
+    assert accepted > 30
+
+
+def test_a_missing_or_old_duckdb_says_what_to_install(monkeypatch):
+    monkeypatch.setattr(duckdb, "__version__", "1.4.1")
+    with pytest.raises(JobError, match=r'1\.4\.1 is installed here: pip install "duckdb>=2"'):
+        sql.check_libraries()
+    monkeypatch.setitem(sys.modules, "duckdb", None)
+    with pytest.raises(JobError, match="none is installed"):
+        sql.check_libraries()
