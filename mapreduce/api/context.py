@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from mapreduce.api.known_types import KnownTypes
+from mapreduce.api.sightings import Sighting
 from mapreduce.errors import JobError, ParameterMissing
 from mapreduce.values.snapshots import IMMUTABLE, snapshot
 
@@ -90,6 +91,8 @@ class Context:
     """Internal: what the engine and the operations of a `Dataset` have to tell the user."""
     shared_warnings: list[str] = field(default_factory=list, repr=False, kw_only=True)
     """Internal: warnings that count only if all map tasks with records of one input give them."""
+    sightings: dict[str, Sighting] = field(default_factory=dict, repr=False, kw_only=True)
+    """Internal: which of the fields that SQL expressions name the task has seen."""
     input_types: KnownTypes = field(default_factory=KnownTypes, repr=False, compare=False)
     """Internal: the column types of what the task has read so far."""
     returned_types: KnownTypes = field(default_factory=KnownTypes, repr=False, compare=False)

@@ -45,6 +45,7 @@ from mapreduce.dataset.verbs import (
     instances,
     keying,
     rows,
+    sql_verbs,
     summaries,
 )
 from mapreduce.dataset.verbs.awaited import Awaited
@@ -204,20 +205,28 @@ class Dataset(Computable[T_co]):
         return self._call(functions.FlatMap, function, needs)
 
     def filter(
-        self, function: Callable[[T_co], object] | conditions.Expression, **needs: Any
+        self,
+        function: Callable[[T_co], object] | str | conditions.Expression,
+        *,
+        values: Mapping[str, Any] | None = None,
+        **needs: Any,
     ) -> Dataset[T_co]:
-        """The items for which `function` returns a true value.
+        """The items for which a function returns a true value, or a condition in SQL is true.
 
-        It may also be a `pyarrow.compute.Expression` of the fields, which keeps tables as tables.
-        That has pyarrow's meaning: a row for which it is null is dropped.
+        A condition is an expression as in `with_columns`, with `values` for its parameters. It
+        keeps tables as tables. A row for which it is null is dropped.
 
-        >>> from pyarrow.compute import field
         >>> orders = Dataset.from_items([{"price": 3}, {"price": None}, {"price": 8}])
-        >>> orders.filter(field("price") > 5).collect(runner="inline")
+        >>> orders.filter("price > $least", values={"least": 5}).collect(runner="inline")
         [{'price': 8}]
 
+        A `pyarrow.compute.Expression` still works, but is inexact with decimals and divisions.
         `needs` are `cpus`, `memory`, `gpus` and `concurrency`: see `Dataset`.
         """
+        if isinstance(function, str):
+            return self._apply(sql_verbs.filtering(function, values), needs=needs)
+        if values is not None:
+            raise JobError('values is for a condition in SQL, such as "town = $town"')
         if conditions.is_expression(function):
             return self._apply(conditions.Where(function), needs=needs)
         return self._call(functions.Filter, function, needs)
@@ -291,6 +300,23 @@ class Dataset(Computable[T_co]):
         on_tables = batches.MapTables(function, size, format)
         to_tables = batches.ToTables(size, budget_bytes)
         return self._apply(to_tables, on_tables, batches.ToRows(), needs=needs)
+
+    def with_columns(
+        self, columns: Mapping[str, str], *, values: Mapping[str, Any] | None = None
+    ) -> Dataset[dict[str, Any]]:
+        """Rows with new or replaced fields: `columns` has an expression in DuckDB's SQL for each.
+        This needs the extra `sql`.
+
+        Each expression sees the row as it came in. A field that the row lacks is null, and `$name`
+        stands for one of the `values`. Raises `JobError` for bad syntax, and for all that depends
+        on more than the row, such as `sum(price)` or `now()`.
+
+        >>> orders = Dataset.from_items([{"town": "oslo", "price": 8}])
+        >>> columns = {"town": "upper(town)", "tax": "price * $rate"}
+        >>> orders.with_columns(columns, values={"rate": 0.25}).collect(runner="inline")
+        [{'town': 'OSLO', 'price': 8, 'tax': 2.0}]
+        """
+        return self._apply(sql_verbs.adding(columns, values))
 
     def select(self, *names: str | Sequence[str]) -> Dataset[dict[str, Any]]:
         """Rows with only these fields, in this order. A row that lacks one is an error."""

@@ -42,12 +42,17 @@ def rows_in(table: Any, *, in_pandas: bool) -> ItemTable:
     names = table.schema.names
     if len(set(names)) != len(names) or not names:
         raise NeedsRows
+    row = carried_row(dict(zip(names, table.columns)), in_pandas=in_pandas)
+    return ItemTable.of(row, table.num_rows)
+
+
+def carried_row(named: Mapping[str, Any], *, in_pandas: bool) -> dict[str, Column]:
     row = {}
-    for name, column in zip(names, table.columns):
+    for name, column in named.items():
         if in_pandas and columns.has_times(column.type):
             raise NeedsRows(f'the column {name!r} has times, and the action has times="pandas"')
         row[name] = carried(name, column)
-    return ItemTable.of(row, table.num_rows)
+    return row
 
 
 def carried(name: str, column: Any) -> Column:

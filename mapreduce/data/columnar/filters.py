@@ -1,7 +1,8 @@
 """Evaluates a `pyarrow.compute.Expression` as the condition of `filter`."""
 
 import contextlib
-from collections.abc import Mapping
+import re
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import pyarrow
@@ -19,12 +20,46 @@ _STAND_INS = (pyarrow.string(), pyarrow.bool_(), pyarrow.float64(), pyarrow.time
 """A batch of rows in which a field is always None does not tell its type, and few kernels take a
 column without one. Any type that the expression takes will do."""
 _REMEDIES = {
-    "FieldRef": "check the name; if only some rows have that field, name it in read(columns=...), "
-    "or filter with a function",
+    "FieldRef": "check the name; if only some rows have that field, name it in read(columns=...)",
     "string": "convert strings with read(types=...)",
-    "recision": "compare decimals with a float, or with a Decimal of no more places than theirs",
 }
 """By a part of pyarrow's message."""
+_USE_SQL = 'write the condition in SQL, as in filter("price <= 19.99")'
+
+
+def fields_in(condition: Any) -> tuple[str, ...]:
+    """The names of the fields that an expression uses, and of their nested fields.
+
+    >>> from pyarrow.compute import field
+    >>> fields_in((field("kind") == "error") & (field("unit price") > 5))
+    ('kind', 'unit price')
+    """
+    return _nodes(condition, "field_ref")
+
+
+def risks_of(condition: Any, table: Any) -> Iterator[str]:
+    """Why the result for these columns may be wrong, each as the end of a warning."""
+    if any(name.startswith("divide") for name in _nodes(condition, "call")):
+        yield f"drops the remainder if a batch has only integers to divide: {_USE_SQL}"
+    for field in table.schema:
+        if _has_decimals(field.type):
+            yield f"may compare the decimals of {field.name!r} inexactly: {_USE_SQL}"
+
+
+def _nodes(condition: Any, kind: str) -> tuple[str, ...]:
+    """pyarrow shows an expression's tree only in its pickle, as metadata with repeated keys."""
+    _, (serialized,) = condition.__reduce__()
+    schema = pyarrow.ipc.open_file(serialized).schema
+    try:
+        listing = schema.to_string(truncate_metadata=False, element_size_limit=len(serialized))
+    except TypeError:  # older versions have no such limit
+        listing = schema.to_string(truncate_metadata=False)
+    return tuple(re.findall(rf"^{kind}: '(.*?)'$", listing, re.MULTILINE | re.DOTALL))
+
+
+def _has_decimals(kind: Any) -> bool:
+    inner = (kind.field(at).type for at in range(kind.num_fields))
+    return types.is_decimal(kind) or any(map(_has_decimals, inner))
 
 
 def mask_of(condition: Any, table: Any, size: int) -> Column:
@@ -43,10 +78,10 @@ def mask_of(condition: Any, table: Any, size: int) -> Column:
                 return _evaluate(condition, {**named, **typed}, size)
         cause = str(error).splitlines()[0].removesuffix(" in : null")
         found = ", ".join(f"{name!r} is {column.type}" for name, column in named.items())
-        remedy = next((f"; {text}" for sign, text in _REMEDIES.items() if sign in cause), "")
+        remedy = next((f"{text}, or " for sign, text in _REMEDIES.items() if sign in cause), "")
         raise JobError(
             f"filter can't compute {condition}: {cause} "
-            f"({found or 'the rows have none of its fields'}){remedy}"
+            f"({found or 'the rows have none of its fields'}); {remedy}{_USE_SQL}"
         ) from None
 
 

@@ -4,7 +4,6 @@ This is only a wish: other formats return whole rows.
 """
 
 import itertools
-import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
@@ -27,8 +26,8 @@ class Wanted(NamedTuple):
     names: tuple[str, ...] | None = None
     """None: all but the `unused`."""
     unused: tuple[str, ...] = ()
-    conditions: tuple[str, ...] = ()
-    """The texts of expressions. The fields that they mention are needed too."""
+    any_case: tuple[str, ...] = ()
+    """Further names, from expressions. Their case does not matter, and a file may lack them."""
     keeps_names: bool = False
     """True if the other fields must stay, as *blanks* whose values are None. So misspelt and
     colliding names keep their errors, and all tables in a shuffle have the same fields."""
@@ -42,7 +41,7 @@ class Wanted(NamedTuple):
     def includes(self, name: str) -> bool:
         if self.names is None:
             return name not in self.unused
-        return name in self.names or any(mentions(text, name) for text in self.conditions)
+        return name in self.names or name.lower() in map(str.lower, self.any_case)
 
     def plus(self, other: "Wanted") -> "Wanted":
         """These fields and those of `other`, with the options of this one."""
@@ -51,7 +50,7 @@ class Wanted(NamedTuple):
             return ALL.minus(itertools.filterfalse(other.includes, unused))
         return self._replace(
             names=tuple(dict.fromkeys(self.names + other.names)),
-            conditions=tuple(dict.fromkeys(self.conditions + other.conditions)),
+            any_case=tuple(dict.fromkeys(self.any_case + other.any_case)),
         )
 
     def union(self, other: "Wanted") -> "Wanted":
@@ -59,7 +58,7 @@ class Wanted(NamedTuple):
         return self.plus(other).minus(())
 
     def minus(self, names: Iterable[str]) -> "Wanted":
-        """With blanks for these fields too, unless a condition mentions them."""
+        """With blanks for these fields too, unless an expression names them."""
         unused = tuple(dict.fromkeys((*self.unused, *names)))
         if self.names is None:
             return Wanted(unused=unused, keeps_names=bool(unused))
@@ -69,16 +68,6 @@ class Wanted(NamedTuple):
 
 ALL = Wanted()
 ONLY_NAMES = Wanted((), keeps_names=True)
-
-
-def mentions(conditions: str, name: str) -> bool:
-    """False if the expressions with this text can't use a field. pyarrow does not list their
-    fields, but prints each name as it is.
-
-    >>> [mentions('(town == "Rome")', name) for name in ("town", "own")]
-    [True, False]
-    """
-    return re.search(rf"(?<!\w){re.escape(name)}(?!\w)", conditions) is not None
 
 
 class ItemBatch(TableBatch):

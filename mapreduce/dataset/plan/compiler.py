@@ -27,6 +27,7 @@ from mapreduce.dataset.verbs.batches import FromFile, TablesToParquet, ToRows, T
 from mapreduce.dataset.verbs.functions import Filter
 from mapreduce.dataset.verbs.groups import OwnValues
 from mapreduce.dataset.verbs.keying import KeyBy, OwnKeys
+from mapreduce.dataset.verbs.sql_verbs import UsesSql
 from mapreduce.dataset.verbs.writers import Rows
 
 
@@ -107,6 +108,7 @@ class _Compiler:
         self._input_format = input_format
         self._small_sides = small_sides
         self._times = times
+        self._sql_texts: Counter[tuple[str, ...]] = Counter()
 
     def compile(self, node: Node, parents: Sequence[list[_Stream]]) -> list[_Stream]:
         """The streams of a node, from those of its parents."""
@@ -121,7 +123,7 @@ class _Compiler:
                     for given, reader in inputs
                 ]
             case Apply(operations=operations, needs=needs):
-                operations = tuple(time_forms.of_operation(one, self._times) for one in operations)
+                operations = tuple(map(self._adapt, operations))
                 return [one.then(*operations) for one in self._reserve(parents[0], needs)]
             case Shuffle(before=before, after=after, options=options):
                 if before == KeyBy("sort", None) and all(map(_is_as_read, parents[0])):
@@ -136,6 +138,13 @@ class _Compiler:
                 return self._join(node, parents)
             case _:
                 return [stream for parent in parents for stream in parent]
+
+    def _adapt(self, operation: Operation) -> Operation:
+        """An operation of the graph, as this job runs it."""
+        if isinstance(operation, UsesSql):
+            self._sql_texts[operation.texts] += 1
+            operation = replace(operation, occurrence=self._sql_texts[operation.texts])
+        return time_forms.of_operation(operation, self._times)
 
     def _join(self, join: Join, sides: Sequence[list[_Stream]]) -> list[_Stream]:
         small = self._small_sides[join]

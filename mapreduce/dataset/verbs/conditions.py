@@ -1,4 +1,4 @@
-"""`filter` with a `pyarrow.compute.Expression`."""
+"""`filter` with a `pyarrow.compute.Expression`, as in release 0.3.0. SQL has replaced it."""
 
 import itertools
 import pickle
@@ -10,9 +10,9 @@ from mapreduce.api import Context
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
-from mapreduce.data.columnar.tables import ItemTable
+from mapreduce.data.columnar.tables import Column, ItemTable
 from mapreduce.data.formats import tabular
-from mapreduce.data.formats.wanted import Wanted, mentions
+from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.base.operations import (
     Items,
     KeepsRows,
@@ -36,6 +36,10 @@ def is_expression(value: object) -> bool:
     return isinstance(value, getattr(sys.modules.get("pyarrow.compute"), "Expression", ()))
 
 
+def filter_label(text: str) -> str:
+    return f"filter({text[:LABEL_CHARACTERS]}{'...' if len(text) > LABEL_CHARACTERS else ''})"
+
+
 @dataclass(frozen=True, eq=False)
 class Where(KeepsRows):
     """The items for which the condition is true. It sees the columns that `map_batches` would get
@@ -56,44 +60,49 @@ class Where(KeepsRows):
     @property
     def label(self) -> str:
         text = " ".join(str(self.condition).split())
-        text = text[1:-1] if text.startswith("(") else text
-        return f"filter({text[:LABEL_CHARACTERS]}{'...' if len(text) > LABEL_CHARACTERS else ''})"
+        return filter_label(text[1:-1] if text.startswith("(") else text)
 
     @property
     def reads_ahead(self) -> int:
         return batches.DEFAULT_SIZE
 
     def wanted(self, following: Wanted) -> Wanted:
-        return following.plus(Wanted((), conditions=(str(self.condition),)))
+        return following.plus(Wanted((), any_case=columnar.filters.fields_in(self.condition)))
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         if isinstance(items, TableStream):
             return self._of_tables(items, types.before)
-        return self._of_rows(items, types.before)
+        return self._of_rows(items, types.before, context)
 
-    def _of_rows(self, items: Items, types: KnownTypes) -> Items:
+    def _of_rows(self, items: Items, types: KnownTypes, context: Context) -> Items:
         from mapreduce.data.formats.arrow.row_tables import line_of, table_of  # it needs pyarrow
 
-        text, names = str(self.condition), dict[str, None]()
+        used, names = columnar.filters.fields_in(self.condition), dict[str, None]()
         types = KnownTypes(types)  # a field that is None for a whole batch keeps its earlier type
         for batch in batches.lists(items, *batches.limits(None)):
             rows = list(map(tabular.as_row, batch))
             fields = dict.fromkeys(itertools.chain.from_iterable(rows))
-            names |= {name: None for name in fields if type(name) is str and mentions(text, name)}
+            names |= {name: None for name in fields if name in used}
             narrow = [tabular.plain({name: row.get(name) for name in names}) for row in rows]
             table = table_of(narrow, types.text)
             types.add(str(line_of(table)))
-            mask = columnar.filters.mask_of(self.condition, table, len(rows))
+            mask = self._mask_of(table, len(rows), context)
             yield from itertools.compress(batch, mask.to_pylist())
 
     def _of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
         from mapreduce.data.formats.arrow.row_tables import table_of_columns  # it needs pyarrow
 
-        text = str(self.condition)
+        used = columnar.filters.fields_in(self.condition)
 
         def kept(table: ItemTable) -> ItemTable:
-            named = {name: one for name, one in table.row().items() if mentions(text, name)}
+            named = {name: one for name, one in table.row().items() if name in used}
             narrow = table_of_columns(named, types.text)
-            return table.filter(columnar.filters.mask_of(self.condition, narrow, table.size))
+            return table.filter(self._mask_of(narrow, table.size, tables.context))
 
-        return tables.map(kept, lambda rows: self._of_rows(rows, types))
+        return tables.map(kept, lambda rows: self._of_rows(rows, types, tables.context))
+
+    def _mask_of(self, table: Any, size: int, context: Context) -> Column:
+        for risk in columnar.filters.risks_of(self.condition, table):
+            if (warning := f"{self.label} {risk}") not in context.warnings:
+                context.warnings.append(warning)
+        return columnar.filters.mask_of(self.condition, table, size)

@@ -12,7 +12,7 @@ from decimal import Decimal
 from typing import Any
 
 from mapreduce.api import Context
-from mapreduce.api.exact_columns import NO_TYPE, Columns
+from mapreduce.api.exact_columns import ANY_DATETIME, ANY_DECIMAL, NO_TYPE, Columns
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.contract import shown
@@ -64,8 +64,9 @@ _COLUMN_TYPES: dict[Any, str] = {
     str: "string",
     date: "date32[day]",
     time: "time64[us]",
+    datetime: ANY_DATETIME,
+    Decimal: ANY_DECIMAL,
 }
-"""Only values tell the places of a decimal, and whether a datetime has a zone."""
 
 
 @dataclass(frozen=True)

@@ -8,6 +8,7 @@ from typing import Literal, TypeGuard
 
 import msgspec
 
+from mapreduce.api.sightings import Sighting
 from mapreduce.data.inputs import InputSpec, Split
 from mapreduce.data.outputs import Part
 from mapreduce.data.slices import Slice
@@ -362,6 +363,7 @@ class TaskResult(msgspec.Struct, frozen=True, kw_only=True):
     notes: tuple[Note, ...] = ()
     is_async: bool = False
     """True if its mapper was async. Only tasks see that of a mapper that a function returns."""
+    sightings: dict[str, Sighting] = {}
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "pieces", self.map_output if self.pieces else ())

@@ -12,13 +12,15 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from dynamo.errors import DynamoError
+from mapreduce.api.sightings import merge_all
 from mapreduce.data.outputs import Part, is_main
+from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.runs import requests, schemas
 from mapreduce.engine.runs.procedures import Procedure, Steps
 from mapreduce.engine.runs.requests import Commit, Decision
 from mapreduce.engine.runs.run import Run, digests_of
 from mapreduce.engine.runs.subjob import Subjob
-from mapreduce.errors import JobFailed, OutputExists
+from mapreduce.errors import JobError, JobFailed, OutputExists
 
 
 class Committer:
@@ -52,6 +54,7 @@ class Committer:
         entries = yield from requests.LastEntries(subjob)
         proposal = Commit({"job": run.spec.name}, entries)
         if subjob is run.last:
+            self._check_sightings()
             parts, rewritten = run.output_parts(), b""
             if run.writes_files:
                 yield from requests.CheckNames([part.name for part in parts])
@@ -60,6 +63,20 @@ class Committer:
                 rewritten = yield from self._unify_schemas(parts)
             proposal = Commit(self._summarize(), entries, rewritten)
         return (yield from requests.Decide(subjob, proposal))
+
+    def _check_sightings(self) -> None:
+        """Fail, or warn, if an expression names a field that no task has seen."""
+        subjobs = self._run.subjobs.values()
+        for one in merge_all(subjob.sightings() for subjob in subjobs).values():
+            if one.is_ruled_out and all(map(self._has_read_all, subjobs)):
+                raise JobError(one.complaint)
+            if one.complaint:
+                self._run.driver_notes.append(Note(topic="warning", text=one.complaint))
+
+    def _has_read_all(self, subjob: Subjob) -> bool:
+        """False if more input may follow, as for `take`. A finished subjob has no layout."""
+        limit = self._run.spec.steps[subjob.step].max_splits
+        return not limit or 0 < len(subjob.layout.splits) < limit
 
     def _look_at_old_output(self, parts: Sequence[Part]) -> Procedure:
         if self._run.update:

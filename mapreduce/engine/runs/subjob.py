@@ -11,6 +11,7 @@ from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
 import msgspec
 
+from mapreduce.api.sightings import Sighting, merge_all
 from mapreduce.data.inputs import Split
 from mapreduce.data.outputs import Part, is_main
 from mapreduce.engine.plan import store_keys
@@ -59,6 +60,7 @@ class SubjobResult(msgspec.Struct, frozen=True, kw_only=True):
     """`Layout.partitions` of the subjob."""
     versions: dict[str, str] = {}
     """Of the same files, a digest of the content."""
+    sightings: dict[str, Sighting] = {}
 
 
 class WholeSubjob(NamedTuple, Generic[Result]):
@@ -185,6 +187,13 @@ class Subjob:
         counters.update(locality_counters(self.status()))
         return counters
 
+    def sightings(self) -> dict[str, Sighting]:
+        """Those of all its tasks, which are done."""
+        if self.result:
+            return self.result.sightings
+        results = self.results() if self.is_scheduled and not self.sampling else ()
+        return merge_all(result.sightings for result in results)
+
     def as_result(self) -> SubjobResult:
         """The result of the subjob, which has succeeded."""
         parts = [] if self.sampling else self.parts()
@@ -193,6 +202,7 @@ class Subjob:
             named_parts=tuple(part for part in parts if not is_main(part.name)),
             sizes={part.name: part.size_bytes for part in parts if is_main(part.name)},
             partitions=self.layout.partitions,
+            sightings=self.sightings(),
             versions={
                 part.name: hashlib.sha256(part.digests).hexdigest()[:32]
                 for part in parts

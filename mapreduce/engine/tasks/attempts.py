@@ -113,6 +113,7 @@ def run_attempt(
         + notes.of_rows(task.context.reasons_for_rows)
         + notes.of_context(task.context.warnings, task.context.shared_warnings),
         is_async=task.context.is_async,
+        sightings=task.context.sightings,
     )
 
 

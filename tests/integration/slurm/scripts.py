@@ -68,6 +68,8 @@ def write(folder: Path, files: dict[str, str]) -> None:
 def contents(folder: Path) -> dict[str, bytes]:
     """All that is below a folder. `_SUCCESS` has times, so only its name counts."""
     return {
-        str(path.relative_to(folder)): b"" if path.is_dir() or path.name == "_SUCCESS" else path.read_bytes()
+        str(path.relative_to(folder)): b""
+        if path.is_dir() or path.name == "_SUCCESS"
+        else path.read_bytes()
         for path in folder.rglob("*")
     }

@@ -99,6 +99,9 @@ ACTIONS = {
         table.join(table.rename({"cents": "other"}), on="shop").aggregate("shop", **folds("max"))
         table.select("cents").write("amounts", format="parquet", **HERE)
     """,
+    "with_columns": """
+        table.filter("cents > $least", values={"least": 4}).with_columns({"tax": "cents * 0.25"})
+    """,
 }
 OF_EARLIER_RELEASES = {"Keys"}
 """Operations that remain only for stored jobs."""

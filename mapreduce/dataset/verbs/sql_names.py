@@ -1,0 +1,79 @@
+"""Reports which fields of its SQL expressions a task has seen (`mapreduce.api.sightings`)."""
+
+import contextlib
+import zlib
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from mapreduce.api import Context
+from mapreduce.api.exact_columns import NO_TYPE, OTHERS, Columns
+from mapreduce.api.sightings import Sighting
+from mapreduce.data import sql
+from mapreduce.data.columnar.tables import Column
+from mapreduce.data.formats.tabular import Row
+from mapreduce.data.sql.expression import Expression
+from mapreduce.data.sql.paths import Path, Search, dotted, lower
+from mapreduce.errors import JobError
+
+
+class NameCheck:
+    """For one operation in one task. It reports after each batch, as a task may stop early."""
+
+    def __init__(self, subject: str, expressions: Iterable[Expression], context: Context) -> None:
+        """`subject` is the same in all tasks that run the operation, and only in these."""
+        self._named_by = {path: one for one in expressions for path in one.paths}
+        self._search = Search(self._named_by)
+        self._subject = f"{zlib.crc32(ascii(subject).encode()):08x}"
+        self._context = context
+        context.sightings |= {self._subject_of(path): Sighting() for path in self._named_by}
+
+    def look_at_rows(self, rows: Sequence[Row]) -> None:
+        sought = list(self._search.missing)
+        self._search.look_at(rows)
+        for path in sought:
+            is_found = path not in self._search.missing
+            complaint = "" if is_found else self._complaint(path)
+            self._context.sightings[self._subject_of(path)] = Sighting(is_found, False, complaint)
+
+    def look_at_columns(self, columns: Mapping[str, Column]) -> None:
+        if self._search.missing:
+            self.look_at_rows([sql.input_types.example_row(columns)])
+
+    def finish(self, schemas: Sequence[Columns]) -> None:
+        """After the last row. `schemas` are the exact columns of all rows."""
+        for path in list(self._search.missing):
+            telling = [schema for schema in schemas if _tells_of(schema, path)]
+            search = Search([path])
+            search.look_at(map(sql.input_types.example_of_schema, telling))
+            if not search.missing:
+                self._context.sightings[self._subject_of(path)] = Sighting(is_found=True)
+            elif telling:
+                self._search.missing[path] |= search.missing[path]
+                sighting = Sighting(False, len(telling) == len(schemas), self._complaint(path))
+                self._context.sightings[self._subject_of(path)] = sighting
+
+    @contextlib.contextmanager
+    def suggesting(self) -> Iterator[None]:
+        """A misspelt name may fail at once, as in `year(dya)`."""
+        try:
+            yield
+        except JobError as error:
+            if nearest := next(filter(None, map(self._search.nearest, self._search.missing)), None):
+                raise JobError(f"{error}; did you mean {nearest!r}?") from None
+            raise
+
+    def _subject_of(self, path: Path) -> str:
+        return f"{self._subject}.{list(self._named_by).index(path)}"
+
+    def _complaint(self, path: Path) -> str:
+        expression, name = self._named_by[path], dotted(path)
+        complaint = f"no row has the field {name!r} that `{expression}` names"
+        if f'"{name}"' in lower(expression.text):
+            complaint += " (a text needs single quotes)"
+        nearest = self._search.nearest(path)
+        return f"{complaint}: did you mean {nearest!r}?" if nearest else complaint
+
+
+def _tells_of(schema: Columns, path: Path) -> bool:
+    """True if exact columns show whether their rows have a path."""
+    kinds = [kind for name, kind in schema.items() if lower(name) == path[0]]
+    return (len(path) == 1 or NO_TYPE not in kinds) if kinds else OTHERS not in schema

@@ -1,0 +1,167 @@
+"""`filter` and `with_columns` with expressions in SQL (`mapreduce.data.sql`)."""
+
+import itertools
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from mapreduce.api import Context, exact_columns
+from mapreduce.api.exact_columns import Columns
+from mapreduce.api.known_types import KnownTypes
+from mapreduce.data import columnar, sql
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.tables import Column, ItemTable, NeedsRows
+from mapreduce.data.formats.contract import shown
+from mapreduce.data.formats.tabular import as_row
+from mapreduce.data.formats.wanted import Wanted
+from mapreduce.data.sql.expression import Expression
+from mapreduce.dataset.base import remembered
+from mapreduce.dataset.base.operations import Items, KeepsRows, OnTables, TypesAround, label_of
+from mapreduce.dataset.verbs import batches, conditions
+from mapreduce.dataset.verbs.sql_names import NameCheck
+from mapreduce.errors import JobError
+
+Values = Mapping[str, Any]
+
+
+@dataclass(frozen=True)
+class UsesSql(batches.MakesTimes):
+    """Evaluates expressions for each row. Subclasses say what becomes of the results."""
+
+    expressions: tuple[Expression, ...]
+    occurrence: int = field(default=0, kw_only=True)
+    """Tells it from operations with the same `texts` elsewhere in the pipeline, whose rows may
+    have other fields. The compiler counts them."""
+    holds = True
+    on_tables = OnTables.GAINS
+
+    @property
+    def texts(self) -> tuple[str, ...]:
+        return tuple(expression.text for expression in self.expressions)
+
+    @property
+    def reads_ahead(self) -> int:
+        return batches.DEFAULT_SIZE
+
+    @property
+    def looks_at(self) -> Wanted:
+        return Wanted((), any_case=tuple(name for one in self.expressions for name in one.fields))
+
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        names = NameCheck(f"{self.texts} {self.occurrence}", self.expressions, context)
+
+        def schemas() -> Sequence[Columns]:
+            return exact_columns.each_in(types.before.text)
+
+        def of_table(table: ItemTable) -> ItemTable:
+            names.look_at_columns(table.row())
+            with names.suggesting():
+                results = [
+                    sql.evaluation.of_table(one, table, schemas()) for one in self.expressions
+                ]
+            return self._table_with(table, results)
+
+        def of_rows(items: Items) -> Items:
+            for batch in batches.lists(items, *batches.limits(None)):
+                names.look_at_rows(rows := list(map(as_row, batch)))
+                with names.suggesting():
+                    results = [
+                        sql.by_rows.evaluate(one, rows, schemas(), in_pandas=self.in_pandas)
+                        for one in self.expressions
+                    ]
+                yield from self._items_with(batch, results)
+
+        def to_the_end(results: Items) -> Items:
+            yield from results
+            names.finish(schemas())
+
+        if isinstance(items, TableStream):
+            return TableStream(to_the_end(items.map(of_table, of_rows).parts), context)
+        return to_the_end(of_rows(items))
+
+    def _items_with(self, items: list[Any], results: Sequence[list[Any]]) -> Items:
+        """`results` has a list for each expression."""
+        raise NotImplementedError
+
+    def _table_with(self, table: ItemTable, results: Sequence[Column]) -> ItemTable:
+        raise NotImplementedError
+
+
+class SqlFilter(UsesSql, KeepsRows):
+    """The items for which its one expression is true."""
+
+    @property
+    def label(self) -> str:
+        return conditions.filter_label(str(self.expressions[0]))
+
+    def _items_with(self, items: list[Any], results: Sequence[list[Any]]) -> Items:
+        for result in results[0]:
+            if result is not None and type(result) is not bool:
+                raise JobError(
+                    f"{self.label} gives {shown(result)}, not true or false: compare it, as with "
+                    "`> 0` or `is not null`"
+                )
+        return itertools.compress(items, results[0])
+
+    def _table_with(self, table: ItemTable, results: Sequence[Column]) -> ItemTable:
+        [mask] = results
+        if mask.null_count == table.size:
+            return table.slice(0, 0)
+        if mask.type != "bool":
+            raise NeedsRows
+        return table.filter(mask)
+
+
+@dataclass(frozen=True)
+class WithColumns(UsesSql):
+    names: tuple[str, ...]
+    """Of the field for each expression. A field that is replaced keeps its place."""
+
+    @property
+    def label(self) -> str:
+        return label_of("with_columns", *self.names)
+
+    def wanted(self, following: Wanted) -> Wanted:
+        return following.minus(self.names).union(self.looks_at)
+
+    def columns_after(self, columns: Columns) -> Columns:
+        kinds = (sql.evaluation.result_type(one, columns) for one in self.expressions)
+        return {**columns, **dict(zip(self.names, kinds))}
+
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        def with_hints(text: str) -> str:
+            schemas = exact_columns.each_in(text)
+            return "\n".join([text, *(sql.input_types.hint(one, self.names) for one in schemas)])
+
+        return KnownTypes(remembered.without(types, self.names), change=with_hints)
+
+    def _items_with(self, items: list[Any], results: Sequence[list[Any]]) -> Items:
+        rows = [as_row(item).copy() for item in items]
+        for name, values in zip(self.names, results):
+            for row, value in zip(rows, values):
+                row[name] = value
+        return iter(rows)
+
+    def _table_with(self, table: ItemTable, results: Sequence[Column]) -> ItemTable:
+        new = columnar.arrays.carried_row(dict(zip(self.names, results)), in_pandas=self.in_pandas)
+        return table.with_layout(table.row() | new)
+
+
+def filtering(condition: str, values: Values | None) -> SqlFilter:
+    return SqlFilter((_parse(condition, values),))
+
+
+def adding(columns: Mapping[str, str], values: Values | None) -> WithColumns:
+    parts = [*columns, *columns.values()] if isinstance(columns, Mapping) else []
+    if not (parts and all(isinstance(part, str) for part in parts)):
+        raise JobError(
+            'with_columns takes a text in SQL for each field, as in {"net": "price * 0.8"}, not '
+            f"{shown(columns)}: pass constants in values, and functions to map"
+        )
+    return WithColumns(tuple(_parse(text, values) for text in columns.values()), tuple(columns))
+
+
+def _parse(text: str, values: Values | None) -> Expression:
+    if not isinstance(values, Mapping | None):
+        raise JobError(f'values is a dict, as in {{"town": "Oslo"}} for $town, not {shown(values)}')
+    return sql.parsing.parse(text, values or {})

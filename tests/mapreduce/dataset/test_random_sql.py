@@ -1,0 +1,109 @@
+"""Random expressions give the same on tables, on rows, and in DuckDB on the whole table."""
+
+import random
+import re
+from datetime import UTC, date, datetime
+from decimal import Decimal
+
+import duckdb
+import pyarrow
+import pyarrow.parquet
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.data import sql
+from mapreduce.data.formats.arrow.column_types import parse_types, type_name
+from mapreduce.dataset.plan import table_path
+
+COLUMNS = {
+    "small": ("int16", [0, 3, -2]),
+    "large": ("int64", [1, -7, 2001]),
+    "single": ("float", [0.1, 2.5]),
+    "ratio": ("double", [0.1, -0.0, 19.99, float("nan"), float("inf")]),
+    "price": ("decimal(9,2)", [Decimal("19.99"), Decimal("0.10"), Decimal(-3)]),
+    "Town": ("string", ["", "Oslo", "o'Ä", "12"]),
+    "paid": ("bool", [True, False]),
+    "day": ("date32", [date(2024, 2, 29), date(1969, 12, 31)]),
+    "seen": ("timestamp[ms,tz=Asia/Tokyo]", [datetime(2024, 2, 29, 23, tzinfo=UTC)]),
+    "tags": ("list<string>", [[], ["Oslo", None], ["a", "b", "c"]]),
+    "who": ("struct<name:string,ids:list<int32>>", [{}, {"name": "Ann", "ids": [4, None]}]),
+    "stock": ("map<string,int64>", [[], [("a", 5)]]),
+}
+GRAMMAR = {
+    "INT": "small; large; who.ids[1]; stock['a']; INT + INT; INT % 3; len(LIST); year(DAY); "
+    "try_cast(TEXT as int); coalesce(INT, 7)",
+    "FLOAT": "single; ratio; INT / INT; MONEY / 3; FLOAT * 1.19; FLOAT - INT",
+    "MONEY": "price; MONEY * (1 - price); MONEY + INT; round(MONEY, 1); if(BOOL, MONEY, 0.5)",
+    "TEXT": "town; who.name; upper(TEXT); concat(MONEY, FLOAT); LIST[-1]; typeof(INT)",
+    "DAY": "day; seen::date; date_trunc('month', DAY)::date; DAY + small",
+    "LIST": "tags; [TEXT, TEXT]; [tag || town for tag in LIST if tag > 'a']",
+    "BOOL": "paid; MONEY <= 19.99; FLOAT = 0.1; FLOAT > INT; list_has(LIST, TEXT); "
+    "DAY > '2000-01-01'; BOOL or not BOOL; TEXT is null",
+    "NESTED": "who; stock; {'a': MONEY, 'b': [DAY]}",
+}
+"""Each kind of expression, with its forms."""
+KIND = re.compile("|".join(GRAMMAR))
+SEEDS = [*range(6), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(6, 60))]
+pytestmark = pytest.mark.slow
+
+
+def expression(generator, kind, depth=3):
+    form = generator.choice([x for x in GRAMMAR[kind].split("; ") if depth or not KIND.search(x)])
+    return KIND.sub(lambda inner: f"({expression(generator, inner[0], depth - 1)})", form)
+
+
+def contents(table):
+    return table.column_names, list(map(type_name, table.schema.types)), repr(table.to_pylist())
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_tables_and_rows_give_the_values_and_types_of_duckdb(seed, tmp_path, monkeypatch):
+    generator = random.Random(seed)
+    whole = pyarrow.table(
+        {
+            name: pyarrow.array(generator.choices([*values, None], k=40), *parse_types(kind))
+            for name, (kind, values) in COLUMNS.items()
+        }
+    )
+    for number, part in enumerate([whole[:1], whole[1:]]):  # the first has columns of only nulls
+        pyarrow.parquet.write_table(part, tmp_path / f"{number}.parquet")
+    condition = expression(generator, "BOOL") if seed else "false"
+    columns = {f"a_{kind}": expression(generator, kind) for kind in GRAMMAR}
+    with duckdb.connect(config={"threads": 1}) as database:
+        database.execute("set TimeZone = 'UTC'")
+        database.execute(f"create table whole as from '{tmp_path}/*.parquet'")
+        listed = ", ".join(f"{text} as {name}" for name, text in columns.items())
+        expected = pyarrow.table(database.sql(f"select {listed} from whole where {condition}"))
+    ours = Dataset.read(tmp_path / "*.parquet").filter(condition).with_columns(columns)
+
+    def written(name):
+        ours.select(*columns).write(tmp_path / name, format="parquet", runner="inline")
+        return contents(pyarrow.parquet.read_table(tmp_path / name))
+
+    with monkeypatch.context() as patch:
+        patch.delattr(sql.by_rows, "evaluate")
+        assert written("tables") == contents(expected), (condition, columns)
+    monkeypatch.setattr(table_path, "gains_from_tables", lambda operations: False)
+    monkeypatch.delattr(sql.evaluation, "of_table")
+    assert written("rows") == contents(expected), (condition, columns)
+
+
+def any_value(generator, depth=2):
+    flat = [None, True, 3, -1, 1 << 63, 0.5, "3", Decimal("1.5"), Decimal("1.50"), date.min]
+    flat += [Decimal(f"{10**20}.5"), datetime(2024, 1, 1), datetime(2024, 1, 1, tzinfo=UTC)]
+    form = generator.randrange(4) if depth else None
+    if form == 0:
+        return [any_value(generator, depth - 1)] * generator.randrange(3)
+    if form == 1:
+        names = generator.sample("ab", generator.randrange(3))
+        return {name: any_value(generator, depth - 1) for name in names}
+    return generator.choice(flat)
+
+
+@pytest.mark.parametrize("seed", SEEDS[3:20])
+def test_a_row_without_known_types_gives_the_same_beside_any_others(seed):
+    generator = random.Random(seed)
+    rows = [{generator.choice("xxXy"): any_value(generator)} for _ in range(50)]
+    shown = sql.parsing.parse("{'type': typeof(x), 'text': x::text, 'value': x}", {})
+    alone = [sql.by_rows.evaluate(shown, [row], [])[0] for row in rows]
+    assert repr(sql.by_rows.evaluate(shown, rows, [])) == repr(alone)

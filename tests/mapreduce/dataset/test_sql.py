@@ -1,0 +1,247 @@
+"""`filter` and `with_columns` with SQL: types, missing fields, misspelt names, pruning, reuse."""
+
+import re
+from datetime import UTC, date, datetime, timedelta
+from decimal import Decimal
+from pathlib import Path
+
+import pandas
+import pyarrow
+import pyarrow.parquet
+import pytest
+from pyarrow.compute import field
+
+from mapreduce import Dataset
+from mapreduce.data.formats.parquet.reading import ReadParquet
+from mapreduce.data.sql import database
+from mapreduce.errors import JobError, JobFailed
+
+HERE = {"runner": "inline"}
+PRICES = pyarrow.array([Decimal("19.99"), Decimal("20.00"), None], pyarrow.decimal128(9, 2))
+
+
+@pytest.fixture(autouse=True)
+def in_a_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def table(name="a", /, **columns):
+    pyarrow.parquet.write_table(pyarrow.table(columns), f"{name}.parquet")
+    return Dataset.read(f"{name}.parquet")
+
+
+def rows(*items):
+    return Dataset.from_items(items, per_task=100)
+
+
+def computed(dataset, text, **values):
+    return [row["it"] for row in dataset.with_columns({"it": text}, values=values).collect(**HERE)]
+
+
+# Types -------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("n * 19.99", 19.99),
+        ("{'a': [n * 19.99]}", {"a": [19.99]}),
+        ("price * 1.1", Decimal("21.989")),
+        ("n * $rate", Decimal("0.5")),
+        ("n::numeric(4, 1)", Decimal("1.0")),
+        ("price <= 19.99 and price = $most", True),
+        ("n::hugeint", 1),
+        ("interval (n) day + interval 3 microsecond", timedelta(1, 0, 3)),
+        ("[gap, gap]", [None, None]),
+    ],
+)
+def test_the_type_of_a_result(text, expected):
+    one = table(n=[1], price=PRICES[:1], gap=[None])
+    for source in (one, one.map(dict)):
+        assert repr(computed(source, text, rate=Decimal("0.5"), most=19.99)) == repr([expected])
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("year(gap)", "as in gap::date"),
+        ("year(dya)", "did you mean 'day'"),
+        ("word > 5", "(word is string); convert strings"),
+        ("word::int", "try(...) gives null"),
+        ("n * 9223372036854775807", "Overflow"),
+        ("n::hugeint << 70", "out of range"),
+        ("interval (n) year", "use date_diff("),
+        ("n::bit", "cast the result"),
+        ("make_timestamp_ns(n)", "::timestamp or ::text"),
+        ("a", "'a' and 'A' differ only in case"),
+        ("who.b", "'b' and 'B' differ only in case"),
+        ("len(mixed)", "'mixed' has no type in SQL"),
+    ],
+)
+def test_an_error_of_a_task_names_its_cause(text, message):
+    row = {"gap": None, "day": date.min, "word": "x", "n": 2, "a": 1, "A": 2, "mixed": [1, "a"]}
+    with pytest.raises(JobError, match=re.escape(message)):
+        computed(rows(row | {"who": {"b": 1, "B": 2}}), text)
+
+
+def test_a_condition_is_true_false_or_null():
+    numbers = table(n=[0, 2], gap=[None, None])
+    assert numbers.filter("gap > 1").count(**HERE) == 0
+    with pytest.raises(JobError, match="gives 0, not true or false"):
+        numbers.filter("n").count(**HERE)
+
+
+def test_types_and_casts_give_nulls_a_type():
+    Path("a.jsonl").write_text('{"day": null, "seen": null, "cost": null, "raw": null}\n')
+    typed = Dataset.read("a.jsonl", types={"day": date, "seen": datetime, "cost": Decimal})
+    text = "coalesce(year(day), hour(seen), month(raw), cost, 0.5)"
+    assert repr(computed(typed.with_columns({"raw": "raw::date"}), text)) == "[Decimal('0.5')]"
+
+
+def test_decimals_without_a_known_type_leave_room_for_more_places():
+    table(cost=["19.99", f"{10**20}.00"])
+    costs = Dataset.read("a.parquet", types={"cost": Decimal})
+    for source in (costs, costs.filter("cost < 20"), costs.map(dict)):
+        assert computed(source, "if(cost > 5, cost * 0.9, cost)")[0] == Decimal("17.991")
+
+
+def test_each_file_has_its_own_types():
+    table("a", x=pyarrow.array([0.1], "float32")), table("b", x=[3]), table("c", other=[1])
+    assert computed(Dataset.read("*.parquet"), "x::text") == ["0.1", "3", None]
+
+
+def test_times_with_nanoseconds_are_times():
+    moments = table(seen=pyarrow.array([1], pyarrow.timestamp("ns")))
+    assert computed(moments, "epoch_ns(seen)") == [1]
+    [row] = moments.with_columns({"copy": "seen"}).collect(times="pandas", **HERE)
+    assert row["copy"] == pandas.Timestamp(1)
+
+
+def test_expressions_see_the_row_as_it_came_and_leave_the_rest():
+    moment = datetime(2024, 3, 1, 23, tzinfo=UTC)
+    seen = pyarrow.array([moment], pyarrow.timestamp("us", "Asia/Tokyo"))
+    one = table(a=[1], b=["x"], seen=seen)
+    for source in (one, one.map(dict)):
+        [row] = source.with_columns({"day": "day(seen)", "b": "a", "a": "b"}).collect(**HERE)
+        assert list(row.items()) == [("a", "x"), ("b", 1), ("seen", moment), ("day", 1)]
+        assert row["seen"].day == 2
+
+
+def test_other_items_count_as_rows():
+    assert Dataset.range(4).filter("value % 2 = 1").collect(**HERE) == [1, 3]
+    assert computed(rows(("a", 2)), "repeat(key, value)") == ["aa"]
+
+
+def test_neither_values_nor_names_become_sql():
+    odd = "x\" double), error('ran'); --"
+    made = table(who=[{odd: 1}]).with_columns({odd: "[(who, 0.5, $odd)]"}, values={"odd": odd})
+    assert list(made.collect(**HERE)[0][odd][0].values()) == [{odd: 1}, 0.5, odd]
+
+
+def test_bad_arguments_are_refused_at_the_call():
+    for columns in ({}, "a + 1", {"a": 1}, {"a": len}):
+        with pytest.raises(JobError, match="a text in SQL for each field"):
+            rows().with_columns(columns)
+    with pytest.raises(JobError, match="values is a dict"):
+        rows().filter("a = $a", values=[1])
+    with pytest.raises(JobError, match="values is for a condition in SQL"):
+        rows().filter(bool, values={})
+
+
+# Fields that rows lack ---------------------------------------------------------------------------
+
+
+def test_what_a_row_lacks_is_null(capsys):
+    events = rows(
+        {"User": {"Name": "a", "junk": [1, "x"]}, "items": [{"sku": "b"}, {}]},
+        {"user": {}, "items": [{"n": 1}]},
+        {"user": None, "items": []},
+        {},
+    )
+    assert computed(events, "user.name || items[1]['sku']") == ["ab", None, None, None]
+    assert computed(events, "[one.sku for one in items]") == [["b", None], [None], [], None]
+    assert "warning" not in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("pipeline", "message"),
+    [
+        (lambda a: a.filter("prise > 1").select("id"), "'prise' that `prise > 1` .* mean 'Price'"),
+        (lambda a: a.with_columns({"x": "who.nmae"}), "mean 'who.name'"),
+        (lambda a: a.filter('who.name = "Ann"'), "single quotes"),
+        (lambda a: a.filter("id < 0").filter("prise > 1").count_by("id"), "mean 'Price'"),
+        (lambda a: a.aggregate("id", total="count").filter("totl > 0"), "mean 'total'"),
+        (lambda a: a.filter("id > 0").union(a.drop("id").filter("id > 0")), "the field 'id'"),
+    ],
+)
+def test_a_name_that_no_exact_input_has_fails_before_the_commit(pipeline, message):
+    with pytest.raises(JobFailed, match=message):
+        pipeline(table(id=[1], Price=[2], who=[{"name": "Ann"}])).write("out.jsonl", **HERE)
+    assert not list(Path().glob("out.jsonl/*"))
+
+
+def test_a_name_that_no_row_had_warns_once(capsys):
+    both = table(price=[2]).union(Dataset.from_items([{"price": 1}] * 2, per_task=1))
+    assert both.filter("prise > 0").count(**HERE) == 0
+    assert capsys.readouterr().err.count("did you mean 'price'?") == 1
+
+
+def test_one_input_with_the_field_is_enough(capsys):
+    old, new = table("old", id=[1]), table("new", id=[2], tip=[3])
+    for first in (old, old.sort("id")):  # the second has its filter in a step of its own
+        tipped = first.union(new).filter("tip > 0")
+        assert tipped.collect(**HERE) == tipped.take(1, **HERE) == [{"id": 2, "tip": 3}]
+    assert "warning" not in capsys.readouterr().err
+    with pytest.raises(JobFailed, match="the field 'tip'"):
+        old.filter("tip > 0").take(1, **HERE)
+
+
+# Plans -------------------------------------------------------------------------------------------
+
+
+def test_tables_stay_tables_and_unused_columns_unread(monkeypatch):
+    monkeypatch.delattr(ReadParquet, "_records")
+    needs_rows = pyarrow.array([1, 2, 3], pyarrow.timestamp("ns"))
+    sales = table(shop=[1, 1, 1], Price=PRICES, net=needs_rows, seen=needs_rows)
+    joined = sales.join(table("b", shop=[1], RATE=[2]), on="shop", broadcast=False)
+    cheap = joined.filter("price < 20 and 'seen' <> ''").with_columns({"net": "PRICE * rate"})
+    assert cheap.sum("net", **HERE) == Decimal("39.98")
+
+
+@pytest.mark.slow
+def test_reuse_notices_another_text_value_or_version(monkeypatch):
+    numbers = table(n=[1, 2, 3])
+
+    def run(text, least):
+        kept = numbers.filter(text, values={"least": least})
+        result = kept.write("out.jsonl", reuse=True, overwrite=True, **HERE)
+        return len(list(result)), result.summary["steps"][0]["map"]["reused"]
+
+    assert [run("n > $least", 1) for _ in range(2)] == [(2, 0), (2, 1)]
+    assert [run("n > $least", 2), run("n >= $least", 1)] == [(1, 0), (3, 0)]
+    monkeypatch.setattr(database, "VERSION", "2.99")
+    assert run("n > $least", 1) == (2, 0)
+    for _ in range(2):  # also from the cache
+        with pytest.raises(JobFailed, match="the field 'm'"):
+            run("m > $least", 1)
+
+
+# The expressions of pyarrow ----------------------------------------------------------------------
+
+
+def test_pyarrow_warns_of_divisions_and_decimals(capsys):
+    sales = table(n=[1, 2, 3], price=PRICES)
+    for source in (sales, sales.map(dict)):
+        assert source.filter(field("n") > 1).count(**HERE) == 2
+        assert "warning" not in capsys.readouterr().err
+        assert source.filter((field("n") / 2 > 0) & (field("price") > 1.0)).count(**HERE) == 1
+        said = capsys.readouterr().err
+        assert said.count("drops the remainder") == said.count("decimals of 'price'") == 1
+    with pytest.raises(JobError, match="write the condition in SQL"):
+        sales.filter(field("n") > "a").count(**HERE)
+
+
+def test_pyarrow_gets_only_the_fields_that_it_names():
+    odd = 'it\'s "ä"\n' * 20
+    events = rows(*({odd: "note", "note": one, "utf8_lower": one} for one in (1, "a")))
+    assert events.filter(pyarrow.compute.utf8_lower(field(odd)) == "note").count(**HERE) == 2
