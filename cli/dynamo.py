@@ -217,7 +217,9 @@ def delete(
 @json_option
 @config_option
 def locate(key: str, as_json: bool, config: ClusterConfig, request: dict[str, Any]) -> None:
-    """Show which nodes store KEY, the owner of its partition first; for a file, also each extent.
+    """Show which nodes store KEY, the owner of its partition first.
+
+    For a file, the first row is its manifest, and the rows `bytes` are its contents.
 
     \b
     Examples:

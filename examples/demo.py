@@ -158,6 +158,9 @@ def kill_a_job(shell: Shell) -> None:
     wait_until(lambda: not shell.run("dynamo ls piece:"), "the deletion of its pieces")
     left = shell.show("dynamo ls piece:") + shell.show("dynamo ls /out/stuck")
     check(bool(pieces) and not left, "its processes and pieces are gone, and it has no output")
+    print("# Its history stays. Maps prefer workers beside their input: w1 is beside n1.")
+    shell.show("dynamo locate /python/typing.py", only="^bytes")
+    shell.show("mapreduce history stuck", only="^attempt|^map", limit=3)
 
 
 def start_held_job(shell: Shell, name: str, path: str) -> list[int]:

@@ -104,7 +104,8 @@ def down(labels: tuple[str, ...], host: str | None, over_ssh: bool, config: Clus
     """Stop the servers that `mapreduce up` started on this machine, or only SERVER. Data is kept.
 
     SERVER is a name in cluster.ini, such as n1. If two servers have that name, add the kind:
-    node-n1, master-m1, worker-w1.
+    node-n1, master-m1, worker-w1. An unknown name is only a warning. `mapreduce up` starts all
+    stopped servers again.
 
     \b
     Examples:
@@ -133,7 +134,7 @@ def _label(name: str, known: list[Server]) -> str:
     if len(meant) == 1:
         return meant[0]
     problem = "several servers are" if meant else "no server is"
-    choices = ", ".join(meant or labels)
+    choices = ", ".join(meant or [server.name for server in known])
     click.echo(
         f"warning: {problem} called {name!r}, so it is ignored; choose from {choices}", err=True
     )

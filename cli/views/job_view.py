@@ -112,8 +112,8 @@ def keys(record: JobRecord) -> list[str]:
         store_keys.status(record.name): "its state",
     }
     if record.run:
-        named[f"{store_keys.run_keys(record.run)}*"] = "the plans and logs of this run"
-        named[f"{store_keys.pieces(record.run)}*"] = "its pieces above 4 KiB, while it runs"
+        named[store_keys.run_keys(record.run)] = "prefix of its plans and logs, for `dynamo ls`"
+        named[store_keys.pieces(record.run)] = "prefix of its pieces above 4 KiB, while it runs"
     width = max(map(len, named))
     return _titled("keys", (f"{key:<{width}}  {what}" for key, what in named.items()))
 

@@ -52,7 +52,9 @@ def test_a_job_keeps_its_copy_until_it_is_updated_from_the_store(path, mapreduce
     assert "from the store" in done(mapreduce("run_job", "stored", "--wait", "--update")).stderr
     assert done(mapreduce("output", "stored")).stdout == "second\t100\n"
     details = done(mapreduce("status", "stored", "--details")).stdout
-    code_key = details.partition("  keys ")[2].split()[0]
+    keys = [line.split()[0] for line in details.partition("  keys ")[2].splitlines()]
+    code_key, *others, _pieces = keys
+    assert all(CliRunner().invoke(dynamo_main, ["ls", key]).stdout for key in others)
     assert CliRunner().invoke(dynamo_main, ["get", code_key]).stdout == SOURCE.format(word="second")
 
 
