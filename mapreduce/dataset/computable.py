@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Generic, Literal, TypeVar
 
 from dynamo.store import Store
-from mapreduce.data.formats.contract import check_pyarrow
+from mapreduce.data.formats.contract import Batch, check_pyarrow
 from mapreduce.dataset.base import batch_formats, operations
 from mapreduce.dataset.base.arguments import check_count, check_shard
 from mapreduce.dataset.base.fields import function_of
@@ -151,7 +151,9 @@ class Computable(Generic[T_co]):
         check_pyarrow("schema()")
         schemas = self._then(batches.ToTables(*batches.limits(None)), batches.Schemas())
         found, result = taking.taken(schemas._node, 1, options)
-        return found[0] if found else frames.empty_table(result._frames()).schema or None
+        if found:
+            return found[0]
+        return frames.table_of_batches(list(result._frames())).schema or None
 
     def __iter__(self) -> Iterator[T_co]:
         """Run the job, and iterate over its items. They need not fit into memory."""
@@ -193,11 +195,18 @@ class Computable(Generic[T_co]):
         """The items as the rows of a DataFrame. `columns` names the fields of tuples, or selects
         those of dicts. `options` are those of `collect`."""
         import_pandas()
-        result = actions.compute(
-            self._node, {"runner": runner, **options}, None, actions.WITH_TABLES
-        )
+        return frames.frame_of_batches(self._batches({"runner": runner, **options}), columns)
+
+    def to_arrow(self, *, runner: Runner | None = None, **options: Any) -> Any:
+        """The items as the rows of a `pyarrow.Table`, whose columns keep their types. `options` are
+        those of `collect`."""
+        check_pyarrow("to_arrow()")
+        return frames.table_of_batches(self._batches({"runner": runner, **options}))
+
+    def _batches(self, options: actions.Options) -> list[Batch]:
+        result = actions.compute(self._node, options, None, actions.WITH_TABLES)
         report(result)
-        return frames.frame_of_batches(list(result._frames()), columns)
+        return list(result._frames())
 
     def write(
         self,

@@ -20,6 +20,7 @@ from typing import Any, Literal, TypeVar, get_args, overload
 from mapreduce.api import JOB_INPUTS, Items, Result
 from mapreduce.data import formats
 from mapreduce.data.formats import hive
+from mapreduce.data.formats.contract import check_pyarrow
 from mapreduce.dataset.base import batch_formats
 from mapreduce.dataset.base.arguments import (
     bounds_of,
@@ -35,6 +36,7 @@ from mapreduce.dataset.plan import layout, row_joins, sources
 from mapreduce.dataset.plan.nodes import Apply, Join, Node, Placed, Shuffle, Source, Union
 from mapreduce.dataset.running import actions, frames
 from mapreduce.dataset.shuffles import aggregation, directions, joins, positions
+from mapreduce.dataset.shuffles.whole_groups import MapWholeGroups
 from mapreduce.dataset.verbs import (
     batches,
     chance,
@@ -66,9 +68,10 @@ Reducers = int | Literal["auto"]
 class Dataset(Computable[T_co]):
     """A pipeline: a source, and the operations that follow it.
 
-    Start with `read`, `from_items`, `from_pandas` or `range`. An operation such as `map` or `join`
-    returns a new dataset and computes nothing. An action such as `collect` or `write` runs one job,
-    from the sources on. Bad arguments raise `JobError`, and a job that fails raises `JobFailed`.
+    Start with `read`, `from_items`, `from_pandas`, `from_arrow` or `range`. An operation such as
+    `map` or `join` returns a new dataset and computes nothing. An action such as `collect` or
+    `write` runs one job, from the sources on. Bad arguments raise `JobError`, and a job that fails
+    raises `JobFailed`.
 
     >>> words = Dataset.from_items(["To be or", "not to be"]).flat_map(str.split)
     >>> words.count_by(str.lower).top(2, key=lambda pair: pair[1]).collect(runner="inline")
@@ -171,6 +174,22 @@ class Dataset(Computable[T_co]):
         None. For `per_task` see `from_items`."""
         items = Items(frames.rows_of(frame), per_task=per_task)
         return Dataset(Source((), (items,), conversions=frames.types_of(frame)))
+
+    @staticmethod
+    def from_arrow(table: Any, *, per_task: int | None = None) -> Dataset[dict[str, Any]]:
+        """The rows of anything with `__arrow_c_stream__`, such as a table of pyarrow or a frame of
+        Polars. They are copied at once, keep their types, and stay in tables.
+
+        `per_task` is the number of rows for each task. By default there are about 32 tasks, each
+        with at least 1,024 rows but at most 16 MiB.
+        """
+        check_pyarrow("from_arrow()")
+        from mapreduce.data.formats.arrow.given_tables import blocks_of
+
+        if per_task is not None:
+            check_count("per_task", per_task, 1)
+        blocks = sources.EncodedTables(blocks_of(table, per_task), per_task=1)
+        return Dataset(Source((), (blocks,), conversions=(batches.FromArrow(), batches.ToRows())))
 
     @staticmethod
     def range(count: int, *, per_task: int | None = None) -> Dataset[int]:
@@ -399,7 +418,7 @@ class Dataset(Computable[T_co]):
 
     def group_by(self, key: Any, *, reducers: Reducers = "auto") -> Dataset[Any]:
         """Pairs of each `key` and the list of its items, in their order. A list must fit into
-        memory; `map_groups` has no such limit."""
+        memory; `map_groups` of pairs has no such limit."""
         before = keying.KeyBy("group_by", function_of(key))
         return self._shuffle(before, groups.Aggregate("list", list), reducers=reducers)
 
@@ -411,22 +430,83 @@ class Dataset(Computable[T_co]):
         before = ExpectPairs("group_by_key()")
         return self._shuffle(before, groups.Aggregate("list", list), reducers=reducers)
 
+    @overload
     def map_groups(
         self: Dataset[tuple[K, V]],
         function: Callable[[K, Iterator[V]], Iterable[U]],
         *,
-        sort: bool | str | Callable[[V], Any] = False,
-        reducers: Reducers = "auto",
-    ) -> Dataset[U]:
-        """For a dataset of pairs: all items that `function(key, values)` returns or yields.
+        sort: bool | str | Callable[[V], Any] = ...,
+        reducers: Reducers = ...,
+    ) -> Dataset[U]: ...
 
-        `values` is an iterator, so a group need not fit into memory. `sort` orders the values: True
-        by themselves, or else by a field or a function of the value.
+    @overload
+    def map_groups(
+        self,
+        function: Callable[[Any, Any], Any] | Callable[[], Callable[[Any, Any], Any]],
+        *,
+        by: str | Sequence[str],
+        sort: str | Sequence[str] = ...,
+        format: Literal["list"] | batch_formats.TableFormat = ...,
+        reducers: Reducers = ...,
+        **needs: Any,
+    ) -> Dataset[Any]: ...
+
+    def map_groups(
+        self,
+        function: Callable[..., Any],
+        *,
+        by: str | Sequence[str] | None = None,
+        sort: Any = False,
+        format: str = "list",
+        reducers: Reducers = "auto",
+        **needs: Any,
+    ) -> Dataset[Any]:
+        """All items that `function(key, group)` returns or yields, called once for each group.
+
+        **Rows** are grouped `by` a field, or by a list of fields, which makes the key a tuple. A
+        group must fit into memory about four times, whatever `memory_bytes` is.
+
+        - `sort` names the fields by which the rows of a group ascend, with None first.
+        - `format` is the type of a group, and `function` may be a class, as for `map_batches`.
+        - The function returns a table or items as for `map_batches`, a dict of single values for
+          one row, or None. The key is not added.
+        - `needs` are `cpus`, `memory` and `gpus`. The map tasks of the shuffle reserve them too.
+
+        >>> sales = Dataset.from_items([{"shop": "a", "day": 9}, {"shop": "a", "day": 2}])
+        >>> firsts = sales.map_groups(lambda shop, rows: rows[:1], by="shop", sort="day")
+        >>> firsts.collect(runner="inline")
+        [{'shop': 'a', 'day': 2}]
+
+        **Pairs** are grouped by their keys, without `by`. A group is an iterator over the values,
+        so it need not fit into memory. `sort` orders them: True by themselves, or else by a field
+        or a function of the value.
         """
-        after = groups.MapGroups(function)
-        before = ExpectPairs("map_groups()")
+        if by is not None:
+            return self._map_whole_groups(function, by, sort, format, reducers, needs)
+        if needs or format != "list":
+            option = next(iter(needs), "format")
+            raise JobError(f'map_groups takes no {option} for pairs: group rows, as with by="shop"')
+        before, after = ExpectPairs("map_groups()"), groups.MapGroups(function)
         order = sort if isinstance(sort, bool) else function_of(sort)
         return self._shuffle(before, after, sort_values=order, reducers=reducers)
+
+    def _map_whole_groups(
+        self,
+        function: Any,
+        by: Any,
+        sort: Any,
+        format: str,
+        reducers: Reducers,
+        needs: dict[str, Any],
+    ) -> Dataset[Any]:
+        batch_formats.check("map_groups", format)
+        check_reducers(reducers)
+        rows.checked_names("by", [by])
+        order = function_of(rows.checked_names("sort", [sort])) if sort else None
+        call = MapWholeGroups(instances.function_of(function), order, format)
+        around = keying.KeyBy("by", function_of(by)), keying.Unchanged()
+        grouped = Shuffle((self._node,), *around, {"reducers": reducers}, keeps_tasks=bool(needs))
+        return Dataset(grouped)._apply(call, needs=needs)
 
     @overload
     def reduce_by_key(
@@ -599,7 +679,7 @@ class Dataset(Computable[T_co]):
         other: Dataset[Any],
         how: joins.How | joins.Derived = ...,
         *,
-        on: str | Sequence[str],
+        on: str | Sequence[str] | Mapping[str, str],
         broadcast: bool | None = ...,
         reducers: Reducers = ...,
     ) -> Dataset[dict[str, Any]]: ...
@@ -609,7 +689,7 @@ class Dataset(Computable[T_co]):
         other: Dataset[Any],
         how: joins.How | joins.Derived = "inner",
         *,
-        on: str | Sequence[str] | None = None,
+        on: str | Sequence[str] | Mapping[str, str] | None = None,
         broadcast: bool | None = None,
         reducers: Reducers = "auto",
     ) -> Dataset[Any]:
@@ -618,7 +698,8 @@ class Dataset(Computable[T_co]):
         For pairs, each match gives `(key, (value, other value))`. For rows, each match gives one
         row with the fields of both. A field on both sides that is not in `on` is an error: `rename`
         or `drop` it. None as a key matches None, unlike in SQL; NaN matches nothing. The string "7"
-        does not match the number 7, so read the keys of a CSV file with `types`.
+        does not match the number 7, so read the keys of a CSV file with `types`. If the sides name
+        the key differently, write `on={"left": "right"}`; the result has the left name.
 
         >>> ages, towns = Dataset.from_items([("ann", 31)]), Dataset.from_items([("bo", "Rome")])
         >>> ages.join(towns, "outer").sort().collect(runner="inline")
@@ -652,7 +733,8 @@ class Dataset(Computable[T_co]):
                 f"the join {how!r} can't broadcast: no single task knows which keys have no match"
             )
         if on is not None:
-            names, sides = rows.checked_names("on", [on]), (self._node, _node_of(other))
+            theirs, names = row_joins.with_left_names(_node_of(other), on, how)
+            sides = self._node, theirs
             left, right = map(Dataset[Any], row_joins.keyed(sides, names))
             pairs = left._join(right, how, broadcast, reducers)
             return Dataset(row_joins.merged(pairs._node, sides, names, how))

@@ -13,6 +13,7 @@ from tests.examples.running import EXAMPLES
 
 FILES = {
     "book.txt": "to be or not to be\nthat is the question\n",
+    "day-1.csv": "day,shop,cents\n2025-03-01,a,100\n2025-03-02,a,120\n",
     "books/one.txt": "the white whale\nthe white whale swims\nthe white sea",
     "books/two.txt": "the sea\n\nthe white whale\n",
     "counts/part-00000": "be\t2\nto\t2\n",

@@ -13,7 +13,7 @@ import pytest
 
 from benchmarks import examples as benchmark
 from benchmarks.contest import any_order, python
-from examples import clean_corpus, near_duplicates
+from examples import clean_corpus, near_duplicates, shop_trends
 from mapreduce import Dataset
 from tests.examples.running import EXAMPLES, run
 
@@ -108,3 +108,10 @@ def test_a_corpus_is_cleaned_into_four_files(tmp_path: Path) -> None:
         {"id": str(n), "text": f"This is the text of page {n}."} | same for n in range(10)
     ]
     assert Dataset.read(tmp_path / "out/_rejected-*").count(runner="inline") == 7
+
+
+def test_the_trends_of_shops_are_straight_lines(tmp_path: Path) -> None:
+    sales = ["2025-03-04,a,90", "2025-03-01,a,100", "2025-03-04,a,40", "2025-03-02,b,7"]
+    (tmp_path / "sales.csv").write_text("\n".join(["day,shop,cents", *sales]))
+    ran = shop_trends.job.to_job().run(tmp_path / "sales.csv", runner="inline")
+    assert list(ran) == [{"shop": "a", "trend": 10, "forecast": 140}]

@@ -7,7 +7,7 @@
     vectors    between Arrow and numpy                               these need numpy too
     groups     equal keys and their order
     hashing    the partitions of keys
-    folds      count, sum, mean, min and max
+    folds      counts, sums, means and extremes
     joins      the rows that match
 
 Rows are the specification. A kernel gives exactly the items that the loop over rows would give, or

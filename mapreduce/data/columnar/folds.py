@@ -1,4 +1,4 @@
-"""Count, sum, mean, min and max for the groups of a table: `mapreduce.values.aggregates` in
+"""Counts, sums, means and extremes for the groups of a table: `mapreduce.values.aggregates` in
 columns.
 
 Partial results have layouts whose items are the partial results of rows, so a reduce task can mix
@@ -16,7 +16,7 @@ import pyarrow.compute
 from pyarrow import types
 
 import mapreduce.data.columnar.vectors as vectors
-from mapreduce.data.columnar.groups import Groups, codes_of_column
+from mapreduce.data.columnar.groups import Codes, Groups, codes_of_column
 from mapreduce.data.columnar.tables import Column, Layout, Made, NeedsRows
 from mapreduce.data.columnar.vectors import Vector, column_of, validity_of, vector_of
 
@@ -37,6 +37,20 @@ def _counts(column: Column | None, groups: Groups) -> Vector:
 
 def _has_values(column: Column, groups: Groups) -> Vector:
     return _counts(column, groups) > 0 if column.null_count else numpy.ones(groups.count, bool)
+
+
+def _value_of_each(column: Column, groups: Groups) -> Column:
+    """The partial result of "count_distinct". The column is a part of the key of these groups."""
+    return vectors.take([column], groups.firsts)[0]
+
+
+def _count_distinct(column: Column, groups: Groups) -> Column:
+    values = codes_of_column(column, is_ordered=False)
+    pairs = Codes(groups.numbers, groups.count).then(values).dense()
+    owners = numpy.empty(pairs.span, "int64")
+    owners[pairs.numbers] = groups.numbers
+    has_null = _counts(column, groups) < groups.sizes
+    return column_of(numpy.bincount(owners, minlength=groups.count) - has_null)
 
 
 # Extremes ----------------------------------------------------------------------------------------
@@ -201,6 +215,7 @@ class Fold(NamedTuple):
 
 FOLDS = {
     "count": Fold(count, total),
+    "count_distinct": Fold(_value_of_each, _count_distinct),
     "sum": Fold(
         lambda column, groups: Made("total", (total(column, groups),)),
         lambda partials, groups: _final_total(partials.parts[0], groups),

@@ -20,15 +20,16 @@ def check(method: str, batch_format: str) -> None:
         import_pandas()
 
 
-def _tables() -> Any:
-    from mapreduce.data.formats.arrow import row_tables  # it needs pyarrow
+def row_tables() -> Any:
+    """The module of that name, which needs pyarrow."""
+    from mapreduce.data.formats.arrow import row_tables as module
 
-    return row_tables
+    return module
 
 
 CONVERSIONS: dict[str, Callable[..., Any]] = {
     "arrow": lambda table, **_: table,
-    "numpy": lambda table, **options: _tables().arrays_of(table, **options),
-    "pandas": lambda table, **options: _tables().frame_of(table, **options),
+    "numpy": lambda table, **options: row_tables().arrays_of(table, **options),
+    "pandas": lambda table, **options: row_tables().frame_of(table, **options),
 }
 """From a `pyarrow.Table`. The option `in_pandas` is for times that become Python objects."""

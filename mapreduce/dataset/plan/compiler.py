@@ -118,7 +118,7 @@ class _Compiler:
                 return [
                     _Stream(
                         time_forms.of_input(given, self._times),
-                        (reader, *sources.conversions_of(given, node)),
+                        (reader, *map(self._adapt, sources.conversions_of(given, node))),
                     )
                     for given, reader in inputs
                 ]

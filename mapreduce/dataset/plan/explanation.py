@@ -7,6 +7,7 @@ from mapreduce.api import JOB_INPUTS, Input, Items, Result, Step, inputs_in
 from mapreduce.data.columnar.stream import has_kernels
 from mapreduce.dataset.plan import table_path
 from mapreduce.dataset.plan.chains import Chain
+from mapreduce.dataset.plan.sources import EncodedTables
 from mapreduce.dataset.shuffles.joins import LookupJoin
 from mapreduce.dataset.verbs.batches import FromFile, MapTables, ToTables
 from mapreduce.job import Job
@@ -69,6 +70,8 @@ def _describe(given: Input, job: Job) -> str:
     match given.path:
         case Step():
             return f"step {next(n for n, one in enumerate(job.steps, 1) if one is given.path)}"
+        case EncodedTables():
+            return "a table"
         case Items():
             return f"{given.path.count:,} items"
         case Result():

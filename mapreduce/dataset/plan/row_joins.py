@@ -4,7 +4,7 @@ A row without a match gets None for the other side's fields. Rows may differ in 
 the names are collected from that side first, and are sent to every task.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from mapreduce.api import Context, Pair, exact_columns
@@ -29,10 +29,23 @@ from mapreduce.dataset.base.operations import (
 from mapreduce.dataset.plan.nodes import Apply, Join, Node, Shuffle
 from mapreduce.dataset.verbs.groups import AllValues
 from mapreduce.dataset.verbs.keying import OneKey
+from mapreduce.dataset.verbs.rows import Rename, Select, checked_names
 from mapreduce.errors import JobError
 
 _ABSENT_SIDES = {"left": (1,), "right": (0,), "outer": (0, 1)}
 """By kind of join, the sides that a result may lack."""
+
+
+def with_left_names(
+    right: Node, on: str | Sequence[str] | Mapping[str, str], how: str
+) -> tuple[Node, tuple[str, ...]]:
+    """The right side with the left side's names for the key, and these names."""
+    if not isinstance(on, Mapping):
+        return right, checked_names("on", [on])
+    ours, theirs = checked_names("on", on), checked_names("on", on.values())
+    if how in ("semi", "anti"):  # its other fields can't collide
+        right = Apply((right,), (Select(theirs),))
+    return Apply((right,), (Rename(dict(zip(theirs, ours)), "join"),)), ours
 
 
 def keyed(sides: tuple[Node, Node], on: tuple[str, ...]) -> list[Node]:

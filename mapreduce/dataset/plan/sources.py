@@ -45,6 +45,10 @@ _DEFAULTS = {"json": {"values": "yes"}, "jsonlines": {"values": "yes"}, "parquet
 """The options in which the formats of a dataset differ from those of a job."""
 
 
+class EncodedTables(Items):
+    """The source of `from_arrow`. Each item is the table of one task."""
+
+
 def range_input(count: int, per_task: int | None) -> str:
     """The input with the numbers below `count`.
 
@@ -62,8 +66,10 @@ def inputs_of(source: Source, input_format: str) -> list[tuple[Input, Operation]
 
 
 def _input(origin: Origin, source: Source, job_format: str) -> tuple[Input, Operation]:
-    if isinstance(origin, Items) or _is_range(origin):
-        return Input(origin), Listed() if isinstance(origin, Items) else Values()
+    if isinstance(origin, EncodedTables) or _is_range(origin):
+        return Input(origin), Values()
+    if isinstance(origin, Items):
+        return Input(origin), Listed()
     own_format = source.format
     if isinstance(origin, Result) and own_format is None:
         is_partitioned = any("/" in name for name in origin.parts)
@@ -122,6 +128,8 @@ def known_bytes(source: Source) -> float:
 
 
 def _known_bytes(origin: Origin) -> float:
+    if isinstance(origin, EncodedTables):
+        return len(origin.content)
     if isinstance(origin, Items):
         return origin.count * ITEM_BYTES
     return parsed(str(origin))[0] * ITEM_BYTES if _is_range(origin) else math.inf

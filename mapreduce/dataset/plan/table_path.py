@@ -11,7 +11,7 @@ from mapreduce.dataset.base.operations import (
     OnTables,
     Operation,
 )
-from mapreduce.dataset.verbs.batches import ToRows
+from mapreduce.dataset.verbs.batches import MapTables, ToRows
 
 
 def keeps_tables(operation: Operation) -> bool:
@@ -29,5 +29,7 @@ def begins_tables(operations: Sequence[Operation], at: int) -> bool:
     if not isinstance(operations[at], ToRows):
         return False
     following = operations[at + 1 :]
-    # Tables are gathered, which would call the user's function for batches that nobody needs.
-    return gains_from_tables(following) and not any(later.stops_early for later in following)
+    # Operations before a limit may gather tables, and so call the function for needless batches.
+    stop = next((place for place, later in enumerate(following) if later.stops_early), 0)
+    is_lazy = stop > 0 and isinstance(operations[at - 1], MapTables)
+    return gains_from_tables(following) and not is_lazy

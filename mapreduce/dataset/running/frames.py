@@ -1,4 +1,4 @@
-"""Conversions between items and the data frames of pandas."""
+"""Conversions between items and the tables of pandas and pyarrow."""
 
 import contextlib
 import itertools
@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from mapreduce.api import exact_columns
+from mapreduce.api import Pair, exact_columns
 from mapreduce.api.exact_columns import NO_TYPE, UNKNOWN
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
@@ -53,7 +53,7 @@ def warn_of_table(items: object) -> None:
     if tabular.is_table(items):
         is_pandas = tabular.is_pandas(items)
         found = "the names of its columns" if is_pandas else "its columns"
-        remedy = "from_pandas(frame)" if is_pandas else "from_pandas(table.to_pandas())"
+        remedy = "from_pandas(frame)" if is_pandas else "from_arrow(table)"
         print(
             f"warning: the items of a {type(items).__name__} are {found}: for its rows write "
             f"Dataset.{remedy}",
@@ -83,11 +83,26 @@ def frame_of_batches(batches: Sequence[Batch], columns: Iterable[str] | None) ->
     return frame_of(list(unpacked(itertools.chain.from_iterable(parts))), names)
 
 
-def empty_table(batches: Iterable[Batch]) -> Any:
-    """The `pyarrow.Table` for a pickled result without items."""
-    from mapreduce.data.formats.arrow import row_tables  # it needs pyarrow
+def table_of_batches(batches: Sequence[Batch]) -> Any:
+    """A `pyarrow.Table` for the records of `PackTables`."""
+    from mapreduce.data.formats.arrow import column_casts, row_tables, windows  # they need pyarrow
 
-    return row_tables.empty_table(_known_types(batches))
+    known_types = _known_types(batches)
+
+    def table_of(part: Iterable[Pair]) -> Any:
+        with contextlib.suppress(NeedsRows):
+            if isinstance(part, ItemTable):
+                return row_tables.table_of_columns(Unpack().of_table(part).row(), known_types)
+        rows = [tabular.plain(as_row(item)) for item in unpacked(part)]
+        return row_tables.table_of(rows, known_types)
+
+    tables = [table_of(batch.pairs) for batch in batches if batch.size]
+    try:
+        return windows.joined(tables) if tables else row_tables.empty_table(known_types)
+    except column_casts.UNFIT as error:
+        raise JobError(
+            f"the rows don't fit into one table: {error}; give the values of each field one type"
+        ) from None
 
 
 def _known_types(batches: Iterable[Batch]) -> str:

@@ -12,6 +12,7 @@ from mapreduce.data import formats
 from mapreduce.dataset.plan.chains import Chain
 from mapreduce.dataset.plan.table_path import keeps_tables
 from mapreduce.dataset.running import frames
+from mapreduce.dataset.shuffles.whole_groups import MapWholeGroups
 from mapreduce.dataset.verbs.batches import MapTables
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.usercode.shipping import pickling
@@ -69,7 +70,7 @@ def _can_do_without_pandas(steps: Sequence[Step]) -> bool:
     operations = (one for chain in chains if isinstance(chain, Chain) for one in chain.operations)
     return stock.is_empty() and all(
         one.batch_format == "arrow"
-        if isinstance(one, MapTables)
+        if isinstance(one, MapTables | MapWholeGroups)
         else keeps_tables(one) or not one.may_change
         for one in operations
     )

@@ -83,7 +83,7 @@ _FOLDS = {
     "median": _Fold(spread.partial_tally, functools.partial(spread.quantile, 0.5)),
 }
 _QUANTILE = "quantile"
-_IN_TABLES = frozenset(["count", "sum", "mean", "min", "max"])
+_IN_TABLES = frozenset(["count", "count_distinct", "sum", "mean", "min", "max"])
 """Those of `columnar.folds`."""
 
 
@@ -213,13 +213,16 @@ class PartialRows(MakesKeys):
     def of_table(self, table: ItemTable) -> ItemTable:
         keys, results = self._fields()
         row = table.row(field for field, _ in results if field is not None)
-        groups = columnar.groups.Groups(table.with_layout(key_columns(table, keys)))
+        # Each distinct value gets a pair of its own: all of a group might be too large for one.
+        counted = [str(field) for field, fold in results if fold == "count_distinct"]
+        finer_key = *key_columns(table, keys), *key_columns(table, counted, allows_nan=True)
+        groups = columnar.groups.Groups(table.with_layout(finer_key))
         partials = []
         for field, fold in results:
             with _about_column(field):
                 column = None if field is None else row[field]
                 partials.append(columnar.folds.FOLDS[fold].partial(column, groups))
-        return ItemTable.of((groups.keys.layout, tuple(partials)), groups.count)
+        return ItemTable.of((groups.keys.layout[: len(keys)], tuple(partials)), groups.count)
 
     def _fields(self) -> tuple[list[str], list[tuple[str | None, str]]]:
         """The fields of the key, and the field and fold of each result."""
@@ -288,6 +291,8 @@ class FinalRows(Operation):
         return OnTables.GAINS.only_if(all(fold in _IN_TABLES for _, fold in self.folds))
 
     def of_table(self, keys: KeyRange) -> ItemTable:
+        if any(fold == "count_distinct" for _, fold in self.folds) and not keys.fits_into_memory():
+            raise NeedsRows("a group of count_distinct has more pairs than fit into memory_bytes")
         pairs, groups = keys.grouped()
         row = dict(zip(self.key_names, groups.keys.layout))
         for (name, fold), partials in zip(self.folds, pairs.values.layout):

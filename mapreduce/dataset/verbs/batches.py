@@ -14,7 +14,7 @@ from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import by_ending, tabular
 from mapreduce.data.formats.wanted import ALL
 from mapreduce.dataset.base import remembered
-from mapreduce.dataset.base.batch_formats import CONVERSIONS
+from mapreduce.dataset.base.batch_formats import CONVERSIONS, row_tables
 from mapreduce.dataset.base.operations import (
     MOST_LINES,
     Aliasing,
@@ -50,12 +50,12 @@ def lists(items: Items, size: int, budget_bytes: int = 0) -> Iterator[list[Any]]
 def items_of(returned: Any) -> Any:
     """What a function has returned for a list. To iterate over a table would give its columns."""
     table = _table_in(returned)
-    return returned if table is None else _tables().rows_of(table)
+    return returned if table is None else row_tables().rows_of(table)
 
 
 def _table_in(returned: Any) -> Any:
     is_table = isinstance(returned, dict) or tabular.is_table(returned)
-    return _tables().as_table(returned) if is_table else None
+    return row_tables().as_table(returned) if is_table else None
 
 
 @dataclass(frozen=True)
@@ -66,13 +66,22 @@ class MakesTimes(Operation):
     """True: with the types of pandas, as for times="pandas"."""
 
     def _note(self, table: Any, types: KnownTypes, context: Context) -> None:
-        """Add the types of a table that the user's function has returned."""
-        line = _tables().line_of(table, in_pandas=self.in_pandas)
+        """Add the types of a table that the user has made."""
+        line = row_tables().line_of(table, in_pandas=self.in_pandas)
         if line.orders and hints_in(types.text).count("\n") >= MOST_LINES:
             line = line._replace(orders={})
         types.add(text := str(line))
         types.add(exact_columns.line_for(line.exact(table.column_names)))
         context.returned_types.add(text)
+
+    def _part_of(self, table: Any, context: Context) -> Part:
+        """The rows of a table that has any, if possible as an `ItemTable`."""
+        try:
+            return columnar.arrays.rows_in(table, in_pandas=self.in_pandas)
+        except NeedsRows as reason:
+            context.reasons_for_rows.update(reason.args)
+            rows: Items = row_tables().rows_of(table, in_pandas=self.in_pandas)
+            return rows
 
 
 class InBatches(Operation):
@@ -112,7 +121,7 @@ class MapLists(Call, InBatches, MakesTimes):
                 types.after.add(hints_in(types.before.text))
             else:
                 self._note(table, types.after, context)
-                results = _tables().rows_of(table, in_pandas=self.in_pandas)
+                results = row_tables().rows_of(table, in_pandas=self.in_pandas)
             yield from watched(results, self.function, batch, context, "batch")
 
 
@@ -131,10 +140,10 @@ class ToTables(InBatches, KeepsRows):
         def of_rows(items: Items) -> Items:
             rows = (tabular.plain(tabular.as_row(item)) for item in items)
             batches = lists(rows, self.size, self.budget_bytes)
-            return (_tables().table_of(batch, types.before.text) for batch in batches)
+            return (row_tables().table_of(batch, types.before.text) for batch in batches)
 
         def of_table(table: ItemTable) -> list[Any]:
-            return [_tables().table_of_columns(table.row(), types.before.text)]
+            return [row_tables().table_of_columns(table.row(), types.before.text)]
 
         if not isinstance(items, TableStream):
             return of_rows(items)
@@ -153,6 +162,17 @@ class FromFile(Operation):
             name = by_ending.format_of(context.input) if name.startswith("auto") else name
             is_text = name.startswith("text")
             yield table.select(["line"]).rename_columns(["value"]) if is_text else table
+
+
+class FromArrow(MakesTimes):
+    """The tables that `from_arrow` has encoded."""
+
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        from mapreduce.data.formats.arrow.table_frames import decoded  # it needs pyarrow
+
+        for table in map(decoded, items):
+            self._note(table, types.after, context)
+            yield table
 
 
 @dataclass(frozen=True)
@@ -180,9 +200,9 @@ class MapTables(Call, MakesTimes):
             for start in range(0, table.num_rows, self.size):
                 batch = table.slice(start, self.size)
                 try:
-                    result = _tables().as_table(self.function(convert(batch)), like=batch)
+                    result = row_tables().as_table(self.function(convert(batch)), like=batch)
                 except Exception as error:
-                    first = next(_tables().rows_of(batch.slice(0, 1)))
+                    first = next(row_tables().rows_of(batch.slice(0, 1)))
                     fail(
                         self.function, error, first, context, f"{len(batch):,} rows that begin with"
                     )
@@ -191,20 +211,14 @@ class MapTables(Call, MakesTimes):
 
 class ToRows(MakesTimes, KeepsRows):
     def apply(self, items: Items, context: Context) -> Items:
-        rows_of = functools.partial(_tables().rows_of, in_pandas=self.in_pandas)
+        rows_of = functools.partial(row_tables().rows_of, in_pandas=self.in_pandas)
         return itertools.chain.from_iterable(map(rows_of, items))
 
     def in_tables(self, items: Items, context: Context) -> TableStream:
         """The same rows, for operations that keep tables."""
-
-        def part_of(table: Any) -> Part:
-            try:
-                return columnar.arrays.rows_in(table, in_pandas=self.in_pandas)
-            except NeedsRows as reason:
-                context.reasons_for_rows.update(reason.args)
-                return self.apply(iter([table]), context)
-
-        return TableStream(map(part_of, filter(len, items)), context)
+        return TableStream(
+            (self._part_of(table, context) for table in items if len(table)), context
+        )
 
 
 class Schemas(KeepsRows):
@@ -216,10 +230,4 @@ class TablesToParquet(KeepsRows):
     """Takes the place of `ToRows` at the end of a job, so that columns keep their types."""
 
     def apply(self, items: Items, context: Context) -> Items:
-        return Results(map(_tables().as_pairs, items))
-
-
-def _tables() -> Any:
-    from mapreduce.data.formats.arrow import row_tables  # it needs pyarrow
-
-    return row_tables
+        return Results(map(row_tables().as_pairs, items))

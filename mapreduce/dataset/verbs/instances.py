@@ -29,16 +29,16 @@ class _Instance:
         self.__qualname__ = kind.__qualname__  # for labels
         self.__wrapped__ = kind.__call__  # for errors
 
-    def __call__(self, batch: Any) -> Any:
-        return _made(self._make)(batch)
+    def __call__(self, *given: Any) -> Any:
+        return _made(self._make)(*given)
 
 
 class _AsyncInstance(_Instance):
-    async def __call__(self, batch: Any) -> Any:
-        return await _made(self._make)(batch)
+    async def __call__(self, *given: Any) -> Any:
+        return await _made(self._make)(*given)
 
 
 class _YieldingInstance(_Instance):
-    async def __call__(self, batch: Any) -> Any:
-        async for item in _made(self._make)(batch):
+    async def __call__(self, *given: Any) -> Any:
+        async for item in _made(self._make)(*given):
             yield item

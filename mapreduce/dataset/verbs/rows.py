@@ -186,6 +186,7 @@ class Rename(Operation):
 
     names: Mapping[str, str]
     """Old -> new."""
+    method: str = "rename"
     on_tables = OnTables.PASSES
 
     @property
@@ -207,11 +208,13 @@ class Rename(Operation):
         for item in items:
             row = as_row(item)
             if not old <= row.keys():
-                raise _lacks("rename", old, row)
+                raise _lacks(self.method, old, row)
             renamed = {new_name(name, name): value for name, value in row.items()}
             if len(renamed) < len(row):
                 taken = next(name for name in self.names.values() if name in row.keys() - old)
-                raise JobError(f"rename would give a row two fields {taken!r}: drop one first")
+                raise JobError(
+                    f"{self.method} would give a row two fields {taken!r}: drop one first"
+                )
             yield renamed
 
     def of_table(self, table: ItemTable) -> ItemTable:

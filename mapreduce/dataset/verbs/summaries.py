@@ -3,12 +3,13 @@
 import functools
 import heapq
 import itertools
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Context
 from mapreduce.data import columnar
-from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.stream import Part, TableStream
 from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.base.fields import Field, key_in, used_by
@@ -78,6 +79,7 @@ class Top(KeepsRows):
 class First(KeepsRows):
     count: int
     stops_early = True
+    on_tables = OnTables.PASSES
 
     @property
     def label(self) -> str:
@@ -87,6 +89,23 @@ class First(KeepsRows):
         if not self.count:
             next(items, None)  # so that its columns become known
         yield from itertools.islice(items, self.count)
+
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        if isinstance(items, TableStream):
+            return TableStream(self._first_parts(items.parts), context)
+        return self.apply(items, context)
+
+    def _first_parts(self, parts: Iterator[Part]) -> Iterator[Part]:
+        left = self.count
+        for part in parts:
+            if not isinstance(part, ItemTable):
+                rest = itertools.chain(part, itertools.chain.from_iterable(parts))
+                yield itertools.islice(rest, left)
+                return
+            if first := part.slice(0, left):
+                yield first
+            if not (left := left - first.size):
+                return
 
 
 class FoldItems(Call):

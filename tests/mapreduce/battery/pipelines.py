@@ -79,6 +79,17 @@ def check_actions(path: str, **options: Any) -> None:
     assert batches.take(6, **options) == batches.collect(**options)[:6]
     sample = Dataset.range(100, per_task=50).sample(0.2)
     assert sample.collect(**options) == sample.collect(runner="inline")
+    check_columns(**options)
+
+
+def check_columns(**options: Any) -> None:
+    """Exact columns pass a broadcast and a shuffle without rows, and reach the program."""
+    import pyarrow
+
+    prices = Dataset.from_arrow(pyarrow.table({"word": [*PRICES], "cents": [*PRICES.values()]}))
+    none = prices.filter(lambda row: False).rename({"cents": "before"})
+    totals = prices.join(none, on="word").aggregate("word", total=("before", "sum"), reducers=2)
+    assert totals.to_arrow(**options).schema == pyarrow.schema({"word": "string", "total": "int64"})
 
 
 class Lengths:

@@ -91,6 +91,10 @@ class Drawing:
     def batches(self, data):
         return data.map_batches(with_copy, size=3, format="arrow").drop("copy")
 
+    def groups(self, data, options):
+        how = {"by": self.key(), "sort": self.key(), "format": "arrow"}
+        return data.map_groups(lambda key, table: table[:2], **how, **options)
+
     def files(self, pools) -> Dataset:
         folder = self.folder / next(self.names)
         folder.mkdir(exist_ok=True)
@@ -141,6 +145,7 @@ class Drawing:
 
     def aggregate(self, data, options):
         results = {"v": ("v", self.pick("sum", "mean", "min", "max", "count")), "n": "count"}
+        results |= self.pick({}, {"kinds": (self.pick("j", "v"), "count_distinct")})
         if self.pick(False, True):
             return data.aggregate(["k", "j"], **results, **options)
         return data.aggregate("k", j=("j", self.pick("min", "max")), **results, **options)
@@ -150,6 +155,8 @@ class Drawing:
             data.distinct(self.key(), **options),
             data.select("v", "k", "j").distinct(**options),
             *([data.distinct(**options)] * 4 if self.is_awkward else []),
+            data.limit(self.pick(0, 3, 11)),
+            self.groups(data, options),
             data.top(self.pick(0, 1, 6, 99), self.key()),
             data.filter(pc.field("k").is_valid() | pc.field("v").is_null()),
         )
@@ -166,7 +173,10 @@ class Drawing:
         """What the user sees, and the notes about rows."""
         options = {**INLINE, "task_per_file": self.pick(False, True)}
         data = self.pipeline()
-        match self.pick("write", "write", "write", "collect", "frame", "batches"):
+        match self.pick("write", "write", "write", "collect", "frame", "batches", "arrow"):
+            case "arrow":
+                table = data.to_arrow(**options)
+                return repr((table.column_names, table.to_pylist())), []
             case "collect":
                 return repr(data.collect(**options)), []
             case "frame":
@@ -222,6 +232,7 @@ def test_tables_give_what_rows_give(seed, tmp_path, monkeypatch):
         make_memory_tiny(monkeypatch)
     stays_in_tables = not (failed or Drawing(seed, tmp_path).is_awkward)
     if stays_in_tables:
+        monkeypatch.setattr(key_ranges.KeyRange, "fits_into_memory", lambda keys: True)
         monkeypatch.delattr(ParquetEncoder, "add")
     found, notes = outcome(seed, tmp_path, "by tables")
     assert found == expected
@@ -241,6 +252,9 @@ class ByNames(Drawing):
         return super().pick(*(one for one in choices if not any(one is x for x in largest)))
 
     def batches(self, data):
+        return data
+
+    def groups(self, data, options):
         return data
 
 

@@ -77,6 +77,18 @@ def test_before_each_output(rows_of):
     assert [{"n": int(row["n"])} for row in rows_of(refilled())] == ROWS
 
 
+@pytest.mark.parametrize("wrapper", WRAPPERS)
+def test_in_map_groups(wrapper):
+    array, wrap = numpy.zeros(3, "int64"), WRAPPERS[wrapper]
+
+    def refill(key, group):
+        array[:] = group["n"]
+        return wrap(array)
+
+    rows = Dataset.from_arrow(pa.table({"n": range(9), "third": numpy.arange(9) // 3}))
+    assert rows.map_groups(refill, by="third", format="numpy").sort("n").collect(**INLINE) == ROWS
+
+
 class Refills(Mapper):
     def setup(self):
         self.array = numpy.zeros(3, "int64")

@@ -23,15 +23,15 @@ def windows(tables: Iterable[Any], rows: int, unit: int, budget_bytes: int) -> I
         length = rows if count >= rows or size_bytes < budget_bytes else count - count % unit
         if 0 < length <= count:
             whole = count - count % length
-            held = [_joined(held)]
+            held = [joined(held)]
             yield from (held[0].slice(start, length) for start in range(0, whole, length))
             held = [held[0].slice(whole)]
             count, size_bytes = count - whole, held[0].nbytes
     if count:
-        yield _joined(held)
+        yield joined(held)
 
 
-def _joined(tables: list[Any]) -> Any:
+def joined(tables: list[Any]) -> Any:
     return pyarrow.concat_tables(categories.alike(tables), promote_options="permissive")
 
 
@@ -40,4 +40,4 @@ def picker(window: Any) -> Callable[[Sequence[int]], Any]:
     if window.nbytes <= LARGE_ROW_BYTES * len(window):
         take: Callable[[Sequence[int]], Any] = window.combine_chunks().take
         return take
-    return lambda places: _joined([window.slice(at, 1) for at in places]).combine_chunks()
+    return lambda places: joined([window.slice(at, 1) for at in places]).combine_chunks()

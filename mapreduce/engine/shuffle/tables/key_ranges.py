@@ -59,9 +59,20 @@ class KeyRange:
     def portion_bytes(self) -> int:
         return portion_bytes(self.options.memory_bytes)
 
+    def fits_into_memory(self) -> bool:
+        """False for one key with more pairs than a task holds. No more than those are read."""
+        if not self.is_one_key:
+            return True
+        held: list[ItemTable] = []
+        rest, left_bytes = iter(self.tables), self.options.memory_bytes // HELD_SHARE
+        while left_bytes >= 0 and (table := next(rest, None)) is not None:
+            held.append(table)
+            left_bytes -= table.size_bytes
+        self.tables = itertools.chain(held, rest)
+        return left_bytes >= 0
+
     def grouped(self) -> tuple[ItemTable, "columnar.groups.Groups"]:
-        """All pairs as one table, and their groups. For pairs that map tasks have folded: a key
-        has few of them."""
+        """All pairs as one table, and their groups. Those of a key must fit into memory."""
         self.tables = list(self.tables)
         self.tables = [pairs := columnar.arrays.concatenate(self.tables)]
         return pairs, self.group(pairs.keys)

@@ -1,0 +1,52 @@
+"""Cuts a table of the user's program into blocks for tasks."""
+
+from typing import Any
+
+import pyarrow
+from pyarrow import types
+
+from mapreduce.api.items import TASKS
+from mapreduce.data import batching
+from mapreduce.data.formats import tabular
+from mapreduce.data.formats.arrow import column_casts, row_tables, table_frames
+from mapreduce.data.formats.arrow.column_types import canonical
+from mapreduce.errors import JobError
+
+LEAST_ROWS = 1024
+"""By default a task gets at least a whole batch, unless its rows are large."""
+
+
+def blocks_of(data: Any, rows: int | None) -> list[bytes]:
+    """`table_frames.encoded` tables of so many `rows`. An empty table is one, for its columns."""
+    if tabular.is_pandas(data):
+        data = row_tables.as_table(data)
+    try:
+        table = data if isinstance(data, pyarrow.Table) else _read(data)
+        table = pyarrow.table(list(map(_for_slices, table.columns)), table.column_names)
+    except column_casts.UNFIT as error:
+        raise JobError(
+            "from_arrow needs a table with __arrow_c_stream__, as pyarrow, Polars and DuckDB have "
+            f"them, and can't read this {type(data).__name__}: {error}"
+        ) from None
+    if len(set(names := table.column_names)) < len(names):
+        raise JobError(f"rows are dicts, so each column needs its own name: {names}")
+    usual = max(LEAST_ROWS, -(-len(table) // TASKS))
+    rows = rows or min(usual, batching.fitting(len(table), table.nbytes))
+    slices = (table.slice(start, rows) for start in range(0, len(table) or 1, rows))
+    return list(map(table_frames.encoded, slices))
+
+
+def _read(stream: Any) -> Any:
+    return pyarrow.RecordBatchReader.from_stream(stream).read_all()
+
+
+def _for_slices(column: Any) -> Any:
+    """Each slice of views or of categories would be sent with all values of the column."""
+    if types.is_dictionary(kind := column.type):
+        plain = canonical(kind)
+        column = column.cast(pyarrow.dictionary(pyarrow.int32(), plain, kind.ordered))
+        return column if kind.ordered else column.cast(plain)
+    if "_view" not in str(kind):
+        return column
+    plain = canonical(kind)
+    return pyarrow.chunked_array([column_casts.cast(one, plain) for one in column.chunks], plain)

@@ -1,0 +1,64 @@
+"""What the function of `map_groups(by=)` may return."""
+
+import sys
+from typing import Any
+
+from mapreduce.data.formats import tabular
+from mapreduce.data.formats.contract import shown
+from mapreduce.errors import JobError
+
+ITEMS, TABLE = "items", "table"
+
+
+def checked(result: Any) -> Any:
+    """None, items, a table or a dict of columns. A data frame is copied, because it waits for those
+    of the next groups.
+
+    >>> checked({"shop": "a", "sold": 3}), checked({"sold": [1, 2]})
+    ([{'shop': 'a', 'sold': 3}], {'sold': [1, 2]})
+    """
+    if tabular.is_pandas(result):
+        return tabular.flat_frame(result).copy()
+    if isinstance(result, dict):
+        return _of_dict(result)
+    if result is None or tabular.is_table(result):
+        return result
+    is_series = isinstance(result, getattr(sys.modules.get("pandas"), "Series", ()))
+    if is_series or _is_scalar(result) or tabular.fields_of(result) is not None:
+        raise JobError(
+            f"map_groups got a {type(result).__name__} from its function: return a dict for one "
+            "row, a table or a list for several, or None"
+        )
+    return result
+
+
+def kind_of(result: Any) -> object:
+    """`ITEMS` or `TABLE`; for data frames, a value that is equal if they can be concatenated."""
+    if tabular.is_pandas(result):
+        return result.columns.tolist(), result.dtypes.tolist()
+    return TABLE if isinstance(result, dict) or tabular.is_table(result) else ITEMS
+
+
+def _of_dict(result: dict[str, Any]) -> Any:
+    scalars = [name for name, value in result.items() if _is_scalar(value)]
+    if not scalars:
+        return result or None
+    if len(scalars) < len(result):
+        raise JobError(
+            f"{shown(result)} has columns, but one value for {scalars[0]!r}: for one row return "
+            "[row], and for several a DataFrame, which repeats the value"
+        )
+    return [{name: _as_python(value) for name, value in result.items()}]
+
+
+def _is_scalar(value: Any) -> bool:
+    return isinstance(value, str | bytes) or not hasattr(value, "__iter__")
+
+
+def _as_python(value: Any) -> Any:
+    """The sum of a column is a scalar of numpy or pyarrow, and should be as in a returned table."""
+    if isinstance(value, getattr(sys.modules.get("pyarrow"), "Scalar", ())):
+        return value.as_py()
+    if isinstance(value, getattr(sys.modules.get("numpy"), "generic", ())):
+        return value if value.dtype.kind in "mM" else value.item()  # which makes times integers
+    return None if tabular.is_missing(value) else value

@@ -1,0 +1,161 @@
+"""`map_groups(by=)`: the user's function gets each whole group, as a list or as a table.
+
+To convert a table to pandas or back takes milliseconds, however small it is. So neighbouring groups
+are converted together, and so are their results.
+"""
+
+import contextlib
+import itertools
+import sys
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from mapreduce.api import Context
+from mapreduce.api.known_types import KnownTypes, hints_in
+from mapreduce.data import batching, columnar
+from mapreduce.data.columnar.stream import Part, TableStream
+from mapreduce.data.formats import tabular
+from mapreduce.dataset.base import remembered
+from mapreduce.dataset.base.batch_formats import CONVERSIONS, row_tables
+from mapreduce.dataset.base.fields import Field, key_in
+from mapreduce.dataset.base.operations import Aliasing, Call, Items, OnTables, TypesAround, fail
+from mapreduce.dataset.shuffles import group_results
+from mapreduce.dataset.verbs.batches import MakesTimes
+from mapreduce.dataset.verbs.functions import watched
+from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
+from mapreduce.errors import JobError
+from mapreduce.values.canonical import comparable
+
+MOST_FRAMES = 256
+"""At most so many results are converted together; fewer if they are large."""
+
+
+class _Neighbours(NamedTuple):
+    """Some whole groups, one after the other in a `pyarrow.Table`; or one group as a list."""
+
+    rows: Any
+    keys: Iterable[Any]
+    sizes: Sequence[int]
+
+
+@dataclass(frozen=True)
+class MapWholeGroups(Call, MakesTimes):
+    """Its items are the groups of a reduce task."""
+
+    sort: Field | None
+    batch_format: str
+    may_grow = True
+    aliasing = Aliasing.SHARED
+    method = "map_groups"
+
+    @property
+    def on_tables(self) -> OnTables:
+        return OnTables.GAINS.only_if(self.batch_format != "list")
+
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        return remembered.beside_tables(types)
+
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        def of_rows(groups: Items) -> Items:
+            return (self._of_rows(key, values, types.before, context) for key, values in groups)
+
+        if isinstance(items, TableStream):
+            neighbours = iter(items.map(lambda keys: self._of_range(keys, types.before), of_rows))
+        else:
+            neighbours = of_rows(items)
+        parts = (part for some in neighbours for part in self._results(some, types, context))
+        results = TableStream(parts, context)
+        return iter(results) if self.batch_format == "list" else results
+
+    # The groups
+
+    def _of_rows(self, key: Any, values: Items, types: KnownTypes, context: Context) -> _Neighbours:
+        try:
+            rows = list(values)
+            if sort := self.sort:
+                rows.sort(key=lambda row: comparable(sort(row)))
+            if self.batch_format != "list":
+                plain = [tabular.plain(tabular.as_row(row)) for row in rows]
+                rows = row_tables().table_of(plain, types.text)
+        except (JobError, MemoryError, TypeError) as error:  # others are the shuffle's
+            fail(self.function, error, key, context, "key")
+        return _Neighbours(rows, [key], [len(rows)])
+
+    def _of_range(self, keys: KeyRange, types: KnownTypes) -> Iterator[_Neighbours]:
+        pairs, groups = keys.grouped()
+        rows = pairs.with_layout(pairs.values.row())
+        codes = columnar.groups.Codes(groups.numbers, groups.count)
+        if self.sort:
+            within = rows.with_layout(key_in(rows, self.sort, allows_nan=True))
+            codes = codes.then(columnar.groups.codes_of(within, columnar.groups.ASCENDING))
+        order, starts, firsts = codes.order(), columnar.vectors.starts_of(groups.sizes), groups.keys
+
+        def cut(some: slice) -> _Neighbours:
+            sizes = groups.sizes[some].tolist()
+            own = rows.take(order[starts[some.start] :][: sum(sizes)])
+            table = row_tables().table_of_columns(own.row(), types.text)
+            return _Neighbours(table, firsts.slice(some.start, some.stop), sizes)
+
+        widths = groups.sizes * (rows.size_bytes // rows.size)
+        return map(cut, columnar.vectors.portions(widths, keys.portion_bytes))
+
+    def _in_format(self, some: _Neighbours) -> Items:
+        """Each group as the function gets it."""
+        places = itertools.pairwise(itertools.accumulate(some.sizes, initial=0))
+        if self.batch_format == "list":
+            yield some.rows
+        elif self.batch_format == "pandas" and row_tables().has_steady_dtypes(some.rows):
+            frame = row_tables().frame_of(some.rows, in_pandas=self.in_pandas)
+            yield from (frame.iloc[start:stop].reset_index(drop=True) for start, stop in places)
+        else:
+            convert = CONVERSIONS[self.batch_format]
+            for start, stop in places:
+                yield convert(some.rows[start:stop], in_pandas=self.in_pandas)
+
+    # Their results
+
+    def _calls(self, some: _Neighbours, context: Context) -> Iterator[tuple[Any, Any]]:
+        """Each key with its `group_results.checked` result, if it has one."""
+        groups = self._in_format(some)
+        for key in some.keys:
+            try:
+                result = group_results.checked(self.function(key, next(groups)))
+            except Exception as error:
+                fail(self.function, error, key, context, "key")
+            if result is not None:
+                yield key, result
+
+    def _results(self, some: _Neighbours, types: TypesAround, context: Context) -> Iterator[Part]:
+        like = None if self.batch_format == "list" else some.rows
+        calls = self._calls(some, context)
+        for kind, alike in itertools.groupby(calls, lambda call: group_results.kind_of(call[1])):
+            if kind is group_results.ITEMS:
+                types.after.add(hints_in(types.before.text))
+                yield from (watched(one, self.function, key, context, "key") for key, one in alike)
+                continue
+            most = 1 if kind is group_results.TABLE else MOST_FRAMES
+            for table in self._tables(alike, most, like, context):
+                self._note(table, types.after, context)
+                if len(table):
+                    yield self._part_of(table, context)
+
+    def _tables(self, calls: Items, most: int, like: Any, context: Context) -> Items:
+        count = 1
+        while together := list(itertools.islice(calls, count)):
+            tables = self._convert(together, like, context)
+            yield from tables
+            count = min(most, batching.fitting(count, sum(table.nbytes for table in tables)))
+
+    def _convert(self, calls: list[tuple[Any, Any]], like: Any, context: Context) -> list[Any]:
+        if len(calls) > 1:
+            with contextlib.suppress(JobError):  # alone they may fit, or else show the key
+                frame = sys.modules["pandas"].concat([one for _, one in calls], ignore_index=True)
+                return [row_tables().as_table(frame, like)]
+        tables = []
+        for key, result in calls:
+            try:
+                tables.append(row_tables().as_table(result, like))
+            except Exception as error:
+                fail(self.function, error, key, context, "key")
+        return tables
