@@ -133,8 +133,8 @@ def _view(found: Mapping[str, Any]) -> Iterator[str | show.Table]:
         bulk = status.get("bulk_work")  # nodes of 0.3.0 have none
         if bulk and (bulk["yields"] or bulk["waiting"]):
             yield (
-                f"{name}: bulk work yields to an application (p99 "
-                f"{milliseconds(bulk['application_p99_ms'])} ms, target {bulk['target_ms']:g} ms); "
+                f"{name}: bulk work yields to an application whose last requests took up to "
+                f"{milliseconds(bulk['application_p99_ms'])} ms (target {bulk['target_ms']:g} ms); "
                 f"waiting requests: {bulk['waiting']:,}"
             )
 

@@ -310,7 +310,7 @@ class Node:
         driver knows the time in the inbox and in commits. `next_wake` may change."""
         if request.is_application and self.admission.target_s:
             self.monitor.on_answered(request.message, reply, took_s, now)
-        elif request.may_wait_s and self.admission.latency_s:
+        elif request.may_wait_s and self.bulk.is_in_use:
             self.bulk.on_answered(request, reply, now)
 
     def give_back(self, now: float) -> list[Envelope]:

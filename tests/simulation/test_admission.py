@@ -105,7 +105,7 @@ class TestBesideLoaders:
     def test_a_few_requests_slow_nothing(self) -> None:
         assert measure(rate=5) == measure(rate=5, target_s=0.0)
 
-    @pytest.mark.parametrize("fsync_s", [0.0, 0.03, 0.2])
+    @pytest.mark.parametrize("fsync_s", [0.0, pytest.param(0.03, marks=pytest.mark.long), 0.2])
     def test_a_quarter_of_the_rate_remains_if_the_target_is_out_of_reach(self, fsync_s) -> None:
         alone_s = measure(rate=0, fsync_s=fsync_s).loaded_s
         assert alone_s < measure(target_s=0.001, fsync_s=fsync_s).loaded_s < 4.4 * alone_s
@@ -118,7 +118,7 @@ def repairing(seed: int) -> Plan:
 
 
 @pytest.mark.slow
-@lengths.seeds(in_ci=2, long=30)
+@lengths.seeds(in_ci=1, long=30)
 def test_repair_and_transfers_end_under_an_application_that_never_pauses(seeds: range) -> None:
     waits = 0
     for seed in seeds:

@@ -437,7 +437,7 @@ class NodeLoop:
             for envelope in envelopes
             if isinstance(envelope.message, Request) and not session.has(envelope)
         ]
-        session.expect(requests, bulk_waits=self.node.admission.latency_s > 0)
+        session.expect(requests, bulk_waits=self.node.bulk.is_in_use)
         if self._watch.is_overdue(time.monotonic()):
             requests = [request for request in requests if not self._turn_away(request)]
         if caller.role is Role.USER and (

@@ -61,9 +61,15 @@ class BulkQueue:
         self._check_at = -math.inf
         self.idle_until = math.inf
 
+    @property
+    def is_in_use(self) -> bool:
+        """True beside an application, and until the queue has drained: after a stall, an
+        application may only seem to have stopped."""
+        return bool(self._controller.latency_s or self._lines)
+
     def takes(self, envelope: Envelope) -> bool:
-        """True for bulk work beside an application, unless it has no time to wait."""
-        may_wait = envelope.may_wait_s > CHECK_S and self._controller.latency_s > 0
+        """True for bulk work that has time to wait."""
+        may_wait = envelope.may_wait_s > CHECK_S and self.is_in_use
         return may_wait and isinstance(envelope.message, BulkRequest)
 
     def add(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
@@ -108,6 +114,8 @@ class BulkQueue:
 
     def tick(self, now: float) -> Iterable[Envelope]:
         """Begin the requests whose turn has come, and report on the others."""
+        if now < self.idle_until:
+            return []
         sent = list(self._begin_admitted(now))
         if now >= self._check_at:
             self._check_at = now + CHECK_S
@@ -122,7 +130,7 @@ class BulkQueue:
         while self._lines and left_bytes > 0:
             client, line = next(iter(self._lines.items()))
             request, cost_bytes = self._costs.fit(line[0].request, controller.window_bytes)
-            if controller.latency_s and not controller.admit((client, request.id), cost_bytes, now):
+            if not controller.admit((client, request.id), cost_bytes, now):
                 self.idle_until = controller.retry_at
                 return
             left_bytes -= cost_bytes

@@ -1,7 +1,7 @@
 """Decides how much bulk work a node admits, by the latency of the application.
 
     the application    bulk requests of clients                  the node's own sweeps
-    is absent          pass                                      run
+    is absent          pass, once none waits any more            run
     is on time         share a window, which grows               run
     is late            share a window, which shrinks; each       rest after each slice
                        keeps its room for a rest after its reply
@@ -28,7 +28,7 @@ BUSY_SHARE = 1 / 3
 of the time."""
 REQUEST_REST, SWEEP_REST = 1, 2
 """A rest is so many times as long as the work before it. Requests rest less, because the small
-window slows them too. Both keep a quarter of their rate or more."""
+window slows them too. Both keep about a quarter of their rate."""
 LONGEST_S = 1.0
 """No rest is longer, and no request keeps its room for longer: it may wait for a node that is down.
 After so long without bulk requests the window begins anew."""
@@ -77,6 +77,8 @@ class Controller:
         """The driver tells for how long a step has computed, without its commit."""
         self._due_at = min(self._due_at + work_s / BUSY_SHARE, now + LONGEST_S)
 
+    # Sweeps --------------------------------------------------------------------------------------
+
     def rest_s(self, work_s: float, times: int = SWEEP_REST) -> float:
         """How long to rest after work that has taken `work_s`."""
         rest_s = min(times * work_s, LONGEST_S) if self.is_late else 0.0
@@ -86,6 +88,8 @@ class Controller:
     def pause_s(self, usual_s: float) -> float:
         """The time from one slice of a sweep to the next."""
         return usual_s + self.rest_s(usual_s)
+
+    # Requests of clients -------------------------------------------------------------------------
 
     def resume(self, now: float) -> None:
         """A bulk request has arrived, and no other one waits. The idle time earns nothing."""
@@ -101,7 +105,8 @@ class Controller:
             self._full_at = now
             if now < self._due_at:
                 return False
-        self._due_at = min(self._due_at, now) + cost_bytes / LEAST_BYTES_PER_S
+        behind_s = min(max(now - self._due_at, 0.0), LONGEST_S)  # after a slow commit
+        self._due_at = now - behind_s + cost_bytes / LEAST_BYTES_PER_S
         self._rooms[request] = _Room(cost_bytes, now, now + LONGEST_S)
         return True
 
@@ -111,15 +116,19 @@ class Controller:
 
     def end(self, request: Hashable, now: float) -> None:
         """A request is answered. The replies of one window together scale it by the application's
-        headroom, to half or twice its size at most. Only a window that was full grows."""
+        headroom. Only a window that was full grows."""
         room = self._rooms.get(request)
-        if room is None or not self.latency_s:
+        if room is None:
             return
         took_s = now - room.began_at
         self._rooms[request] = room._replace(free_at=now + self.rest_s(took_s, REQUEST_REST))
         if self.is_late or self._full_at >= room.began_at:
-            # A request of the application that waits behind this one is not timed yet.
-            expected_s = max(self.latency_s, took_s)
-            headroom = min(max(MARGIN * self.target_s / expected_s, 0.5), 2.0)
-            grown_bytes = self.window_bytes + (headroom - 1) * room.cost_bytes
+            grown_bytes = self.window_bytes + (self._headroom(took_s) - 1) * room.cost_bytes
             self.window_bytes = max(grown_bytes, SMALLEST_WINDOW_BYTES)
+
+    def _headroom(self, took_s: float) -> float:
+        """From 0.5 to 2. The time of the bulk request counts too: a request of the application that
+        waits behind it is not timed yet."""
+        if not self.latency_s:
+            return 2.0
+        return min(max(MARGIN * self.target_s / max(self.latency_s, took_s), 0.5), 2.0)

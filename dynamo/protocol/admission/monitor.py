@@ -41,6 +41,7 @@ class Monitor:
     def __init__(self) -> None:
         self._took_s: deque[float] = deque(maxlen=SAMPLES)
         self._answered_at = deque([-math.inf] * FEWEST_REQUESTS, maxlen=FEWEST_REQUESTS)
+        self._present_until = -math.inf
         self._of_coordinators = _Heard()
         self._of_replicas = _Heard()
 
@@ -51,10 +52,15 @@ class Monitor:
             self.add(took_s, requests, now)
 
     def add(self, took_s: float, requests: int, now: float) -> None:
+        """An application whose callers wait for slow replies sends fewer requests. It still counts,
+        or bulk work would be let loose at the worst moment."""
         if self._answered_at[-1] < now - RECENT_S:
             self._took_s.clear()
         self._took_s.extend([took_s] * requests)
         self._answered_at.extend([now] * requests)
+        is_held_up = took_s > RECENT_S / FEWEST_REQUESTS and now - took_s < self._present_until
+        if is_held_up or self._answered_at[0] >= now - RECENT_S:
+            self._present_until = now + RECENT_S
 
     def hear(self, envelope: Envelope, now: float) -> None:
         """Take the figure of another member."""
@@ -80,7 +86,7 @@ class Monitor:
         return max(self._own_s(now), *heard)
 
     def _own_s(self, now: float) -> float:
-        return max(self._took_s) if self._answered_at[0] >= now - RECENT_S else 0.0
+        return max(self._took_s) if now < self._present_until else 0.0
 
 
 class _Heard:

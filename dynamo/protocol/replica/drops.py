@@ -77,7 +77,7 @@ class Drops:
 
     def tick(self, now: float) -> Iterable[Envelope]:
         """Sweep one slice, and tell the caller that the sweep goes on or has ended."""
-        if not self._sweeps:
+        if now < self.idle_until:
             return []
         sweep = self._sweeps.popleft()
         self._sweep_slice(sweep)

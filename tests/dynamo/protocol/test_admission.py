@@ -75,12 +75,31 @@ def test_nothing_waits_without_a_target():
     assert bench.written == [1, 2, 3]
 
 
-def test_all_begins_when_the_application_has_stopped():
+def test_the_window_doubles_when_the_application_has_stopped():
     bench = Late()
-    bench.load([1, 2, 3, 4])
-    bench.now = RECENT_S + 0.1
-    Bench.step(bench)
-    assert bench.written == [1, 2, 3, 4]
+    bench.load(range(10))
+    bench.now, counts = RECENT_S + 0.1, [1]
+    while counts[-1] < 10:
+        bench.node.admission.on_step(work_s=1.0, now=bench.now)
+        Bench.step(bench)
+        for id in bench.written[counts[-1] :]:
+            request = Envelope("loader", "n1", Ping(id), may_wait_s=450.0)
+            bench.node.on_answered(request, PutReply(id, ()), 0.0, bench.now)
+        counts.append(len(bench.written))
+        assert counts[-1] > counts[-2]
+    assert counts == [1, 2, 3, 5, 9, 10]
+    assert not bench.node.bulk.is_in_use
+
+
+@pytest.mark.parametrize(
+    ("burst", "took_s", "latency_s"), [(50, 3.0, 3.0), (50, 0.01, 0.0), (1, 3.0, 0.0)]
+)
+def test_an_application_that_waits_for_its_replies_still_counts(burst, took_s, latency_s):
+    monitor = Monitor()
+    monitor.add(0.01, requests=burst, now=0.0)
+    for now in (3.0, 6.0, 9.0):
+        monitor.add(took_s, requests=1, now=now)
+    assert monitor.latency_s(9.0) == latency_s
 
 
 def test_a_callers_own_timeout_ends_the_wait_and_includes_it():
