@@ -95,6 +95,15 @@ def fitting(count: int, size_bytes: int, budget_bytes: int = BATCH_BYTES) -> int
     return max(1, count * budget_bytes // max(1, size_bytes))
 
 
+def array_bytes(array: Any) -> int:
+    """The size of an array or a table. pyarrow 21 can't measure views such as string_view, so
+    their buffers count whole, also for a slice."""
+    try:
+        return int(array.nbytes)
+    except TypeError:
+        return int(array.get_total_buffer_size())
+
+
 def size_of(value: Any, visits: int = _VISITS) -> int:
     """About the memory of a value with all that it holds, in bytes. It looks into `visits` of the
     containers in it at most, which stand for the others. So it also ends for a cycle.
@@ -133,7 +142,7 @@ def _parts(value: Any) -> Collection[Any] | int:
         return len(value)
     try:
         if hasattr(type(value), "nbytes"):  # arrays and tables
-            return int(value.nbytes)
+            return array_bytes(value)
         if hasattr(type(value), "memory_usage"):  # data frames
             return int(value.memory_usage(deep=True).sum())
         slots = (name for kind in type(value).__mro__ for name in vars(kind).get("__slots__", ()))

@@ -168,8 +168,8 @@ def flat_frame(frame: Any) -> Any:
     A level of the index that repeats a column is left out."""
     levels = [name for name in frame.index.names if name is not None and name not in frame.columns]
     frame = frame.reset_index(levels) if levels else frame
-    if not frame.columns.is_unique:
-        raise JobError(f"rows are dicts, so each column needs its own name: {list(frame.columns)}")
+    if len(set(names := frame.columns.tolist())) < len(names):  # `is_unique` is far slower
+        raise JobError(f"rows are dicts, so each column needs its own name: {names}")
     return frame
 
 

@@ -145,7 +145,7 @@ class MapWholeGroups(Call, MakesTimes):
         while together := list(itertools.islice(calls, count)):
             tables = self._convert(together, like, context)
             yield from tables
-            count = min(most, batching.fitting(count, sum(table.nbytes for table in tables)))
+            count = min(most, batching.fitting(count, sum(map(batching.array_bytes, tables))))
 
     def _convert(self, calls: list[tuple[Any, Any]], like: Any, context: Context) -> list[Any]:
         if len(calls) > 1:

@@ -8,6 +8,7 @@ import pyarrow
 from pyarrow import types
 
 from mapreduce.api import Pair
+from mapreduce.data import batching
 from mapreduce.data.formats.arrow import column_building, column_casts, columns
 from mapreduce.data.formats.arrow.tables import PAIRS, TablePairs
 from mapreduce.data.formats.contract import Batch, TableBatch
@@ -24,7 +25,7 @@ _PLAIN_TYPES = (
 
 def divided(table: Any, size_bytes: int) -> Iterator[Any]:
     """The rows of a table in slices of about `size_bytes`; none if it has no rows."""
-    rows = max(1, table.num_rows * size_bytes // max(1, table.nbytes))
+    rows = max(1, table.num_rows * size_bytes // max(1, batching.array_bytes(table)))
     return (table.slice(start, rows) for start in range(0, table.num_rows, rows))
 
 

@@ -11,11 +11,15 @@ from mapreduce.data import batching
 def decoded_bytes(table: Any) -> int:
     """The size of a table or record batch if each row has its own copy of its values. A column of
     categories holds each value only once."""
-    size_bytes: int = table.nbytes
+    size_bytes = batching.array_bytes(table)
     for at, kind in enumerate(table.schema.types):
         if pyarrow.types.is_dictionary(kind):
             for chunk in getattr(table.column(at), "chunks", [table.column(at)]):
-                size_bytes += len(chunk) * chunk.dictionary.nbytes // max(1, len(chunk.dictionary))
+                size_bytes += (
+                    len(chunk)
+                    * batching.array_bytes(chunk.dictionary)
+                    // max(1, len(chunk.dictionary))
+                )
     return size_bytes
 
 

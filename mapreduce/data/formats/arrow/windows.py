@@ -5,6 +5,7 @@ from typing import Any
 
 import pyarrow
 
+from mapreduce.data import batching
 from mapreduce.data.formats.arrow import categories
 
 LARGE_ROW_BYTES = 32 << 10
@@ -19,14 +20,14 @@ def windows(tables: Iterable[Any], rows: int, unit: int, budget_bytes: int) -> I
     count = size_bytes = 0
     for table in tables:
         held.append(table)
-        count, size_bytes = count + len(table), size_bytes + table.nbytes
+        count, size_bytes = count + len(table), size_bytes + batching.array_bytes(table)
         length = rows if count >= rows or size_bytes < budget_bytes else count - count % unit
         if 0 < length <= count:
             whole = count - count % length
             held = [joined(held)]
             yield from (held[0].slice(start, length) for start in range(0, whole, length))
             held = [held[0].slice(whole)]
-            count, size_bytes = count - whole, held[0].nbytes
+            count, size_bytes = count - whole, batching.array_bytes(held[0])
     if count:
         yield joined(held)
 
@@ -37,7 +38,7 @@ def joined(tables: list[Any]) -> Any:
 
 def picker(window: Any) -> Callable[[Sequence[int]], Any]:
     """A function that returns the rows at some places of a window."""
-    if window.nbytes <= LARGE_ROW_BYTES * len(window):
+    if batching.array_bytes(window) <= LARGE_ROW_BYTES * len(window):
         take: Callable[[Sequence[int]], Any] = window.combine_chunks().take
         return take
     return lambda places: joined([window.slice(at, 1) for at in places]).combine_chunks()

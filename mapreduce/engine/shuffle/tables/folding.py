@@ -17,6 +17,7 @@ from pyarrow import types
 
 import mapreduce.engine.shuffle.tables.blocks as table_blocks
 from mapreduce.api import Pair
+from mapreduce.data import batching
 from mapreduce.data.columnar import folds
 from mapreduce.data.columnar.groups import Groups, codes_of_column
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
@@ -101,11 +102,11 @@ def merged(aggregate: str, parts: Iterable[Part], limit_bytes: int) -> Iterator[
             yield part
             continue
         held.append(part)
-        held_bytes += part.table.nbytes
+        held_bytes += batching.array_bytes(part.table)
         if held_bytes <= allowed_bytes:
             continue
         held = _merged(aggregate, held)
-        left_bytes = sum(one.table.nbytes for one in held)
+        left_bytes = sum(batching.array_bytes(one.table) for one in held)
         allowed_bytes = _REPEATING * limit_bytes
         if left_bytes > min(_LEAST_SHRUNK * held_bytes, allowed_bytes / 2):
             yield from held
@@ -125,7 +126,7 @@ def joined(items: Iterable[Any], limit_bytes: int) -> Iterator[Any]:
     held: list[Any] = []
     held_bytes = 0
     for item in items:
-        size_bytes = item.nbytes if isinstance(item, pyarrow.Table) else None
+        size_bytes = batching.array_bytes(item) if isinstance(item, pyarrow.Table) else None
         if held and (
             size_bytes is None
             or held_bytes + size_bytes > limit_bytes
