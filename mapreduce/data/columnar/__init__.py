@@ -9,6 +9,8 @@
     hashing    the partitions of keys
     folds      counts, sums, means and extremes
     joins      the rows that match
+    parsing    from texts to the types that a user names
+    printing   lines of CSV and TSV
 
 Rows are the specification. A kernel gives exactly the items that the loop over rows would give, or
 raises `NeedsRows`. docs/internals/shuffle.md#tables-of-a-dataset explains the design.
@@ -22,9 +24,29 @@ from types import ModuleType
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from mapreduce.data.columnar import arrays, filters, folds, groups, hashing, joins, vectors
+    from mapreduce.data.columnar import (
+        arrays,
+        filters,
+        folds,
+        groups,
+        hashing,
+        joins,
+        parsing,
+        printing,
+        vectors,
+    )
 
-__all__ = ["arrays", "filters", "folds", "groups", "hashing", "joins", "vectors"]
+__all__ = [
+    "arrays",
+    "filters",
+    "folds",
+    "groups",
+    "hashing",
+    "joins",
+    "parsing",
+    "printing",
+    "vectors",
+]
 
 
 def __getattr__(name: str) -> ModuleType:

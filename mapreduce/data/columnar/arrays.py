@@ -98,6 +98,10 @@ def convert(name: str, column: Column, function: Callable[[Any], Any]) -> Column
     return converted.take(encoded.indices)
 
 
+def repeat(value: Any, kind: str, size: int) -> Column:
+    return pyarrow.repeat(pyarrow.scalar(value, kind), size)
+
+
 def check_keys(named: Mapping[str, Column], *, allows_nan: bool = False) -> None:
     """Raise `NeedsRows` unless the kernels can compare the values of these columns."""
     for name, column in named.items():

@@ -23,9 +23,9 @@ from urllib.parse import quote, unquote
 import msgspec
 
 from mapreduce.api import Pair, exact_columns
-from mapreduce.data import formats
+from mapreduce.data import columnar, formats
 from mapreduce.data.formats.contract import Batch, ReadFormat, TableBatch, shown
-from mapreduce.data.formats.wanted import Wanted
+from mapreduce.data.formats.wanted import ALL, ItemBatch, Wanted
 from mapreduce.data.locations import file_name
 from mapreduce.data.slices import InputSpec, Partitions, Reader, Slice
 from mapreduce.errors import JobError
@@ -274,7 +274,15 @@ def added(pairs: Iterable[Pair], path: str, types: Mapping[str, str]) -> Iterato
 
 
 def _with_columns(batch: Batch, part: Slice) -> Batch:
-    whole = Batch(list(added(batch.pairs, part.path, dict(part.hive_columns))))
+    if isinstance(batch, ItemBatch):
+        key, row = batch.table.pair()
+        lacking = {name: one for name, one in values(part).items() if name not in row}
+        row = row | {
+            name: columnar.arrays.repeat(*one, batch.size) for name, one in lacking.items()
+        }
+        whole: Batch = ItemBatch(batch.table.with_layout((key, row)), batch.keys)
+    else:
+        whole = Batch(list(added(batch.pairs, part.path, dict(part.hive_columns))))
     for own in exact_columns.each_in(batch.column_types):
         in_path = {name: kind for name, (_, kind) in values(part).items() if name not in own}
         whole.column_types = exact_columns.line_for({**own, **in_path})
@@ -288,14 +296,15 @@ class WithColumns(ReadFormat):
         self._format = read_format
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
-        batches = self._format.read(part, reader)
-        if not _texts(part.path) or hasattr(self._format.of_file(part.path), "read_wanted"):
-            return batches  # Parquet adds the columns itself
-        return (_with_columns(batch, part) for batch in batches)
+        return self.read_wanted(part, reader, ALL)
 
     def read_wanted(self, part: Slice, reader: Reader, wanted: Wanted) -> Iterator[Batch]:
-        read = getattr(self._format.of_file(part.path), "read_wanted", None)
-        return read(part, reader, wanted) if read else self.read(part, reader)
+        own = self._format.of_file(part.path)
+        read = getattr(own, "read_wanted", None)
+        batches: Iterator[Batch] = read(part, reader, wanted) if read else own.read(part, reader)
+        if not _texts(part.path) or getattr(own, "adds_partition_columns", False):
+            return batches
+        return (_with_columns(batch, part) for batch in batches)
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
         from mapreduce.data.formats.arrow.tables import with_constants  # it needs pyarrow

@@ -35,6 +35,8 @@ class Wanted(NamedTuple):
     """False: a file that lacks one of the names is read whole, so the error can list its own."""
     as_tables: bool = False
     """True if the mapper prefers an `ItemBatch` to rows."""
+    parses_tables: bool = False
+    """True if that also holds for CSV and TSV: see `item_tables.are_worthwhile`."""
     note: Callable[[Iterable[str]], None] = _ignore
     """Gets the reasons why a file of tables gives rows all the same."""
 

@@ -1,6 +1,6 @@
 """A field's name in the place of a function."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -29,8 +29,11 @@ class Field:
             return row[self.name]
         except KeyError:
             raise JobError(
-                f"an item has no field {self.name!r}, only {shown(list(row))}; if some rows lack "
-                f"it, write lambda row: row.get({self.name!r})"
+                f"an item has no field {self.name!r}, only {shown(list(row))}"
+                + (
+                    near_miss(self.name, row)
+                    or f"; if some rows lack it, write lambda row: row.get({self.name!r})"
+                )
             ) from None
 
     def __repr__(self) -> str:
@@ -45,6 +48,26 @@ class Fields(Field):
 
     def __call__(self, item: Any) -> Any:
         return tuple([part(item) for part in self.parts])
+
+
+def near_miss(name: object, present: Iterable[object]) -> str:
+    """The end of a message about a missing field, if another differs only in spaces or case.
+
+    >>> near_miss("price", ["ID", "PRICE"])
+    "; 'PRICE' differs only in case: use that name"
+    """
+    for other in map(str, present):
+        if other != name == other.strip():
+            return f"; {other!r} has spaces around it: use that name, or a format like csv:trim=yes"
+        if isinstance(name, str) and other.casefold() == name.casefold():
+            return f"; {other!r} differs only in case: use that name"
+        if isinstance(name, str) and _squeezed(other) == _squeezed(name):
+            return f"; {other!r} differs only in spaces or case: use that name"
+    return ""
+
+
+def _squeezed(name: str) -> str:
+    return "".join(name.casefold().split())
 
 
 def function_of(key: Callable[[Any], Any] | Sequence[str] | None) -> Any:

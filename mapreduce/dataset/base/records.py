@@ -51,7 +51,9 @@ class Values(KeepsRows):
 
     @property
     def on_tables(self) -> OnTables:
-        return OnTables.PASSES.only_if(self.table_format.startswith(("parquet", "auto")))
+        return OnTables.PASSES.only_if(
+            self.table_format.startswith(("parquet", "csv", "tsv", "auto"))
+        )
 
 
 class Listed(Values):

@@ -11,8 +11,9 @@ from dynamo.store import MemoryStore, Store
 from mapreduce.api import JOB_INPUTS, Input, Items, Origin, Result
 from mapreduce.data import formats, inputs
 from mapreduce.data.columnar.tables import ItemTable
-from mapreduce.data.formats import by_ending
+from mapreduce.data.formats.delimited import item_tables
 from mapreduce.data.formats.delimited.row_borders import FIELD_CHARACTERS
+from mapreduce.data.formats.delimited.rows import ReadRows
 from mapreduce.data.formats.options import Spelling
 from mapreduce.data.inputs import Files, InputSpec, content_sizes
 from mapreduce.data.inputs.numbers import parsed
@@ -166,14 +167,20 @@ def _stored_bytes(origin: Origin, source: Source, store: Store | None, most_byte
 
 
 def has_tables(given: Input, store: Callable[[], Store | None]) -> bool:
-    """True for Parquet files, and for a result that begins with a table."""
+    """True for Parquet, large CSV and TSV files, and a result that begins with a table."""
     name = Spelling.of(given.format or "").name
     if name == "pickle" and isinstance(given.path, RunResult):
         frames = (frame.pairs for frame in given.path._frames() if frame.size)
         return isinstance(next(frames, None), ItemTable)
-    if name == "auto" and (files := _files(given, store())):
-        names = (by_ending.format_of(file.path) for file in files if not file.stand_in)
-        return all(Spelling.of(one).name == "parquet" for one in names)
+    if name in ("auto", "csv", "tsv") and (files := _files(given, store())):
+        form, parses = formats.reading(given.format or ""), item_tables.are_worthwhile(files)
+        forms = (form.of_file(file.path) for file in files if not file.stand_in)
+        return all(
+            parses and one.has_item_tables
+            if isinstance(one, ReadRows)
+            else hasattr(one, "read_wanted")
+            for one in forms
+        )
     return name == "parquet"
 
 

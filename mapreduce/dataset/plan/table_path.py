@@ -12,6 +12,7 @@ from mapreduce.dataset.base.operations import (
     Operation,
 )
 from mapreduce.dataset.verbs.batches import MapTables, ToRows
+from mapreduce.dataset.verbs.field_types import Typed
 
 
 def keeps_tables(operation: Operation) -> bool:
@@ -20,6 +21,9 @@ def keeps_tables(operation: Operation) -> bool:
 
 def gains_from_tables(operations: Sequence[Operation]) -> bool:
     """True if the first of these operations should get tables."""
+    rejects = any(isinstance(operation, Typed) and operation.rejects for operation in operations)
+    if rejects and any(operation.stops_early for operation in operations):
+        return False  # a table would also reject rows beyond the limit
     on_tables = itertools.takewhile(keeps_tables, operations)
     return any(operation.on_tables is not OnTables.PASSES for operation in on_tables)
 

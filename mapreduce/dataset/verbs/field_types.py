@@ -14,10 +14,11 @@ from typing import Any
 from mapreduce.api import Context
 from mapreduce.api.exact_columns import ANY_DATETIME, ANY_DECIMAL, NO_TYPE, Columns
 from mapreduce.data import columnar
-from mapreduce.data.columnar.tables import ItemTable
+from mapreduce.data.columnar.tables import Column, ItemTable, NeedsRows
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
+from mapreduce.dataset.base.fields import near_miss
 from mapreduce.dataset.base.operations import (
     Items,
     OnTables,
@@ -33,6 +34,8 @@ Types = Mapping[Any, Callable[[str], Any]]
 
 _TRUTH = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 _WHOLE = re.compile(r"\s*([+-]?\d+)\.0*\s*")
+_REGIONAL = re.compile(r"[+-]?[\d. ]*\d,\d[\d.,]*|\d\d?[./]\d\d?[./]\d{2,4}\b.*")
+"""Such as 19,99 and 01.03.2024."""
 
 
 def _truth(text: str) -> bool:
@@ -116,21 +119,21 @@ class Typed(Operation):
                         current.context().reject(given, f"no field {name}")
                         break
                     raise JobError(
-                        f"types names the field {name!r}, which the row {shown(row)} of "
-                        f"{context.input!r} lacks"
+                        f"types names the field {name!r}, which the row "
+                        f"{shown_as_read(row, context)} of {context.input!r} lacks"
+                        + near_miss(name, row if isinstance(row, dict) else ())
                     ) from None
                 try:
                     is_empty = value is None or (value == "" and parse is not str)
                     row[name] = None if is_empty or (text := str(value)) in nulls else parse(text)
                 except Exception as error:
                     if rejects:
-                        current.context().reject(given, f"{name} does not fit its type")
+                        _reject(given, name)
                         break
                     raise JobError(
                         f"the field {name!r} is {shown(value)} in the row "
-                        f"{shown_as_read(row, context)} of {context.input!r}: {error}; give types "
-                        "a function that reads such texts, list them in nulls, or drop these rows "
-                        'with on_error="reject"'
+                        f"{shown_as_read(row, context)} of {context.input!r}: {error}; "
+                        + _remedy(str(value))
                     ) from error
             else:
                 yield row
@@ -143,16 +146,51 @@ class Typed(Operation):
 
     def of_table(self, table: ItemTable) -> ItemTable:
         row = dict(table.row(name for name in self.types if name not in self.columns))
-        for name, kind in self.types.items():
-            if name in row:
-                convert = functools.partial(self._convert, _PARSERS.get(kind, kind))
-                row[name] = columnar.arrays.convert(name, row[name], convert)
-        return table.with_layout(row)
+        unfit: dict[int, str] = {}
+        for name in filter(row.__contains__, self.types):
+            row[name], places = self._convert_column(name, row[name])
+            unfit = dict.fromkeys(places, name) | unfit
+        if not unfit:
+            return table.with_layout(row)
+        if not self.rejects:
+            raise NeedsRows
+        places = sorted(unfit)
+        for place, given in zip(places, table.take(places)):
+            _reject(as_row(given), unfit[place])
+        return table.with_layout(row).filter(columnar.parsing.all_but(places, table.size))
+
+    def _convert_column(self, name: str, column: Column) -> tuple[Column, list[int]]:
+        """The new column, and the places of the texts that don't fit."""
+        parse = _PARSERS.get(kind := self.types[name], kind)
+        if not columnar.parsing.is_text(column):
+            return columnar.arrays.convert(
+                name, column, functools.partial(self._convert, parse)
+            ), []
+        if kind is str:
+            return columnar.parsing.with_nulls(column, self.nulls), []
+        texts = columnar.parsing.with_nulls(column, ("", *self.nulls))
+        return columnar.parsing.parse(name, texts, parse)
 
     def _convert(self, parse: Callable[[str], Any], value: Any) -> Any:
         """As in `apply`, which saves the call."""
         is_empty = value is None or (value == "" and parse is not str)
         return None if is_empty or (text := str(value)) in self.nulls else parse(text)
+
+
+def _reject(row: Any, name: Any) -> None:
+    current.context().reject(row, f"{name} does not fit its type")
+
+
+def _remedy(text: str) -> str:
+    if _REGIONAL.fullmatch(text.strip()):
+        return (
+            "types reads numbers like 1234.5 and dates like 2024-03-01: leave this field out of "
+            'it, and use with_columns, as "CSV exports" in docs/guides/datasets.md shows'
+        )
+    return (
+        "give types a function that reads such texts, list them in nulls, or drop these rows with "
+        'on_error="reject"'
+    )
 
 
 def conversions(

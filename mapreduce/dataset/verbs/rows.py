@@ -15,7 +15,7 @@ from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import Row, as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base import remembered
-from mapreduce.dataset.base.fields import key_columns
+from mapreduce.dataset.base.fields import key_columns, near_miss
 from mapreduce.dataset.base.operations import (
     Items,
     KeepsRows,
@@ -49,9 +49,10 @@ def checked_names(method: str, given: Iterable[Any]) -> tuple[str, ...]:
 
 def _lacks(method: str, names: Iterable[str], row: Row) -> JobError:
     name = next(name for name in names if name not in row)
+    remedy = "; if some rows lack it, Dataset.read(columns=[...]) gives them None"
     return JobError(
-        f"{method} names the field {name!r}, but a row has only {shown(list(row))}; if some rows "
-        "lack it, Dataset.read(columns=[...]) gives them None"
+        f"{method} names the field {name!r}, but a row has only {shown(list(row))}"
+        + (near_miss(name, row) or remedy)
     )
 
 

@@ -39,6 +39,8 @@ class Rows(KeepsRows):
     convert: Callable[[Any], Any] | None = None
     takes_tables: bool = False
     """True if a table can be written as it is, instead of its rows."""
+    delimited: tuple[str, ...] | None = None
+    """Only for CSV and TSV: the fields that a table must have to be printed by columns."""
     looks_at = ALL
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
@@ -55,12 +57,14 @@ class Rows(KeepsRows):
 
     @property
     def on_tables(self) -> OnTables:
-        return OnTables.GAINS.only_if(self.takes_tables or self.convert is as_row)
+        return OnTables.GAINS.only_if(
+            self.takes_tables or self.delimited is not None or self.convert is as_row
+        )
 
     def of_table(self, table: ItemTable) -> ItemTable:
         if self.convert is not as_row and type(table.layout) is not dict:
             raise NeedsRows  # the fields of a pair are written by position
-        return table.with_layout((Same(None), table.row()))
+        return table.with_layout((Same(None), table.row(self.delimited or ())))
 
 
 @dataclass(frozen=True)
@@ -128,11 +132,12 @@ def _writer(name: str, form: Any) -> Operation:
         case "text":
             return Lines(separator(form.separator), form.none)
         case "csv" | "tsv" if not form.header:
-            return Rows(_named_fields)
+            return Rows(_named_fields, delimited=())
         case "csv" | "tsv" if form.header == "no":
-            return Rows(_record_or_fields)
+            return Rows(_record_or_fields, delimited=())
         case "csv" | "tsv":
-            return Rows(functools.partial(_fields, form.header))
+            names = tuple(form.header.split(","))
+            return Rows(functools.partial(_fields, form.header), delimited=names)
         case "parquet" if form.columns:
             return Rows(functools.partial(_for_columns, tuple(form.names)), takes_tables=True)
         case "parquet":

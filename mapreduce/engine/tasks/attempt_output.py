@@ -12,7 +12,7 @@ import msgspec
 from dynamo.errors import DynamoError
 from mapreduce.api import Pair
 from mapreduce.data import formats, outputs
-from mapreduce.data.batching import Batcher
+from mapreduce.data.batching import Batcher, fitting
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.digests import Hasher
@@ -254,8 +254,14 @@ class _PartStream:
             self.add(batch)
 
     def add_tables(self, pairs: TableStream) -> None:
-        """Add the records of a `Dataset`. Pickled files and Parquet take its tables as they are."""
-        for rows in pairs.gather(TABLE_SHARE).flat_map(self._add_table, lambda rest: rest).parts:
+        """Add the records of a `Dataset`. Pickled files, Parquet, CSV and TSV take its tables."""
+        tables = pairs.gather(TABLE_SHARE)
+        if hasattr(self._encoder, "add_rows") and isinstance(self._encoder, formats.BlockEncoder):
+            # As text, values may be far larger than in their columns.
+            tables = tables.flat_map(
+                lambda one: one.slices(fitting(one.size, one.object_bytes)), lambda rest: rest
+            )
+        for rows in tables.flat_map(self._add_table, lambda rest: rest).parts:
             if isinstance(rows, Copies):
                 self.add_copies(iter(rows))
             else:

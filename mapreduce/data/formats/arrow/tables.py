@@ -1,16 +1,14 @@
 """Tables of Apache Arrow: the input of mappers with `map_table`, and the pairs that they return."""
 
-import csv
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from itertools import groupby, islice
+from itertools import groupby
 from typing import Any
 
 import pyarrow
 import pyarrow.compute
-import pyarrow.csv
 
 from mapreduce.api import Pair
-from mapreduce.data.formats.arrow import columns
+from mapreduce.data.formats.arrow import columns, strings
 from mapreduce.data.formats.contract import TableBatch
 from mapreduce.data.formats.text.encodings import UTF8
 from mapreduce.data.formats.text.textfile import TextBlock, place
@@ -51,33 +49,10 @@ def table_of_rows(
 ) -> TableBatch:
     """Rows of texts, with a column for each name."""
     try:
-        texts = [pyarrow.array(column, pyarrow.string()) for column in zip(*rows)]
+        texts = list(map(strings.of_texts, zip(*rows)))
     except UnicodeEncodeError:
         raise _invalid(part, positions[0], "errors=replace") from None
     return TableBatch(pyarrow.table(texts, list(names)), positions.__iter__)
-
-
-def table_of_plain_rows(
-    block: TextBlock, names: Sequence[str], delimiter: str, *, quotes: bool = False
-) -> TableBatch | None:
-    """The rows of a block in which each line is a row without escapes. pyarrow's parser reads them
-    many times as fast as Python's. None if it refuses them, or if Python's might."""
-    try:
-        table = pyarrow.csv.read_csv(
-            pyarrow.BufferReader(block.data),
-            pyarrow.csv.ReadOptions(
-                use_threads=False, block_size=len(block.data) + 1, column_names=names
-            ),
-            pyarrow.csv.ParseOptions(delimiter=delimiter, quote_char='"' if quotes else False),
-            pyarrow.csv.ConvertOptions(column_types=dict.fromkeys(names, pyarrow.string())),
-        )
-    except (pyarrow.ArrowException, ValueError, OverflowError):
-        return None
-    limit = csv.field_size_limit()
-    sizes = (pyarrow.compute.binary_length(column) for column in table.itercolumns())
-    if any(pyarrow.compute.max(size).as_py() > limit for size in sizes):
-        return None
-    return TableBatch(table, lambda: islice(block.positions(), table.num_rows))
 
 
 def _valid_text(block: TextBlock) -> bytes:

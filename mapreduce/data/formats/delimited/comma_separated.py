@@ -30,7 +30,9 @@ from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import Any, ClassVar, Self
 
+from mapreduce.data import columnar
 from mapreduce.data.batching import Batcher
+from mapreduce.data.columnar.tables import Column, NeedsRows
 from mapreduce.data.formats.contract import ReadFormat, Splitting
 from mapreduce.data.formats.delimited.headers import Reading, Row, best_delimiters
 from mapreduce.data.formats.delimited.plain_rows import plain_rows
@@ -106,17 +108,15 @@ class ReadCsv(ReadRows):
     def has_quoting(self) -> bool:
         return self.quotes
 
-    def may_continue(self, block: TextBlock) -> bool:
-        if not self.has_quotes(block):
-            return False
-        is_known = block.encoding == UTF8 and not (self.escapes and b"\\" in block.data)
-        return not is_known or _quoted(block.data, self.separator) is None
+    def end_of_rows(self, block: TextBlock) -> int:
+        from mapreduce.data.formats.arrow import csv_blocks  # it needs pyarrow
 
-    def _is_plain(self, block: TextBlock) -> bool:
-        if not super()._is_plain(block):
-            return False
-        quoted = _quoted(block.data, self.separator) if self.has_quotes(block) else []
-        return quoted is not None and b"\n" not in b"".join(quoted)
+        if not (self.quotes and b'"' in block.data):
+            return super().end_of_rows(block)
+        has_escapes = self.escapes and b"\\" in block.data
+        if has_escapes or self.trim or block.encoding != UTF8 or not self.separator.isascii():
+            return 0
+        return csv_blocks.end_of_rows(block.data, self.separator, multiline=self.multiline)
 
     def rows(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
         state = _LineState()
@@ -286,6 +286,13 @@ class WriteCsv(WriteRows):
             lines[0] = self._in_quotes(rows[0], lambda _: True) + "\r\n"
         return [line[:-2] + "\n" for line in lines]
 
+    def write_columns(self, columns: Sequence[Column]) -> bytes:
+        escapes = {"\\": "\\\\", '"': '\\"'} if self.escapes else {'"': '""'}
+        data = columnar.printing.csv_lines(columns, _delimiter(self.delimiter), escapes)
+        if data.startswith(b"sep="):  # see `lines`
+            raise NeedsRows
+        return data
+
     def header_line(self, names: list[Any]) -> str:
         """Without quotes, a reader might take a sign in a name for the delimiter."""
         if self.delimiter == "comma" and any(_MISLEADING.search(str(name)) for name in names):
@@ -321,23 +328,6 @@ def _first_lines(rows: list[Row]) -> Sequence[int]:
     line more than its fields have newlines."""
     lines = (1 + sum(field.count("\n") for field in row) for row in rows)
     return list(itertools.accumulate(lines, initial=0))
-
-
-def _quoted(data: bytes, delimiter: str) -> list[bytes] | None:
-    """What is in quotes in some rows. None unless each quote begins or ends a field, or is doubled
-    within quotes.
-
-    >>> _quoted(b'"a",b,"c""d"\\n', ","), _quoted(b'a,5" b\\n"c\\n', ",")
-    ([b'a', b'c', b'd'], None)
-    """
-    first, *others = data.split(b'"')
-    quoted, between = others[::2], others[1::2]
-    ends = delimiter.encode(), b"\n", b"\r\n"
-    if len(quoted) != len(between) or (first and not first.endswith(ends)):
-        return None
-    last = between.pop() if between else b""
-    is_plain = all(not part or (part.startswith(ends) and part.endswith(ends)) for part in between)
-    return quoted if is_plain and (not last or last.startswith(ends)) else None
 
 
 # Quotes escaped by a backslash -------------------------------------------------------------------

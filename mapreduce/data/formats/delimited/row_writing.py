@@ -11,12 +11,14 @@ import functools
 import itertools
 import json
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Pair
+from mapreduce.data import columnar
 from mapreduce.data.codecs import Compressor
+from mapreduce.data.columnar.tables import Column
 from mapreduce.data.formats.contract import (
     BlockEncoder,
     BlockFormat,
@@ -41,19 +43,54 @@ class _Columns:
     """True if values that are no dicts have their fields by position."""
 
 
-class _DictEncoder(BlockEncoder):
+class _RowEncoder(BlockEncoder):
+    """It also takes rows that are in columns."""
+
+    def __init__(
+        self, form: "WriteRows", write: Callable[[list[Pair]], bytes], head: bytes
+    ) -> None:
+        super().__init__(write, head, None if form.compress == "no" else Compressor(form.compress))
+        self._form = form
+
+    def add_rows(self, row: Mapping[str, Column], rows: int) -> bytes | None:
+        """Like `add`, for dicts without keys. Returns None or raises `NeedsRows` if they have to be
+        added as pairs."""
+        return self._add_columns([row[name] for name in self._form.header.split(",")])
+
+    def _add_columns(self, columns: Sequence[Column]) -> bytes | None:
+        return self.add_lines(self._form.write_columns(columns)) if columns else None
+
+
+class _DictEncoder(_RowEncoder):
     """Its schema is the list of the names that the rows have set, as JSON."""
 
     def __init__(
-        self, columns: _Columns, head_if_empty: Callable[[], bytes], *arguments: Any
+        self,
+        form: "WriteRows",
+        write: Callable[[_Columns, list[Pair]], bytes],
+        known_names: Callable[[], Iterable[str]],
     ) -> None:
-        super().__init__(*arguments)
-        self._head_if_empty = head_if_empty
-        self._columns = columns
+        self._columns = _Columns()
+        self._known_names = known_names
+        super().__init__(form, functools.partial(write, self._columns), b"")
+
+    def add_rows(self, row: Mapping[str, Column], rows: int) -> bytes | None:
+        if not self._columns.names:
+            self._set_names(row)
+        if not row.keys() <= self._columns.names.keys():
+            return None
+        missing = columnar.arrays.nulls(rows)
+        return self._add_columns([row.get(name, missing) for name in self._columns.names])
+
+    def _set_names(self, given: Iterable[str]) -> None:
+        self._columns.names = names = dict.fromkeys(given)
+        if names and self._form.has_header:
+            line = self._form.header_line(list(names))
+            self._head = encoded([line], [(None, names)], self._form.errors)
 
     def finish(self) -> bytes:
-        if not self._columns.names:
-            self._head = self._head_if_empty()
+        if self._form.has_header and not self._columns.names:
+            self._set_names(self._known_names())
         if self._columns.names and not self._columns.has_other_rows:
             self.schema = json.dumps(list(map(str, self._columns.names)))
         return super().finish()
@@ -87,21 +124,14 @@ class WriteRows(BlockFormat, ABC):
         return not (self.dicts and self.has_header)
 
     def encoder(self, first_part: bool = True) -> Encoder:
-        return self.dict_encoder(list) if self.dicts else super().encoder(first_part)
+        if self.dicts:
+            return self.dict_encoder(list)
+        return _RowEncoder(self, self.write, self.head() if first_part else b"")
 
     def dict_encoder(self, known_names: Callable[[], Iterable[str]]) -> Encoder:
         """For dicts=yes. A file that ends without rows has the `known_names` as its header."""
-        compressor = None if self.compress == "no" else Compressor(self.compress)
-        columns = _Columns()
-
-        def head_if_empty() -> bytes:
-            columns.names = names = dict.fromkeys(known_names() if self.has_header else ())
-            lines = [self.header_line(list(names))] if names else []
-            return encoded(lines, [(None, names)], self.errors)
-
         write = self._write_dicts if self.has_header else self._write_without_header
-        of_pairs = functools.partial(write, columns)
-        return _DictEncoder(columns, head_if_empty, of_pairs, b"", compressor)
+        return _DictEncoder(self, write, known_names)
 
     def with_header(
         self, names: Sequence[str], blocks: Iterable[bytes], part_name: str, schema: str
@@ -146,6 +176,10 @@ class WriteRows(BlockFormat, ABC):
     @abstractmethod
     def lines(self, rows: list[list[Any]]) -> list[str]:
         """The line of each row, with its newline. The fields are not bytes."""
+
+    @abstractmethod
+    def write_columns(self, columns: Sequence[Column]) -> bytes:
+        """The `lines` of rows that are in columns. Raises `NeedsRows`."""
 
     def header_line(self, names: list[Any]) -> str:
         return self.lines([names])[0]

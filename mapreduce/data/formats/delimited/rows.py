@@ -18,8 +18,7 @@ import io
 import itertools
 import re
 from abc import abstractmethod
-from codecs import BOM_UTF8
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Literal, Self
 
@@ -27,12 +26,14 @@ import msgspec
 
 from mapreduce.api import Pair, exact_columns
 from mapreduce.data.dicts import dicts_of
+from mapreduce.data.formats import hive
 from mapreduce.data.formats.contract import (
     Batch,
     TableBatch,
     as_pair,
     shown,
 )
+from mapreduce.data.formats.delimited import item_tables, whole_rows
 from mapreduce.data.formats.delimited.headers import Header, Row, find_header
 from mapreduce.data.formats.delimited.plain_rows import PlainRows
 from mapreduce.data.formats.delimited.sampled_lines import sampled_lines
@@ -41,6 +42,7 @@ from mapreduce.data.formats.separators import NAMES, check_key_fields, delimiter
 from mapreduce.data.formats.text import binary_files
 from mapreduce.data.formats.text.encodings import UTF8
 from mapreduce.data.formats.text.textfile import LineFormat, TextBlock, ends_with_cr, place
+from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
 
@@ -49,8 +51,6 @@ Rows = tuple[Sequence[Row], list[int]]
 
 OTHERS = ("comma", "semicolon", "tab", "pipe")
 """The delimiters that are detected in a header. Other characters occur in names too."""
-FIRST_BYTES = 64 << 10
-"""The least size of the block that is read together with the header, in tables."""
 _QUOTED = re.compile(rb'"[^"]*"')
 FOR_SPARK = 'with escapes=yes if it has \\" for a quote, as Spark writes it'
 
@@ -102,8 +102,38 @@ class ReadRows(LineFormat):
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
         """The records as tables with a column of texts for each name in the header."""
         ahead = Lookahead(part, reader)
-        as_saved, top = self._as_saved(part, ahead)
-        yield from as_saved._tables(part, ahead, _Top(top))
+        as_saved, position = self._as_saved(part, ahead)
+        batches = as_saved._tables(part, ahead, top := _Top(position), lambda: top.names)
+        yield from (batch for batch in batches if isinstance(batch, TableBatch))
+
+    @property
+    def has_item_tables(self) -> bool:
+        """True if its records are dicts of texts that a column can hold."""
+        return bool(self.header) and not self.pairs and self.errors != "surrogateescape"
+
+    def read_wanted(self, part: Slice, reader: Reader, wanted: Wanted) -> Iterator[Batch]:
+        if wanted.as_tables and wanted.parses_tables and self.has_item_tables:
+            return self._items(part, Lookahead(part, reader), wanted)
+        return self.read(part, reader)
+
+    def _items(self, part: Slice, ahead: Lookahead, wanted: Wanted) -> Iterator[Batch]:
+        as_saved, position = self._as_saved(part, ahead)
+        top, in_path = _Top(position), hive.columns_in(part.path) if self.hive else ()
+        rejects = self.invalid == "bytes"  # a rejected row is kept whole
+
+        @functools.cache
+        def columns() -> exact_columns.Columns:
+            return item_tables.choose_columns(top.names, in_path, ALL if rejects else wanted)
+
+        def read_names() -> Row:
+            return [name for name, kind in columns().items() if kind != exact_columns.UNREAD]
+
+        for batch in as_saved._tables(part, ahead, top, read_names, keeps_ragged=rejects):
+            if isinstance(batch, TableBatch):
+                batch = item_tables.as_items(batch, columns())
+            elif batch.size:
+                wanted.note(["a row has more or fewer fields than its header"])
+            yield batch.with_types(exact_columns.line_for(columns()))
 
     def _batches(self, part: Slice, reader: Reader, top: "_Top") -> Iterator[Batch]:
         blocks = self._content(part, reader, top.position)
@@ -128,21 +158,56 @@ class ReadRows(LineFormat):
         csv.writer(line, delimiter=self.separator).writerow(row)
         return RaggedRow(line.getvalue().removesuffix("\r\n").encode(errors="surrogateescape"))
 
-    def _tables(self, part: Slice, reader: Reader, top: "_Top") -> Iterator[TableBatch]:
-        from mapreduce.data.formats.arrow.tables import table_of_plain_rows, table_of_rows
+    def _tables(
+        self,
+        part: Slice,
+        reader: Reader,
+        top: "_Top",
+        read_names: Callable[[], Row],
+        *,
+        keeps_ragged: bool = False,
+    ) -> Iterator[Batch]:
+        """Tables with at least the `read_names`, which are asked for once the header is read. A
+        batch without rows, or with ragged ones, is not a table."""
+        from mapreduce.data.formats.arrow.tables import table_of_rows  # it needs pyarrow
 
-        blocks = _with_small_first(self._content(part, reader, top.position))
-        for block in blocks:
-            if top.names and self._is_plain(block):
-                quotes = self.has_quotes(block)
-                table = table_of_plain_rows(block, top.names, self.separator, quotes=quotes)
-                if table:
-                    yield table
+        blocks = self._content(part, reader, top.position)
+        if part.start > top.position:
+            top.names, _ = self._names(part, reader, iter(()), top.position)
+        else:
+            blocks = _with_header_apart(blocks)
+        for piece in whole_rows.cut(blocks, self.end_of_rows):
+            if isinstance(piece, TextBlock):
+                if top.names and (table := self.parse_block(piece, top.names, read_names())):
+                    yield TableBatch(table, functools.partial(self._positions, piece, len(table)))
                     continue
-            together = itertools.chain([block], blocks) if self.may_continue(block) else [block]
-            for names, rows, positions in self._with_names(part, reader, together, top):
-                if rows:
+                piece = iter([piece])
+            named = self._with_names(part, reader, piece, top, keeps_ragged=keeps_ragged)
+            for names, rows, positions in named:
+                if rows and _all_fit(rows, names):
                     yield table_of_rows(part, names, rows, positions)
+                elif names:
+                    values = [self._dict_or_ragged(row, names) for row in rows]
+                    yield Batch(values, positions.__iter__)
+
+    def end_of_rows(self, block: TextBlock) -> int:
+        """How many bytes at the beginning of a block are certainly whole rows."""
+        return block.data.rfind(b"\n") + 1
+
+    def parse_block(self, block: TextBlock, names: Row, read_names: Row) -> Any:
+        """Some columns of whole rows as a `pyarrow.Table`; None if Python must parse them."""
+        from mapreduce.data.formats.arrow import csv_blocks  # it needs pyarrow
+
+        if block.encoding != UTF8 or self.trim:
+            return None
+        quotes = self.has_quoting and b'"' in block.data
+        return csv_blocks.parse(block.data, names, read_names, self.separator, quotes=quotes)
+
+    def _positions(self, block: TextBlock, rows: int) -> Iterable[int]:
+        """Those of the rows in a block that pyarrow has parsed."""
+        if block.data.count(b"\n") == rows:
+            return itertools.islice(block.positions(), rows)
+        return (at for _, positions in self.rows(block.part, [block]) for at in positions)
 
     @property
     @abstractmethod
@@ -153,26 +218,6 @@ class ReadRows(LineFormat):
     def has_quoting(self) -> bool:
         """True if fields may be in quotes."""
         return False
-
-    def has_quotes(self, block: TextBlock) -> bool:
-        """True if fields of a block are in quotes."""
-        return self.has_quoting and b'"' in block.data
-
-    def may_continue(self, block: TextBlock) -> bool:
-        """True if the last row of a block may end in the next one."""
-        return False
-
-    def _is_plain(self, block: TextBlock) -> bool:
-        """True if each line is a row whose fields are between separators, maybe in quotes."""
-        data = block.data
-        return (
-            block.encoding == UTF8
-            and not self.trim
-            and not data.startswith((b"\n", b"\r\n", BOM_UTF8))
-            and not any(blank in data for blank in (b"\n\n", b"\n\r\n"))
-            and data.count(b"\r") == data.count(b"\r\n")
-            and not (self.escapes is not False and b"\\" in data)
-        )
 
     def _with_names(
         self,
@@ -361,20 +406,18 @@ def _numbered(names: Row) -> Row:
     ]
 
 
-def _with_small_first(blocks: Iterator[TextBlock]) -> Iterator[TextBlock]:
-    """The blocks, with the first one cut in two: most lines then come after the header's block."""
+def _with_header_apart(blocks: Iterator[TextBlock]) -> Iterator[TextBlock]:
+    """Python parses the block with the header, so that block gets only one line."""
     for block in itertools.islice(blocks, 1):
-        cut = block.data.find(b"\n", FIRST_BYTES) + 1 or len(block.data)
-        yield block._replace(data=block.data[:cut])
-        if cut < len(block.data):
-            yield block._replace(position=block.position + cut, data=block.data[cut:])
+        rest = _without_line(block)
+        yield whole_rows.between(block, 0, rest.position - block.position)
+        yield rest
     yield from blocks
 
 
 def _without_line(block: TextBlock) -> TextBlock:
     """A block without its first line."""
-    cut = block.data.find(b"\n") + 1 or len(block.data)
-    return block._replace(position=block.position + cut, data=block.data[cut:])
+    return whole_rows.between(block, block.data.find(b"\n") + 1 or len(block.data))
 
 
 def _without_header(header: int, rows: Sequence[Row], positions: list[int]) -> Rows:

@@ -19,10 +19,12 @@ and in the output of a job.
 import dataclasses
 import itertools
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, Self
 
+from mapreduce.data import columnar
+from mapreduce.data.columnar.tables import Column
 from mapreduce.data.formats.contract import ReadFormat, shown
 from mapreduce.data.formats.delimited.headers import Row
 from mapreduce.data.formats.delimited.row_writing import WriteRows
@@ -33,10 +35,12 @@ from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
 
 _NONE = r"\N"
-_WRITTEN = {r"\t": "\t", r"\n": "\n", r"\r": "\r", r"\\": "\\"}
+_WRITTEN = {r"\\": "\\", r"\t": "\t", r"\n": "\n", r"\r": "\r"}
+"""The backslash is first, because columns get one replacement after the other."""
 _READ = {**_WRITTEN, r"\b": "\b", r"\f": "\f", r"\v": "\v"}
 _ESCAPE = re.compile(r"\\[tnrbfv\\]")
-_ESCAPES = str.maketrans({character: text for text, character in _WRITTEN.items()})
+_ESCAPE_OF = {character: text for text, character in _WRITTEN.items()}
+_ESCAPES = str.maketrans(_ESCAPE_OF)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -86,6 +90,16 @@ class ReadTsv(ReadRows):
     def sample(self, lines: list[str]) -> dict[int, Row]:
         return {at: line.split("\t") if line else [] for at, line in enumerate(lines)}
 
+    def parse_block(self, block: TextBlock, names: Row, read_names: Row) -> Any:
+        from mapreduce.data.formats.arrow import csv_blocks  # it needs pyarrow
+
+        if not (table := super().parse_block(block, names, read_names)):
+            return None
+        if self.blank and len(table) != block.data.count(b"\n"):
+            return None
+        has_escapes = self.escapes is not False and b"\\" in block.data
+        return csv_blocks.unescape(table, _unescaped) if has_escapes else table
+
     def rows(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
         for block in blocks:
             lines = block.lines()
@@ -111,6 +125,9 @@ class WriteTsv(WriteRows):
         if _needs_escapes("".join(lines), rows):
             lines = ["\t".join([_escaped(field) for field in row]) + "\n" for row in rows]
         return lines
+
+    def write_columns(self, columns: Sequence[Column]) -> bytes:
+        return columnar.printing.tsv_lines(columns, _ESCAPE_OF, _NONE)
 
     def reads_back(self) -> ReadFormat:
         return ReadTsv(

@@ -42,6 +42,7 @@ class ReadParquet(ReadFormat):
         check_key_fields(self.key_fields)
 
     splittable: ClassVar[bool] = False
+    adds_partition_columns: ClassVar[bool] = True
 
     def divides(self, size_bytes: int) -> bool:
         return self.split

@@ -7,7 +7,7 @@ from typing import Any
 
 import pyarrow
 import pytest
-from hypothesis import HealthCheck, example, given, settings
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from mapreduce.api import Pair
@@ -17,9 +17,7 @@ from mapreduce.data.formats.arrow.tables import (
     TablePairs,
     joined,
     table_of_lines,
-    table_of_plain_rows,
 )
-from mapreduce.data.formats.delimited import rows as rows_module
 from mapreduce.data.formats.parquet import reading
 from mapreduce.data.formats.text.textfile import TextBlock
 from mapreduce.data.slices import Slice
@@ -186,13 +184,6 @@ ODD = st.sampled_from(
 )
 
 
-@pytest.fixture
-def small_first_block(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rows_module, "FIRST_BYTES", 5)
-
-
-@pytest.mark.usefixtures("small_first_block")
-@settings(suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(
     name=st.sampled_from(
         [
@@ -231,17 +222,6 @@ def test_rows_are_those_that_map_gets(
         records = (zip(batch.keys(), batch.table.to_pylist()) for batch in found)
         assert list(itertools.chain.from_iterable(records)) == expected
         assert {str(kind) for batch in found for kind in batch.table.schema.types} <= {"string"}
-
-
-def test_a_block_without_quotes_is_parsed_by_pyarrow(monkeypatch: pytest.MonkeyPatch) -> None:
-    block = TextBlock(Slice("file", 0, 99), 10, "é,\n12345,b\n".encode(), "utf-8", "strict")
-    batch = table_of_plain_rows(block, ["x", "y"], ",")
-    assert batch is not None
-    assert list(batch.keys()) == [10, 14]
-    assert batch.table.to_pydict() == {"x": ["é", "12345"], "y": ["", "b"]}
-    monkeypatch.setattr("csv.field_size_limit", lambda: 4)  # Python's parser would refuse 12345
-    assert table_of_plain_rows(block, ["x", "y"], ",") is None
-    assert table_of_plain_rows(block, ["x"], ",") is None
 
 
 @pytest.mark.parametrize(

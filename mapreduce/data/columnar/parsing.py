@@ -1,0 +1,187 @@
+"""Converts columns of strings to the types that `Dataset.read(types=)` names.
+
+Arrow and Python disagree on odd texts: only Arrow reads 0x1F, only Python reads +5. So a kernel
+gets the texts of a strict grammar, and Python converts the others. The first value of a column
+chooses the grammar, because a column has one number of decimal places and one time zone.
+"""
+
+import contextlib
+import re
+from collections.abc import Callable, Sequence
+from datetime import date, datetime, time
+from decimal import Decimal
+from typing import Any, NamedTuple
+
+import numpy
+import pyarrow
+import pyarrow.compute
+
+from mapreduce.data.columnar.tables import Column, NeedsRows
+from mapreduce.data.columnar.vectors import column_of, vector_of
+from mapreduce.data.formats.arrow import columns, strings
+from mapreduce.data.formats.arrow.column_casts import UNFIT
+from mapreduce.data.formats.arrow.column_types import DECIMAL_DIGITS
+
+Parser = Callable[[str], Any]
+"""Raises `ValueError` or `ArithmeticError` for a text that does not fit."""
+
+_INTEGER = r"-?[1-8]?\d{1,18}"
+_FLOAT = r"-?(?:\d{1,30}(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d\d?)?"
+_DAY = r"(?:0[1-9]|1[0-2])-(?:0[1-9]|1\d|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31"
+_DATE = rf"[1-8]\d(?:\d\d-(?:{_DAY})|(?:0[48]|[2468][048]|[13579][26])-02-29)"
+_TIME = r"(?:[01]\d|2[0-3]):[0-5]\d(?::[0-5]\d(?:\.\d{1,6})?)?"
+_MOMENT = f"{_DATE}[ T]{_TIME}"
+_OFFSET = re.compile(r"[+-]\d\d:\d\d\Z")
+
+
+class _Form(NamedTuple):
+    """Texts that Arrow converts as Python does."""
+
+    grammar: str
+    type: Any
+    prepare: Callable[[Column], Column] = lambda texts: texts
+    """Makes of the texts what Arrow can cast to the type."""
+
+
+def is_text(column: Column) -> bool:
+    return bool(pyarrow.types.is_string(column.type))
+
+
+def with_nulls(texts: Column, nulls: Sequence[str]) -> Column:
+    """The column with null in the place of these texts."""
+    for null in nulls:
+        if (is_null := pyarrow.compute.equal(texts, strings.scalar(null))).true_count:
+            texts = _without(texts, is_null)
+    return texts
+
+
+def parse(name: str, texts: Column, parser: Parser) -> tuple[Column, list[int]]:
+    """What `parser` makes of the texts, and the places of those that it refuses, which become null.
+    Raises `NeedsRows` if no column holds the values exactly.
+
+    >>> numbers, refused = parse("n", pyarrow.array(["7", "0x1F", None, "+5"]), int)
+    >>> numbers.to_pylist(), refused
+    ([7, None, None, 5], [1])
+    """
+    filled = texts.drop_null()
+    form = _choose_form(name, filled, parser)
+    if form is None:
+        return pyarrow.nulls(len(texts)), _places(texts.is_valid())
+    if _all_match(filled, form.grammar):
+        return form.prepare(texts).cast(form.type), []
+    is_usual = pyarrow.compute.match_substring_regex(texts, rf"\A(?:{form.grammar})\z")
+    is_odd = pyarrow.compute.invert(is_usual)
+    usual = form.prepare(_without(texts, is_odd)).cast(form.type)
+    odd = _parse_in_python(name, texts.filter(is_odd), parser, form.type)
+    column = pyarrow.compute.replace_with_mask(usual, is_odd, odd)
+    return column, _places(pyarrow.compute.and_(is_odd, column.is_null()))
+
+
+def all_but(places: Sequence[int], size: int) -> Column:
+    """A mask that leaves out some places."""
+    is_kept = numpy.ones(size, bool)
+    is_kept[places] = False
+    return column_of(is_kept)
+
+
+def _choose_form(name: str, texts: Column, parser: Parser) -> _Form | None:
+    """The form of the first text that fits, if any does."""
+    for text in map(str, texts):
+        if (value := _parse_or_none(parser, text)) is not None:
+            if (form := _form_of(value, text)) is None:
+                raise _no_column(name)
+            return form
+    return None
+
+
+def _form_of(value: Any, text: str) -> _Form | None:
+    match value:
+        case bool():
+            return _Form("[Tt]rue|TRUE|[Ff]alse|FALSE|1|0", pyarrow.bool_())
+        case int() if text.endswith(".0"):
+            return _Form(rf"{_INTEGER}\.0", pyarrow.int64(), _without_fraction)
+        case int():
+            return _Form(_INTEGER, pyarrow.int64())
+        case float():
+            return _Form(_FLOAT, pyarrow.float64())
+        case Decimal() if value.is_finite():
+            return _decimal_form(places=-int(value.as_tuple().exponent))
+        case datetime(tzinfo=None):
+            return _Form(f"{_MOMENT}|{_DATE}", pyarrow.timestamp("us"))
+        case datetime():
+            return _zoned_form(value)
+        case date():
+            return _Form(_DATE, pyarrow.date32())
+        case time(tzinfo=None):
+            return _Form(_TIME, pyarrow.time64("us"), _on_first_day)
+    return None
+
+
+def _decimal_form(places: int) -> _Form | None:
+    """Without -0, whose sign a column would lose."""
+    if not 0 <= places < DECIMAL_DIGITS:
+        return None
+    whole = rf"(?:\d|-[1-9])\d{{0,{DECIMAL_DIGITS - places - 1}}}"
+    usual = rf"{whole}\.\d{{{places}}}" if places else whole
+    small = (rf"-0\.0{{{zeros}}}[1-9]\d{{{places - zeros - 1}}}" for zeros in range(places))
+    return _Form("|".join([usual, *small]), pyarrow.decimal128(DECIMAL_DIGITS, places))
+
+
+def _zoned_form(moment: datetime) -> _Form | None:
+    """The zone is an offset, also for UTC: its name would come back as a `ZoneInfo`."""
+    if (found := _OFFSET.search(moment.isoformat())) is None:
+        return None
+    offset = found[0]
+    spellings = [offset, offset.replace(":", ""), offset.removesuffix(":00")]
+    zones = "|".join(map(re.escape, spellings if moment.utcoffset() else [*spellings, "Z"]))
+    return _Form(f"{_MOMENT}(?:{zones})", pyarrow.timestamp("us", offset))
+
+
+def _without_fraction(texts: Column) -> Column:
+    return pyarrow.compute.utf8_slice_codeunits(texts, 0, -len(".0"))
+
+
+def _on_first_day(times: Column) -> Column:
+    return strings.concatenate("1970-01-01 ", times).cast(pyarrow.timestamp("us"))
+
+
+def _all_match(texts: Column, grammar: str) -> bool:
+    """One search through all texts is several times as fast as one in each. The byte between them
+    is not part of any UTF-8."""
+    bounds = columns.of_integers([0, len(texts)], 32)
+    listed = pyarrow.ListArray.from_arrays(bounds, texts.view(pyarrow.binary()))
+    joined = pyarrow.compute.binary_join(listed, strings.of_bytes([b"\xff"])[0])
+    pattern = rf"\A(?:{grammar})(?:\xff(?:{grammar}))*\z"
+    return bool(pyarrow.compute.match_substring_regex(joined, pattern).true_count)
+
+
+def _parse_in_python(name: str, texts: Column, parser: Parser, kind: Any) -> Column:
+    encoded = texts.dictionary_encode()
+    values = [_parse_or_none(parser, text) for text in encoded.dictionary.to_pylist()]
+    if values.count(None) == len(values):
+        return pyarrow.nulls(len(texts), kind)
+    with contextlib.suppress(*UNFIT):
+        column = pyarrow.array(values, kind)
+        if list(map(str, columns.values(column))) == list(map(str, values)):
+            return column.take(encoded.indices)
+    raise _no_column(name)
+
+
+def _parse_or_none(parser: Parser, text: str) -> Any:
+    try:
+        return parser(text)
+    except (ValueError, ArithmeticError):
+        return None
+
+
+def _without(texts: Column, mask: Column) -> Column:
+    return pyarrow.compute.if_else(mask, pyarrow.nulls(1, texts.type)[0], texts)
+
+
+def _places(mask: Column) -> list[int]:
+    places: list[int] = numpy.flatnonzero(vector_of(mask)).tolist()
+    return places
+
+
+def _no_column(name: str) -> NeedsRows:
+    return NeedsRows(f"no column has exactly the values that `types` makes of {name!r}")

@@ -1,0 +1,40 @@
+"""Cuts blocks of lines where rows end, so that pyarrow or Python can parse each block alone."""
+
+import csv
+import itertools
+from collections.abc import Callable, Iterator
+
+from mapreduce.data.formats.text.textfile import TextBlock
+
+MOST_ROW_BYTES = 4 << 20
+"""The longest row that is cut off, however high the limit of the csv module is."""
+
+EndOfRows = Callable[[TextBlock], int]
+"""Returns how many bytes at the beginning of a block are certainly whole rows."""
+
+
+def cut(
+    blocks: Iterator[TextBlock], end_of_rows: EndOfRows
+) -> Iterator[TextBlock | Iterator[TextBlock]]:
+    """Blocks of whole rows, in which no field is too long for the csv module. From a row whose end
+    is not found, all remaining blocks follow as one iterator."""
+    row_bytes = min(csv.field_size_limit(), MOST_ROW_BYTES)
+    rest = None
+    for block in blocks:
+        if rest:
+            position = block.position - len(rest.data)
+            block = block._replace(position=position, data=rest.data + block.data)
+        end = 0
+        while size := end_of_rows(between(block, end, end + row_bytes)):
+            end += size
+        if end:
+            yield between(block, 0, end)
+        rest = between(block, end) if end < len(block.data) else None
+        if rest and len(rest.data) >= row_bytes:
+            break
+    if rest:
+        yield itertools.chain([rest], blocks)
+
+
+def between(block: TextBlock, start: int, stop: int | None = None) -> TextBlock:
+    return block._replace(position=block.position + start, data=block.data[start:stop])

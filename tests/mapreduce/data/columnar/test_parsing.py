@@ -1,0 +1,70 @@
+"""Columns of texts get the values that Python makes of each text."""
+
+import random
+
+import pyarrow as pa
+import pytest
+
+from mapreduce.data.columnar import parsing
+from mapreduce.data.columnar.tables import NeedsRows
+from mapreduce.data.formats.arrow.columns import values
+from mapreduce.dataset.verbs.field_types import _PARSERS
+from tests import lengths
+from tests.mapreduce.data.columnar.odd_texts import IN_NO_COLUMN, ODD, USUAL
+
+
+def parser_of(form):
+    return _PARSERS.get(USUAL[form][0], USUAL[form][0])
+
+
+def usual(form, draw, count):
+    return [USUAL[form][1](draw) for _ in range(count)]
+
+
+def check(form, texts):
+    expected, refused = [None] * len(texts), []
+    for at, text in enumerate(texts):
+        try:
+            expected[at] = None if text is None else parser_of(form)(text)
+        except (ValueError, ArithmeticError):
+            refused.append(at)
+    column, places = parsing.parse(form, pa.array(["cut off", *texts])[1:], parser_of(form))
+    assert (list(map(repr, values(column))), places) == (list(map(repr, expected)), refused)
+
+
+@pytest.mark.parametrize("form", USUAL)
+def test_usual_and_odd_texts_share_a_column(form):
+    texts = [*usual(form, random.Random(1), 300), None]
+    for some in (texts, texts + ODD[form], ODD[form] + texts, [None], ["?", None]):
+        check(form, some)
+
+
+@pytest.mark.parametrize("form", USUAL)
+def test_python_gets_only_the_first_text_and_the_odd_ones(form):
+    texts, seen = usual(form, random.Random(2), 300), []
+    column = pa.array([*texts, "?", *texts, "?"])
+    parsing.parse(form, column, lambda text: seen.append(text) or parser_of(form)(text))
+    assert seen == [texts[0], "?"]
+
+
+@pytest.mark.parametrize("form", IN_NO_COLUMN)
+def test_values_that_no_column_holds_need_rows(form):
+    texts = usual(form, random.Random(3), 5)
+    for text in IN_NO_COLUMN[form]:
+        for some in ([text, *texts], [*texts, text]):
+            with pytest.raises(NeedsRows, match=form):
+                check(form, some)
+
+
+@lengths.seeds(quick=10, in_ci=30, long=1000)
+def test_a_typing_error_means_what_it_means_to_python(seeds):
+    for draw in map(random.Random, seeds):
+        for form in USUAL:
+            texts = usual(form, draw, 4)
+            for place, text in enumerate(texts):
+                at, sign = draw.randrange(len(text)), draw.choice([*"0123456789-+.:eZT _", ""])
+                texts[place] = text[:at] + sign + text[at + draw.randrange(2) :]
+            try:
+                check(form, texts)
+            except NeedsRows:
+                assert form not in ("float", "price", "bool", "date")

@@ -1,0 +1,49 @@
+"""pyarrow reads the rows that pass the check as Python does."""
+
+import csv
+import io
+import random
+
+from mapreduce.data.formats.arrow import csv_blocks
+from tests import lengths
+
+PIECES = [
+    "a",
+    "é",
+    " ",
+    ",",
+    ",",
+    '"',
+    '""',
+    '"b,\n"',
+    '"\r\n"',
+    "\n",
+    "\r\n",
+    "\r",
+    "\\",
+    "\ufeff",
+]
+
+
+@lengths.seeds(quick=1, in_ci=1, long=50)
+def test_checked_rows_are_those_of_python(seeds):
+    for draw in map(random.Random, seeds):
+        compared = 0
+        for _ in range(1000):
+            data = "".join([*draw.choices(PIECES, k=draw.randint(1, 9)), "\n"]).encode()
+            data = data[: csv_blocks.end_of_rows(data, ",", multiline=True)]
+            for names in (["x"], ["x", "y"]):
+                if (table := csv_blocks.parse(data, names, names, ",", quotes=True)) is not None:
+                    rows = csv.reader(io.StringIO(data.decode(), newline="\n"), strict=True)
+                    expected = [dict(zip(names, row, strict=True)) for row in rows if row]
+                    assert table.to_pylist() == expected
+                    compared += 1
+        assert compared > 200
+
+
+def test_columns_that_are_not_wanted_are_checked_too():
+    def parse(data):
+        return csv_blocks.parse(data, ["x", "y"], [], ",", quotes=True)
+
+    assert parse(b"1,2\n3,4\n").shape == (2, 0)
+    assert parse(b"1,\xff\n") is parse(b"1,2,3\n") is parse(b"1\n") is None
