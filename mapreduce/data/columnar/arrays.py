@@ -6,8 +6,11 @@ The stream has Arrow's IPC format. Its metadata has the table's size and shape a
 """
 
 import ast
+import contextlib
 import functools
 from collections.abc import Callable, Mapping, Sequence
+from datetime import date, datetime, time
+from decimal import Decimal
 from typing import Any
 
 import pyarrow
@@ -31,6 +34,7 @@ _WIDEST = (
     (lambda kind: family(kind) == "text", pyarrow.large_string()),
     (lambda kind: family(kind) == "bytes", pyarrow.large_binary()),
 )
+_FLAT = frozenset([type(None), bool, int, float, str, Decimal, date, datetime, time])
 nulls = pyarrow.nulls
 
 
@@ -96,6 +100,25 @@ def convert(name: str, column: Column, function: Callable[[Any], Any]) -> Column
     if repr(values(converted)) != repr(results):
         raise NeedsRows(f"no column has exactly the values that `types` makes of {name!r}")
     return converted.take(encoded.indices)
+
+
+def layout_of(items: Sequence[Any]) -> Layout:
+    """Columns for some items that are alike. Raises `NeedsRows` unless they hold them exactly."""
+    first, classes = items[0], set(map(type, items))
+    if classes == {tuple} and len(set(map(len, items))) == 1:
+        return tuple(map(layout_of, zip(*items)))
+    if classes == {dict} and len(set(map(tuple, items))) == 1 and set(map(type, first)) <= {str}:
+        return {name: _exact_column([row[name] for row in items]) for name in first}
+    return _exact_column(items)
+
+
+def _exact_column(items: Sequence[Any]) -> Column:
+    if set(map(type, items)) <= _FLAT:
+        with contextlib.suppress(*UNFIT):
+            column = carried("", column_building.array(items))
+            if repr(values(column)) == repr(list(items)):
+                return column
+    raise NeedsRows
 
 
 def repeat(value: Any, kind: str, size: int) -> Column:

@@ -1,9 +1,10 @@
 """A field's name in the place of a function."""
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from mapreduce.api import Context
 from mapreduce.api.exact_columns import NO_TYPE, Columns
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import ItemTable, Layout
@@ -56,14 +57,25 @@ def near_miss(name: object, present: Iterable[object]) -> str:
     >>> near_miss("price", ["ID", "PRICE"])
     "; 'PRICE' differs only in case: use that name"
     """
-    for other in map(str, present):
-        if other != name == other.strip():
+    if not isinstance(name, str):
+        return ""
+    for other in present:
+        if not isinstance(other, str) or _squeezed(other) != _squeezed(name):
+            continue
+        if other.strip() == name:
             return f"; {other!r} has spaces around it: use that name, or a format like csv:trim=yes"
-        if isinstance(name, str) and other.casefold() == name.casefold():
-            return f"; {other!r} differs only in case: use that name"
-        if isinstance(name, str) and _squeezed(other) == _squeezed(name):
-            return f"; {other!r} differs only in spaces or case: use that name"
+        what = "case" if other.casefold() == name.casefold() else "spaces or case"
+        return f"; {other!r} differs only in {what}: use that name"
     return ""
+
+
+def warn_of_near_misses(
+    option: str, names: Iterable[object], row: Collection[object], context: Context
+) -> None:
+    """For the fields that a row may lack without an error."""
+    for name in names:
+        if name not in row and (cause := near_miss(name, row)):
+            context.warnings.append(f"{option} names the field {name!r}, which a row lacks{cause}")
 
 
 def _squeezed(name: str) -> str:

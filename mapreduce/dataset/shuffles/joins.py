@@ -1,7 +1,6 @@
 """Two ways to join pairs: through the shuffle, or by looking keys up in a small side that every
 task gets."""
 
-import functools
 import itertools
 import pickle
 import tempfile
@@ -229,20 +228,20 @@ class LookupJoin(UsesSmallSide, InJoin):
             return self.apply(items, context)
         small = self._small_side(context)
         pairs: ItemTable | None = getattr(small, "pairs", None)
-        if pairs is None:
-            return items.flat_map(
-                functools.partial(self._with_rows, small), lambda rows: self.apply(rows, context)
-            )
         budget_bytes = portion_bytes(context.memory_bytes)
 
-        def join(table: ItemTable) -> Iterator[ItemTable]:
-            matches = columnar.joins.look_up(table, pairs, self.how, budget_bytes)
+        def join(table: ItemTable) -> Iterable[ItemTable]:
+            others = pairs
+            if others is None and type(table.pair()[0]) is not Same:
+                others = getattr(small, "in_columns", None)
+            if others is None:
+                return self._with_rows(small, table)
+            matches = columnar.joins.look_up(table, others, self.how, budget_bytes)
             return map(Swap().of_table, matches) if self.small_is_left else matches
 
         # Each call groups the keys of the small side too, so it should get at least as many.
-        return items.gather(FOLD_SHARE, pairs.size).flat_map(
-            join, lambda rows: self.apply(rows, context)
-        )
+        tables = items if pairs is None else items.gather(FOLD_SHARE, pairs.size)
+        return tables.flat_map(join, lambda rows: self.apply(rows, context))
 
     def _with_rows(self, small: Any, table: ItemTable) -> list[ItemTable]:
         """A small side of rows will do where all pairs find the same: if it is empty, or if they

@@ -18,7 +18,7 @@ from mapreduce.data.columnar.tables import Column, ItemTable, NeedsRows
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
-from mapreduce.dataset.base.fields import near_miss
+from mapreduce.dataset.base.fields import near_miss, warn_of_near_misses
 from mapreduce.dataset.base.operations import (
     Items,
     OnTables,
@@ -106,6 +106,7 @@ class Typed(Operation):
     def apply(self, items: Items, context: Context) -> Items:
         parsers = [(name, _PARSERS.get(kind, kind)) for name, kind in self.types.items()]
         nulls, rejects = self.nulls, self.rejects
+        lacking: set[Any] = set()
         copies = rejects or bool(self.columns)
         for given in map(as_row, items) if self.columns else items:
             row = given.copy() if copies and isinstance(given, dict | list) else given
@@ -115,14 +116,9 @@ class Typed(Operation):
                 except (LookupError, TypeError):
                     if name in self.columns:
                         continue
-                    if rejects:
-                        current.context().reject(given, f"no field {name}")
-                        break
-                    raise JobError(
-                        f"types names the field {name!r}, which the row "
-                        f"{shown_as_read(row, context)} of {context.input!r} lacks"
-                        + near_miss(name, row if isinstance(row, dict) else ())
-                    ) from None
+                    self._refuse_lacking(given, name, context, is_first=name not in lacking)
+                    lacking.add(name)
+                    break
                 try:
                     is_empty = value is None or (value == "" and parse is not str)
                     row[name] = None if is_empty or (text := str(value)) in nulls else parse(text)
@@ -137,6 +133,18 @@ class Typed(Operation):
                     ) from error
             else:
                 yield row
+
+    def _refuse_lacking(self, row: Any, name: Any, context: Context, *, is_first: bool) -> None:
+        """Reject a row that lacks a field, or raise `JobError`."""
+        present = row if isinstance(row, dict) else ()
+        if not self.rejects:
+            raise JobError(
+                f"types names the field {name!r}, which the row {shown_as_read(row, context)} of "
+                f"{context.input!r} lacks{near_miss(name, present)}"
+            ) from None
+        if is_first:
+            warn_of_near_misses("types", [name], present, context)
+        current.context().reject(row, f"no field {name}")
 
     @property
     def on_tables(self) -> OnTables:

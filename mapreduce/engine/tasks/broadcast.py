@@ -31,6 +31,8 @@ from mapreduce.values.canonical import CANONICAL, canonical
 
 SPILLED_VALUE_BYTES = 256
 """A smaller value takes hardly more memory than its place in a file."""
+CONVERTED_PAIRS = 20_000
+"""Up to so many pairs are put into columns for a join with tables, as those of a small CSV file."""
 
 
 class Table(dict[Any, tuple[Any, ...]]):
@@ -38,6 +40,17 @@ class Table(dict[Any, tuple[Any, ...]]):
 
     def __init__(self) -> None:
         self.column_types = KnownTypes()
+
+    @functools.cached_property
+    def in_columns(self) -> ItemTable | None:
+        """Its pairs, if they are few, and have rows that columns can hold."""
+        if not 0 < sum(map(len, self.values())) <= CONVERTED_PAIRS:
+            return None
+        pairs = [(key, value) for key, values in self.items() for value in values]
+        try:
+            return ItemTable.of(columnar.arrays.layout_of(pairs), len(pairs))
+        except NeedsRows:
+            return None
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Copies and pickles are plain dicts, so that reading a job's output needs no class."""
