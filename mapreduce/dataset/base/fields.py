@@ -75,7 +75,9 @@ def warn_of_near_misses(
     """For the fields that a row may lack without an error."""
     for name in names:
         if name not in row and (cause := near_miss(name, row)):
-            context.warnings.append(f"{option} names the field {name!r}, which a row lacks{cause}")
+            warning = f"{option} names the field {name!r}, which a row lacks{cause}"
+            if warning not in context.warnings:
+                context.warnings.append(warning)
 
 
 def _squeezed(name: str) -> str:

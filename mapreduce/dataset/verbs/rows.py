@@ -15,7 +15,7 @@ from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import Row, as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base import remembered
-from mapreduce.dataset.base.fields import key_columns, near_miss
+from mapreduce.dataset.base.fields import key_columns, near_miss, warn_of_near_misses
 from mapreduce.dataset.base.operations import (
     Items,
     KeepsRows,
@@ -104,7 +104,7 @@ class SelectOrNone(Select):
 
     def apply(self, items: Items, context: Context) -> Items:
         unseen = set(self.names)
-        return itertools.chain(self._select(items, unseen), _warn_of(unseen, context))
+        return itertools.chain(self._select(items, unseen, context), _warn_of(unseen, context))
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         if not isinstance(items, TableStream):
@@ -113,18 +113,22 @@ class SelectOrNone(Select):
 
         def select(table: ItemTable) -> ItemTable:
             unseen.difference_update(row := table.row())
+            warn_of_near_misses("columns", self.names, row, context)
             lacking = (name for name in self.names if name not in row)
             row = row | {name: columnar.arrays.nulls(table.size) for name in lacking}
             return self.of_table(table.with_layout(row))
 
-        parts = items.map(select, lambda rows: self._select(rows, unseen)).parts
+        parts = items.map(select, lambda rows: self._select(rows, unseen, context)).parts
         return TableStream(itertools.chain(parts, _warn_of(unseen, context)), context)
 
-    def _select(self, items: Items, unseen: set[str]) -> Items:
-        names = self.names
+    def _select(self, items: Items, unseen: set[str], context: Context) -> Items:
+        names, is_first = self.names, True
         for item in items:
             row = item if type(item) is dict else as_row(item)
             if unseen:
+                if is_first:
+                    warn_of_near_misses("columns", names, row, context)
+                    is_first = False
                 unseen.difference_update(row)
             yield {name: row.get(name) for name in names}
 

@@ -11,7 +11,7 @@ import pytest
 
 from mapreduce import Dataset
 from mapreduce.data.formats.arrow import csv_blocks, tables
-from mapreduce.data.formats.contract import BlockEncoder
+from mapreduce.data.formats.delimited.row_writing import WriteRows
 from mapreduce.data.inputs import reader
 from mapreduce.errors import BadRecord, JobError
 
@@ -78,7 +78,7 @@ def test_a_join_with_a_small_file_stays_in_tables(monkeypatch):
         Dataset.read("shops.csv", types={"shop": int}),
     )
     sales.map(dict).join(shops, "left", on="shop").write("rows.csv", **INLINE)
-    monkeypatch.delattr(BlockEncoder, "add")
+    monkeypatch.setattr(WriteRows, "write", None)
     sales.join(shops, "left", on="shop").write("tables.csv", **INLINE)
     assert written("tables.csv") == written("rows.csv")
 
@@ -86,7 +86,7 @@ def test_a_join_with_a_small_file_stays_in_tables(monkeypatch):
 @pytest.mark.parametrize("options", [{}, {"partition_by": "shop"}])
 def test_the_tables_of_a_function_are_written_by_columns(options, monkeypatch):
     export().map(dict).write("rows.csv", **options, **INLINE)
-    monkeypatch.delattr(BlockEncoder, "add")
+    monkeypatch.setattr(WriteRows, "write", None)
     export().map_batches(lambda table: table, format="arrow").write(
         "tables.csv", **options, **INLINE
     )
@@ -112,7 +112,7 @@ def test_pyarrow_is_loaded_only_if_it_helps(rows, missing):
     export(rows=rows)
     program = (
         f"import sys; sys.modules[{missing!r}] = None; from mapreduce import Dataset\n"
-        "Dataset.read('sales.csv', types={'id': int}).sort('id').write('out.csv', runner='inline')\n"
+        "Dataset.read('sales.csv').sort('id').write('out.csv', runner='inline')\n"
         "assert not sys.modules.get('pyarrow')"
     )
     subprocess.run([sys.executable, "-c", program], check=True)
