@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 MASTER = "m1"
 SERVER_BYTES = 256 << 20
-"""Memory that is left to each server, and to the command: tasks can't ask for it."""
+"""Memory that is left to each server, and to the command."""
 
 
 class Card(NamedTuple):
@@ -55,11 +55,13 @@ class Layout:
             text += f"data = {Path(cards[rank].data, name)}\n"
         return text
 
-    def worker_section(self, rank: int, memory_bytes: int) -> str:
-        """Each worker sees only its own section, and so takes all CPUs and GPUs of its member."""
+    def worker_section(self, rank: int) -> str:
+        """Each worker sees only its own section, and so takes all that its member offers."""
         name, host = self.worker_of(rank), self._hosts[rank]
         near = [node for node, own in self.ranks.items() if self._hosts[own] == host]
         place = f"node = {near[0]}" if near else f"node = n0\nhost = {name}"
-        processes = len(self.servers_of(rank)) + 1 + (rank == 0)
-        for_tasks = max(memory_bytes // 2, memory_bytes - processes * SERVER_BYTES)
-        return f"[worker {name}]\n{place}\nmemory = {for_tasks >> 20} MiB\n"
+        return f"[worker {name}]\n{place}\n"
+
+    def reserved_bytes(self, rank: int) -> int:
+        """For a member's servers, its worker and the command."""
+        return (len(self.servers_of(rank)) + 1 + (rank == 0)) * SERVER_BYTES

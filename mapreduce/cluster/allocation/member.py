@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any
 
 from dynamo import ending
-from dynamo.cpus import usable_memory_bytes
 from dynamo.errors import NodeFailed, RequestError
 from mapreduce.cluster.allocation import leftovers, servers, slurm
 from mapreduce.cluster.allocation.command import Command, leaving_ctrl_c
@@ -30,6 +29,7 @@ LEAVE_S = 12.0
 def run(command: Sequence[str], keep: Path | None, interface: str | None) -> int:
     """Be one member. The first returns the command's exit code, and srun the highest of all."""
     step = slurm.own_step()
+    slurm.complete_variables()
     meeting = Meeting(Path(f".mapreduce-{step.name}").absolute())
     try:
         with ending.handled(lambda *_: None, servers.WARNINGS), contextlib.ExitStack() as stack:
@@ -38,6 +38,10 @@ def run(command: Sequence[str], keep: Path | None, interface: str | None) -> int
             return member.follow(interface) if step.rank else member.lead(command, interface)
     except Ended:
         return 0 if step.rank else 1
+    except KeyboardInterrupt as interrupt:
+        rest = f"; jobs with reuse continue from {keep}" if keep and not step.rank else ""
+        interrupt.add_note(f"the cluster has ended on {socket.gethostname()}{rest}")
+        raise
     except OSError as error:
         raise NodeFailed(f"the cluster ends on {socket.gethostname()}: {error}") from error
 
@@ -132,9 +136,9 @@ class Member:
     def _start_worker(self, layout: Layout) -> None:
         meeting, rank = self._meeting, self._step.rank
         config = meeting.folder / f"worker-{rank}.ini"
-        section = layout.worker_section(rank, usable_memory_bytes())
-        config.write_text(meeting.config.read_text() + section)
+        config.write_text(meeting.config.read_text() + layout.worker_section(rank))
         variables = {"TMPDIR": self._scratch, **slurm.gpu_variables()}
+        variables |= slurm.memory_variables(layout.reserved_bytes(rank))
         worker = Server("worker", layout.worker_of(rank), config, meeting.logs, variables)
         self._watch.servers.append(worker)
 

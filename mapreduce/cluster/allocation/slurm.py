@@ -2,14 +2,16 @@
 
 import contextlib
 import os
+import re
 import secrets
 import socket
+import subprocess
 from collections.abc import Iterable
 from typing import NamedTuple
 
 import psutil
 
-from dynamo.cpus import slurm_cpus, slurm_number, slurm_tasks_here
+from dynamo.cpus import slurm_cpus, slurm_number, slurm_tasks_here, usable_memory_bytes
 from dynamo.errors import RequestError
 from mapreduce.engine.processes import machine
 
@@ -39,6 +41,25 @@ def own_step() -> Step:
     # A requeued job has the same id, and counts its steps anew.
     name = "-".join(str(slurm_number(part)) for part in ("JOB_ID", "RESTART_COUNT", "STEP_ID"))
     return Step(name, slurm_number("PROCID"), size)
+
+
+def complete_variables() -> None:
+    """Set the variable for the job's memory, as sbatch does and `srun --mem` alone does not."""
+    if not slurm_cpus() or any(f"SLURM_MEM_PER_{unit}" in os.environ for unit in ("NODE", "CPU")):
+        return
+    with contextlib.suppress(OSError, subprocess.SubprocessError):
+        command = ["scontrol", "show", "job", str(slurm_number("JOB_ID"))]
+        job = subprocess.check_output(command, errors="replace", timeout=30)
+        if found := re.search(r" MinMemory(Node|CPU)=([\d.]+)([MGT])", job):
+            size_mib = float(found[2]) * 1024 ** "MGT".index(found[3])
+            os.environ[f"SLURM_MEM_PER_{found[1].upper()}"] = str(int(size_mib))
+
+
+def memory_variables(reserved_bytes: int) -> dict[str, str]:
+    """Gives a worker this member's memory without `reserved_bytes`, but at least half of it."""
+    own_bytes = usable_memory_bytes()
+    on_host_bytes = max(own_bytes // 2, own_bytes - reserved_bytes) * slurm_tasks_here()
+    return {"SLURM_MEM_PER_NODE": str(on_host_bytes >> 20)} if slurm_cpus() else {}
 
 
 def gpu_variables() -> dict[str, str]:

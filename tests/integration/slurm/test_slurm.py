@@ -56,6 +56,15 @@ def test_a_script_gives_the_files_of_its_local_run(slurm, options, hosts):
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("limit", ["--mem=3G", "--mem-per-cpu=3072"])
+def test_a_task_beyond_the_memory_of_a_bare_srun_runs_with_a_warning(slurm, limit):
+    job = "from mapreduce import Dataset; print(Dataset.range(1).map(str, memory='3GiB').collect())"
+    done = slurm.run(f'srun {limit} mapreduce cluster python -c "{job}"')
+    assert done.stdout == "['0']\n", done.stderr
+    assert "h1-0 has 1 CPU, 2 GiB" in done.stderr
+
+
+@pytest.mark.long
 def test_the_time_limit_leaves_nothing_in_the_way(slurm):
     write(slurm.shared, {"job.py": HELD.replace(", overwrite=True", "")})
     job = slurm.output("sbatch --parsable -N2 --wrap 'srun mapreduce cluster -- python job.py'")
