@@ -100,10 +100,7 @@ class Drawing:
         folder.mkdir(exist_ok=True)
         for number in range(self.pick(1, 2, 3)):
             size = self.pick(0, 1, 5, 14) if number else self.pick(2, 2, 9, 9, 40)
-            gained = {"new": NUMBERS[0]} if number and self.is_awkward and "x" in pools else {}
-            table = pa.table(
-                {name: self.column(pool, size) for name, pool in (pools | gained).items()}
-            )
+            table = pa.table({name: self.column(pool, size) for name, pool in pools.items()})
             layout = {"row_group_size": self.pick(4, 99), "use_compliant_nested_type": number != 1}
             pq.write_table(table[: self.most_rows], folder / f"{number}.parquet", **layout)
         return Dataset.read(folder, columns=self.pick(None, list(pools)))
@@ -154,7 +151,6 @@ class Drawing:
         return self.pick(
             data.distinct(self.key(), **options),
             data.select("v", "k", "j").distinct(**options),
-            *([data.distinct(**options)] * 4 if self.is_awkward else []),
             data.limit(self.pick(0, 3, 11)),
             self.groups(data, options),
             data.top(self.pick(0, 1, 6, 99), self.key()),
@@ -192,6 +188,30 @@ class Drawing:
         return repr((tables[0].schema.names, tables[0].schema.types, rows)), notes
 
 
+class Growing(Drawing):
+    """A table whose rows repeat, and that gains a column: a task goes back to rows midway."""
+
+    def __init__(self, seed: int, folder: Path) -> None:
+        super().__init__(seed, folder)
+        self.is_awkward = True
+
+    def pipeline(self) -> Dataset:
+        old = pa.table({name: self.column(pool, 2) for name, pool in self.pools.items()})
+        old = old.take([0, 1] * self.pick(1, 10, 40))
+        (folder := self.folder / "table").mkdir(exist_ok=True)
+        for number, table in enumerate([old, old[:1], with_copy(old)]):
+            pq.write_table(table, folder / f"{number}.parquet")
+        verb = self.pick(self.join, self.sort, self.choose, self.distinct, self.distinct)
+        return verb(Dataset.read(folder), {"reducers": 2})
+
+    def distinct(self, data, options):
+        return data.distinct(**options)
+
+
+def drawing(seed: int, folder: Path) -> Drawing:
+    return (Drawing if seed % 3 else Growing)(seed, folder)
+
+
 def with_copy(table):
     columns = dict(zip(table.column_names, table.columns))
     for name, column in columns.items():
@@ -202,7 +222,7 @@ def with_copy(table):
 
 def outcome(seed: int, folder: Path, output: str):
     try:
-        return Drawing(seed, folder).outcome(folder / output)
+        return drawing(seed, folder).outcome(folder / output)
     except (JobError, JobFailed, TypeError, pa.ArrowException) as error:
         print(output, error)  # shown if the test fails
         # A column of mixed types fails a batch of rows, but tables only when they are written.
@@ -230,7 +250,7 @@ def test_tables_give_what_rows_give(seed, tmp_path, monkeypatch):
         expected, failed = outcome(seed, tmp_path, "by rows")
     if seed % 2:
         make_memory_tiny(monkeypatch)
-    stays_in_tables = not (failed or Drawing(seed, tmp_path).is_awkward)
+    stays_in_tables = not (failed or drawing(seed, tmp_path).is_awkward)
     if stays_in_tables:
         monkeypatch.setattr(key_ranges.KeyRange, "fits_into_memory", lambda keys: True)
         monkeypatch.delattr(ParquetEncoder, "add")
