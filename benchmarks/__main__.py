@@ -43,6 +43,7 @@ BENCHMARKS = {
     "columns": "a query with `select` and without; `map_groups` beside pandas",
     "aggregate": "sums and counts by a field of 20 million Parquet rows, beside DuckDB",
     "questions": "questions to tables in Parquet and CSV, beside Dask, Polars and DuckDB",
+    "tpch": "the 22 queries of TPC-H with decimals, beside DuckDB",
     "sort": "a million records in order, beside the same",
     "streaming": "executables in one map and one reduce task, beside cat | map | sort | reduce",
     "index": "an inverted index, beside the same",

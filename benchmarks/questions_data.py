@@ -98,7 +98,7 @@ def write_tpch(folder: Path, scale: float, *, for_pandas: bool = True) -> None:
     """`for_pandas`: without decimals, for which it is slow, and string views, which it refuses."""
     program = shutil.which("tpchgen-cli") or Path(sysconfig.get_path("scripts"), "tpchgen-cli")
     options = f"--scale-factor={scale}", f"--parts={FILES}", f"--output-dir={folder}"
-    command = program, "parquet", "--tables=lineitem,orders,customer", *options
+    command = program, "parquet", *options
     subprocess.run(command, check=True, capture_output=True)
     for path in folder.glob("*/*.parquet") if for_pandas else ():
         table = pyarrow.parquet.read_table(path)

@@ -3,6 +3,7 @@
 import sys
 from datetime import date, datetime
 
+from benchmarks.programs import our_tpch
 from benchmarks.programs.sql_questions import CSV_FILES
 from mapreduce import Dataset
 
@@ -53,9 +54,7 @@ def with_cost(frame):
 
 def answer(name, output, folder, **options):
     if name.startswith("tpch"):
-        from benchmarks.programs import our_tpch  # the other questions need not import pyarrow
-
-        rows = getattr(our_tpch, name)(folder)
+        rows = getattr(our_tpch, name)(our_tpch.Tables(folder))
     else:
         rows = of_sales(name, folder) if "csv" in name else of_visits(name, folder)
     if name.endswith("to_csv"):

@@ -1,0 +1,33 @@
+"""All queries of TPC-H have DuckDB's answers, locally and on a cluster."""
+
+from decimal import Decimal
+
+import pytest
+
+from benchmarks import questions_data, tpch
+from mapreduce import Cluster
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("tpch")
+    questions_data.write_tpch(folder, 0.02, for_pandas=False)
+    return folder
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("number", range(1, 23))
+def test_our_answer_is_that_of_duckdb(number, folder, common_cluster, capsys):
+    expected = tpch.duckdb_answer(number, folder)
+    assert expected
+    assert tpch.agree(tpch.our_answer(number, folder, processes=2), expected)
+    with Cluster(common_cluster.path) as cluster:
+        assert tpch.agree(tpch.our_answer(number, f"file://{folder}", cluster=cluster), expected)
+    assert "warning" not in capsys.readouterr().err
+
+
+def test_only_floats_may_differ():
+    assert tpch.agree([(0.1 + 0.2,)], [(0.3,)])
+    assert not tpch.agree([(0.3,)], [(Decimal("0.3"),)])
+    assert not tpch.agree([(1,), (2,)], [(2,), (1,)])
+    assert not tpch.agree([], [(1,)])
