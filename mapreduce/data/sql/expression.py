@@ -6,6 +6,8 @@ from typing import Any
 
 from mapreduce.data.sql.paths import Paths, branches
 
+SHOWN_CHARACTERS = 200
+
 
 @dataclass(frozen=True)
 class Expression:
@@ -26,4 +28,5 @@ class Expression:
         return branches(self.paths)
 
     def __str__(self) -> str:
-        return " ".join(self.text.split())
+        text = " ".join(self.text.split())
+        return text[:SHOWN_CHARACTERS] + "..." if len(text) > SHOWN_CHARACTERS else text

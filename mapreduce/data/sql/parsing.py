@@ -40,6 +40,7 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
         nodes = list(database.nodes(tree))
         names = (lower(node["identifier"]) for node in nodes if node["class"] == "PARAMETER")
         own = {name: _value(name, values) for name in names}
+        _check_lists(nodes, own)
         kinds = [lower(node["type_name"]) for node in nodes if node["class"] == "TYPE"]
         kinds += (kind.id for value in own.values() for kind in results.leaves(_type_of(value)))
         paths = _checked_paths(tree, text)
@@ -88,6 +89,15 @@ def _value(name: str, values: Mapping[str, Any]) -> Any:
             f"${name} is {shown(value)}, which has no type in SQL: pass a number, a string, a "
             "time without nanoseconds, or a list of one of these"
         ) from None
+
+
+def _check_lists(nodes: list[Node], values: Mapping[str, Any]) -> None:
+    """`id in ($ids)` would compare `id` with the whole list."""
+    for node in nodes:
+        match node:
+            case {"type": "COMPARE_IN" | "COMPARE_NOT_IN", "children": [_, {"identifier": name}]}:
+                if isinstance(values[lower(name)], list):
+                    raise ValueError(f"${name} is a list: write `in ${name}`, without parentheses")
 
 
 def _type_of(value: Any) -> Any:

@@ -23,6 +23,9 @@ from mapreduce.errors import JobError
 
 Values = Mapping[str, Any]
 
+BATCH_ROWS = 8192
+"""A call of DuckDB takes milliseconds, however few rows it has."""
+
 
 @dataclass(frozen=True)
 class UsesSql(batches.MakesTimes):
@@ -62,7 +65,7 @@ class UsesSql(batches.MakesTimes):
             return self._table_with(table, results)
 
         def of_rows(items: Items) -> Items:
-            for batch in batches.lists(items, *batches.limits(None)):
+            for batch in _batches(items):
                 names.look_at_rows(rows := list(map(as_row, batch)))
                 with names.suggesting():
                     results = [
@@ -145,6 +148,14 @@ class WithColumns(UsesSql):
     def _table_with(self, table: ItemTable, results: Sequence[Column]) -> ItemTable:
         new = columnar.arrays.carried_row(dict(zip(self.names, results)), in_pandas=self.in_pandas)
         return table.with_layout(table.row() | new)
+
+
+def _batches(items: Items) -> Items:
+    """The first is small: `take` may need no more, and each item may be slow to make."""
+    size, budget_bytes = batches.limits(None)
+    items = itertools.chain(items)  # one pass
+    yield from batches.lists(itertools.islice(items, size), size, budget_bytes)
+    yield from batches.lists(items, BATCH_ROWS, budget_bytes)
 
 
 def filtering(condition: str, values: Values | None) -> SqlFilter:

@@ -128,7 +128,8 @@ def test_expressions_see_the_row_as_it_came_and_leave_the_rest():
 
 
 def test_other_items_count_as_rows():
-    assert Dataset.range(4).filter("value % 2 = 1").collect(**HERE) == [1, 3]
+    even = list(range(0, 3000, 2))
+    assert Dataset.range(3000, per_task=3000).filter("value % 2 = 0").collect(**HERE) == even
     assert computed(rows(("a", 2)), "repeat(key, value)") == ["aa"]
 
 

@@ -35,6 +35,7 @@ REFUSED = {
     "depends on the machine": ["current_setting('memory_limit')", "version()"],
     "need names": ["a = ?", "$1"],
     'values={"town"': ["a = $town"],
+    "without parentheses": ["a in ($ids)", "a not in ($ids)"],
     "no type in SQL": ["$odd"],
 }
 
@@ -43,7 +44,7 @@ REFUSED = {
 def test_a_refusal_names_the_remedy(remedy):
     for text in REFUSED[remedy]:
         with pytest.raises(JobError, match=re.escape(remedy)):
-            parse(text, {"odd": object()})
+            parse(text, {"odd": object(), "ids": [1]})
 
 
 @pytest.mark.parametrize(
