@@ -37,9 +37,11 @@ def each_in(text: str, mark: str = ROWS) -> list[Columns]:
     return [_parse(line) for line in text.split("\n") if line.startswith(mark)]
 
 
-def columns_in(text: str, mark: str = ROWS) -> Columns:
-    """The columns of all lines together."""
-    return unite(each_in(text, mark) or [UNKNOWN])
+def columns_in(text: str) -> Columns:
+    """The columns of all lines together, with only the types that a file can have."""
+    columns = unite(each_in(text) or [UNKNOWN])
+    vague = (name for name, kind in columns.items() if kind in (ANY_DATETIME, ANY_DECIMAL))
+    return {**columns, **dict.fromkeys(vague, NO_TYPE)}
 
 
 def complete_in(text: str) -> Columns:
@@ -62,7 +64,7 @@ def unite(several: Iterable[Columns]) -> Columns:
     kinds: dict[str, set[str]] = {}
     for columns in several:
         for name, kind in columns.items():
-            kinds.setdefault(name, set()).update({kind} - {NO_TYPE, ANY_DATETIME, ANY_DECIMAL})
+            kinds.setdefault(name, set()).update({kind} - {NO_TYPE})
     return {
         name: UNREAD if UNREAD in own else own.pop() if len(own) == 1 else NO_TYPE
         for name, own in kinds.items()

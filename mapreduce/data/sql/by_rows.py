@@ -7,7 +7,7 @@ are evaluated together only if their values have the same full types.
 import contextlib
 import itertools
 from collections import defaultdict
-from collections.abc import Hashable, Sequence
+from collections.abc import Sequence
 from datetime import date
 from decimal import Decimal
 from types import NoneType
@@ -34,6 +34,7 @@ def evaluate(
     expression: Expression,
     rows: Sequence[tabular.Row],
     schemas: Sequence[Columns],
+    warn: evaluation.Warn = None,
     *,
     in_pandas: bool = False,
 ) -> list[Any]:
@@ -50,7 +51,7 @@ def evaluate(
     for kinds, places in alike.items():
         with evaluation.explained(expression, {}):
             named = {one.name: one.column(places) for one in itertools.compress(fields, kinds)}
-        column = evaluation.evaluate(expression, named, len(places))
+        column = evaluation.evaluate(expression, named, len(places), warn)
         with evaluation.explained(expression, {}):
             for at, value in zip(places, _values(column, in_pandas), strict=True):
                 results[at] = value
@@ -103,7 +104,7 @@ def _narrowed(value: Any, paths: Paths) -> Any:
     return value
 
 
-def _full_type(value: Any) -> Hashable:
+def _full_type(value: Any) -> object:
     """Equal only for values that get the same type, each in a column of its own."""
     if (kind := type(value)) in _ONE_TYPE:
         return kind

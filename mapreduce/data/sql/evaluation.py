@@ -5,7 +5,7 @@ columns would not survive the trip: times would lose their zones.
 """
 
 import contextlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 import pyarrow
@@ -21,15 +21,19 @@ from mapreduce.data.sql.input_types import FieldType, empty_columns
 from mapreduce.data.sql.paths import ITEM, Path, Paths, branches, dotted, lower, spelling
 from mapreduce.errors import JobError
 
+Warn = Callable[[str], None] | None
 
-def of_table(expression: Expression, table: ItemTable, schemas: Sequence[Columns]) -> Column:
+
+def of_table(
+    expression: Expression, table: ItemTable, schemas: Sequence[Columns], warn: Warn
+) -> Column:
     """`evaluate` for a table whose rows have one of these exact columns."""
     named = {
         name: FieldType(name, schemas).retype(column)
         for name, column in table.row().items()
         if lower(name) in expression.fields
     }
-    return evaluate(expression, named, table.size)
+    return evaluate(expression, named, table.size, warn)
 
 
 def result_type(expression: Expression, schema: Columns) -> str:
@@ -41,7 +45,9 @@ def result_type(expression: Expression, schema: Columns) -> str:
         return NO_TYPE
 
 
-def evaluate(expression: Expression, columns: Mapping[str, Column], size: int) -> Column:
+def evaluate(
+    expression: Expression, columns: Mapping[str, Column], size: int, warn: Warn = None
+) -> Column:
     """The result for each of `size` rows. A field without a column is null. Raises `JobError`."""
     used: dict[Path, Any] = {}
     with explained(expression, used):
@@ -55,9 +61,20 @@ def evaluate(expression: Expression, columns: Mapping[str, Column], size: int) -
         with database.table_of(named, size) as table:
             select = f"select {expression.text}\n as result from {table}"  # \n ends a comment
             result = results.column_of(select, expression.values, keeps_decimals=keeps_decimals)
+    if warn and _compares_text_with_number(expression, used):
+        warn(
+            f"`{expression}` compares a text with a number, so '19.99' may count as 20: convert "
+            "the text, as with read(types=...) or ::double"
+        )
     # For a null without a type, DuckDB claims that `gap + 1` is an int32.
     is_guess = any(map(types.is_null, used.values())) and not expression.is_cast
     return pyarrow.nulls(size) if is_guess and result.null_count == size else result
+
+
+def _compares_text_with_number(expression: Expression, used: Mapping[Path, Any]) -> bool:
+    families: dict[Path | str, str] = {path: family(kind) for path, kind in used.items()}
+    sides = ({families.get(one, one) for one in operands} for operands in expression.comparisons)
+    return any({"text", "number"} <= found for found in sides)
 
 
 @contextlib.contextmanager
@@ -76,13 +93,15 @@ def explained(expression: Expression, used: Mapping[Path, Any]) -> Iterator[None
 def _remedy(error: Exception, used: Mapping[Path, Any]) -> str:
     if not isinstance(error, database.BinderError):
         return "; try(...) gives null instead" if "Conversion Error" in str(error) else ""
+    if "lambda arrow" in str(error):  # its variable was taken for a field
+        return ""
     if untyped := [dotted(path) for path, kind in used.items() if types.is_null(kind)]:
         return (
             f"; a row lacks {untyped[0]} or has None there, which has no type: check the name, or "
-            f"cast it, as in {untyped[0]}::date"
+            f"cast it to its type, as in {untyped[0]}::timestamp or {untyped[0]}::date"
         )
     if any(family(kind) == "text" for kind in used.values()):
-        return "; convert strings with read(types=...), or with a cast such as ::double or ::date"
+        return "; convert strings with read(types=...), ::double or ::date, and join them with ||"
     return ""
 
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from mapreduce.data.sql.paths import Paths, branches
+from mapreduce.data.sql.paths import Path, Paths, branches
 
 SHOWN_CHARACTERS = 200
 
@@ -19,6 +19,8 @@ class Expression:
     """True if it has a decimal value, or a cast to a decimal. A literal such as 1.19 is neither."""
     is_cast: bool
     """True if it ends with a cast, so that its type does not depend on the row."""
+    comparisons: tuple[tuple[Path | str, ...], ...]
+    """The plain operands of each: the path of a field, or "text" or "number" for a constant."""
     duckdb_version: str
     """Only for fingerprints: another version may compute another result."""
 

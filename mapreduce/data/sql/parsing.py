@@ -1,5 +1,6 @@
 """Makes an `Expression` of a text, with all checks that need no types."""
 
+import re
 from collections.abc import Iterator, Mapping, Set
 from datetime import date
 from decimal import Decimal
@@ -41,19 +42,20 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
         names = (lower(node["identifier"]) for node in nodes if node["class"] == "PARAMETER")
         own = {name: _value(name, values) for name in names}
         _check_lists(nodes, own)
+        _check_quotes(nodes, set(map(lower, values)) - set(own))
         kinds = [lower(node["type_name"]) for node in nodes if node["class"] == "TYPE"]
         kinds += (kind.id for value in own.values() for kind in results.leaves(_type_of(value)))
         paths = _checked_paths(tree, text)
     except (ValueError, RecursionError, database.Error) as error:
         raise JobError(f"can't use the SQL {shown(text)}: {database.cause(error)}") from None
+    compared = (_operands(node) for node in nodes if node["type"].startswith("COMPARE_"))
+    comparisons = tuple(tuple(_plain_operand(one, own) for one in sides) for sides in compared)
     is_cast = tree["class"] == "CAST"
-    return Expression(text, paths, own, "decimal" in kinds, is_cast, database.VERSION)
+    return Expression(text, paths, own, "decimal" in kinds, is_cast, comparisons, database.VERSION)
 
 
 def _tree(text: str) -> Node:
-    remedy = (
-        "write one expression, with 'texts' in single quotes and \"odd names\" in double quotes"
-    )
+    remedy = """write one expression, such as: town = 'Oslo' and "unit price" is not null"""
     try:
         select, *others = database.statements(f"select {text}")
         listed: list[Node] = select.pop("select_list", [])
@@ -98,6 +100,29 @@ def _check_lists(nodes: list[Node], values: Mapping[str, Any]) -> None:
             case {"type": "COMPARE_IN" | "COMPARE_NOT_IN", "children": [_, {"identifier": name}]}:
                 if isinstance(values[lower(name)], list):
                     raise ValueError(f"${name} is a list: write `in ${name}`, without parentheses")
+
+
+def _check_quotes(nodes: list[Node], unused: Set[str]) -> None:
+    for node in nodes:
+        for name in re.findall(r"\$(\w+)", node.get("literal", {}).get("text", "")):
+            if lower(name) in unused:
+                raise ValueError(f"${name} is inside quotes: remove them, and join texts with ||")
+
+
+def _plain_operand(node: Node, values: Mapping[str, Any]) -> Path | str:
+    """For `Expression.comparisons`. A text of digits does not count, as no type would round it."""
+    match node:
+        case {"literal": {"kind": "INTEGER" | "NUMERIC"}}:
+            return "number"
+        case {"literal": {"kind": "STRING", "text": value}}:
+            pass
+        case {"identifier": name}:
+            value = values[lower(name)]
+        case _:
+            return _path(node, {}) or ""
+    if isinstance(value, str):
+        return "" if value.isdigit() else "text"
+    return "number" if isinstance(value, int | float | Decimal) else ""
 
 
 def _type_of(value: Any) -> Any:

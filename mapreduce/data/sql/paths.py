@@ -50,6 +50,10 @@ def dotted(path: Path) -> str:
     return ".".join(step for step in path if step != ITEM)
 
 
+def _quoted(name: str) -> str:
+    return name if name.isidentifier() else '"' + name.replace('"', '""') + '"'
+
+
 class Search:
     """Looks for paths in rows, to tell a misspelt name from a field that only some rows have.
 
@@ -71,7 +75,11 @@ class Search:
                 del self.missing[path]
 
     def nearest(self, path: Path) -> str | None:
-        names = {lower(dotted(one)): dotted(one) for one in sorted(self.missing[path])}
+        """The most similar field, as SQL writes it."""
+        names = {
+            lower(dotted(one)): dotted(tuple(map(_quoted, one)))
+            for one in sorted(self.missing[path])
+        }
         return next(map(names.get, difflib.get_close_matches(dotted(path), names)), None)
 
     def _has(self, value: Any, path: Path, depth: int) -> bool:

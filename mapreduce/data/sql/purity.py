@@ -9,7 +9,7 @@ from mapreduce.data.sql.database import Node
 
 CLOCK_WORDS = ("current_date", "current_time", "current_timestamp", "localtime", "localtimestamp")
 """DuckDB parses them as fields, and reads the clock if there is no such column."""
-CLOCK = 'reads the clock: write $now, and pass values={"now": datetime.now()}'
+CLOCK = 'reads the clock: write $now, and pass values={"now": datetime.now(UTC)}'
 
 _AGGREGATE = "needs many rows: use aggregate(), and join its result or pass it in values"
 _WINDOW = "needs other rows: use map_groups(function, by=..., sort=...)"

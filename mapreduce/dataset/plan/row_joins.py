@@ -102,7 +102,8 @@ def _of_sides(types: KnownTypes, *marks: str) -> KnownTypes:
     """The types of rows with the columns of these sides."""
 
     def change(text: str) -> str:
-        columns = exact_columns.unite(exact_columns.columns_in(text, mark) for mark in marks)
+        sides = (exact_columns.each_in(text, mark) or [exact_columns.UNKNOWN] for mark in marks)
+        columns = exact_columns.unite(map(exact_columns.unite, sides))
         return f"{hints_in(text)}\n{exact_columns.line_for(columns)}"
 
     return KnownTypes(types, change=change)

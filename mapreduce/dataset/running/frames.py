@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from mapreduce.api import Pair, exact_columns
-from mapreduce.api.exact_columns import NO_TYPE, UNKNOWN
+from mapreduce.api.exact_columns import ANY_DATETIME, NO_TYPE, UNKNOWN
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import Batch, tabular
@@ -23,7 +23,14 @@ from mapreduce.runners.result import data_frame, import_pandas
 from mapreduce.terminal import safe_name
 
 CELL_CHARACTERS = 60
-_COLUMN_TYPES = {"b": "bool", "i": "int64", "f": "double", "str": "string", "string": "string"}
+_COLUMN_TYPES = {
+    "b": "bool",
+    "i": "int64",
+    "f": "double",
+    "M": ANY_DATETIME,
+    "str": "string",
+    "string": "string",
+}
 """By the name of a dtype, or by its kind."""
 
 

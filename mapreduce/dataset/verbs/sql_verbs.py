@@ -56,11 +56,15 @@ class UsesSql(batches.MakesTimes):
         def schemas() -> Sequence[Columns]:
             return exact_columns.each_in(types.before.text)
 
+        def warn(text: str) -> None:
+            if text not in context.warnings:
+                context.warnings.append(text)
+
         def of_table(table: ItemTable) -> ItemTable:
             names.look_at_columns(table.row())
             with names.suggesting():
                 results = [
-                    sql.evaluation.of_table(one, table, schemas()) for one in self.expressions
+                    sql.evaluation.of_table(one, table, schemas(), warn) for one in self.expressions
                 ]
             return self._table_with(table, results)
 
@@ -69,7 +73,7 @@ class UsesSql(batches.MakesTimes):
                 names.look_at_rows(rows := list(map(as_row, batch)))
                 with names.suggesting():
                     results = [
-                        sql.by_rows.evaluate(one, rows, schemas(), in_pandas=self.in_pandas)
+                        sql.by_rows.evaluate(one, rows, schemas(), warn, in_pandas=self.in_pandas)
                         for one in self.expressions
                     ]
                 yield from self._items_with(batch, results)

@@ -64,7 +64,7 @@ def test_the_type_of_a_result(text, expected):
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("year(gap)", "as in gap::date"),
+        ("year(gap)", "as in gap::timestamp"),
         ("year(dya)", "did you mean 'day'"),
         ("word > 5", "(word is string); convert strings"),
         ("word::int", "try(...) gives null"),
@@ -96,6 +96,28 @@ def test_types_and_casts_give_nulls_a_type():
     typed = Dataset.read("a.jsonl", types={"day": date, "seen": datetime, "cost": Decimal})
     text = "coalesce(year(day), hour(seen), month(raw), cost, 0.5)"
     assert repr(computed(typed.with_columns({"raw": "raw::date"}), text)) == "[Decimal('0.5')]"
+
+
+def test_a_missing_time_keeps_its_type_through_a_join():
+    frame = pandas.DataFrame({"id": [1, 2], "seen": [datetime(2024, 1, 1, 5), None]})
+    joined = Dataset.from_pandas(frame).join(rows({"id": 1}), "left", on="id").sort("id")
+    assert computed(joined, "hour(seen)") == [5, None]
+
+
+@pytest.mark.parametrize(
+    ("text", "warnings"),
+    [
+        ("raw = 20", 1),
+        ("raw in (n, 7)", 1),
+        ("n between 1 and $most", 1),
+        ("n = '20' and raw = $most and raw::double < n", 0),
+    ],
+)
+def test_a_text_that_is_compared_with_a_number_warns(text, warnings, capsys):
+    one = table(raw=["19.99"], n=[20])
+    for source in (one, one.map(dict)):
+        assert computed(source, text, most="19.99") == [True]
+        assert capsys.readouterr().err.count("compares a text with a number") == warnings
 
 
 def test_decimals_without_a_known_type_leave_room_for_more_places():

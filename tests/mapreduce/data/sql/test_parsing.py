@@ -36,6 +36,7 @@ REFUSED = {
     "need names": ["a = ?", "$1"],
     'values={"town"': ["a = $town"],
     "without parentheses": ["a in ($ids)", "a not in ($ids)"],
+    "inside quotes": ["a like '%$ids%'"],
     "no type in SQL": ["$odd"],
 }
 
