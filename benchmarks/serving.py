@@ -171,7 +171,7 @@ def _started(folder: Path) -> Iterator[Running]:
     servers = ClusterProcesses(config)
     servers.up(say=lambda line: None)
     try:
-        with Client([node.address for node in config.nodes[:3]]) as client:
+        with Client([node.address for node in config.nodes[:3]], silence_s=60.0) as client:
             client.get("warm")
             yield Running(folder, config, servers, client)
     finally:
