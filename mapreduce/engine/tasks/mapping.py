@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from mapreduce.api import Mapper, Pair
 from mapreduce.data import formats, inputs
 from mapreduce.data.formats import Batch, ReadFormat, table_reader
-from mapreduce.data.formats.delimited import item_tables
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.data.inputs import Reader, Slice, Split
 from mapreduce.data.inputs.reader import AnyReader, Fetched, Sources
@@ -66,6 +65,8 @@ def read_batches(
     wanted = wanted and wanted._replace(note=task.context.reasons_for_rows.update)
     whole = task.map_task.split
     if wanted and wanted.as_tables:
+        from mapreduce.data.formats.delimited import item_tables  # few jobs need it
+
         wanted = wanted._replace(parses_tables=item_tables.are_worthwhile(whole.slices))
     fetched = [] if split is whole else sampling.to_fetch(whole, split)
     read_split = Split(tuple(fetched)) if fetched else split
