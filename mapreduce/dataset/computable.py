@@ -11,7 +11,7 @@ from mapreduce.dataset.base import batch_formats, operations
 from mapreduce.dataset.base.arguments import check_count, check_shard
 from mapreduce.dataset.base.fields import function_of
 from mapreduce.dataset.plan import explanation, sizes, sources
-from mapreduce.dataset.plan.nodes import Apply, Node, Shuffle, Source
+from mapreduce.dataset.plan.nodes import Apply, Node, Shuffle, Source, Union
 from mapreduce.dataset.running import actions, frames, iteration, taking
 from mapreduce.dataset.shuffles import aggregation
 from mapreduce.dataset.verbs import batches, summaries
@@ -153,6 +153,8 @@ class Computable(Generic[T_co]):
         found, result = taking.taken(schemas._node, 1, options)
         if found:
             return found[0]
+        if isinstance(self._node, Source | Union):  # files that are read as batches tell nothing
+            _, result = taking.taken(self._node, 1, options)
         return frames.table_of_batches(list(result._frames())).schema or None
 
     def __iter__(self) -> Iterator[T_co]:

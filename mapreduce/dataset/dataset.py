@@ -178,7 +178,8 @@ class Dataset(Computable[T_co]):
     @staticmethod
     def from_arrow(table: Any, *, per_task: int | None = None) -> Dataset[dict[str, Any]]:
         """The rows of anything with `__arrow_c_stream__`, such as a table of pyarrow or a frame of
-        Polars. They are copied at once, keep their types, and stay in tables.
+        Polars. They are copied at once, and stay in tables. Columns keep their types, but
+        categories without an order become their values.
 
         `per_task` is the number of rows for each task. By default there are about 32 tasks, each
         with at least 1,024 rows but at most 16 MiB.

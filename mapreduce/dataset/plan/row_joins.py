@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from mapreduce.api import Context, Pair, exact_columns
-from mapreduce.api.exact_columns import LEFT, NO_TYPE, RIGHT, Columns
+from mapreduce.api.exact_columns import LEFT, NO_TYPE, RIGHT, UNREAD, Columns
 from mapreduce.api.known_types import KnownTypes, hints_in
 from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
@@ -131,7 +131,8 @@ class _FieldNames(Operation):
         return ONLY_NAMES
 
     def columns_after(self, columns: Columns) -> Columns:
-        return dict.fromkeys(columns, NO_TYPE)
+        """Nothing looks at these nulls, so any type will do for a blank."""
+        return {name: "bool" if kind == UNREAD else kind for name, kind in columns.items()}
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
         return remembered.only(types, ())
@@ -154,7 +155,13 @@ class _AllFieldNames(_FieldNames):
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         for nulls in super().run(items, types, context):
-            yield nulls or tuple(exact_columns.complete_in(types.before.text))
+            known = exact_columns.complete_in(types.before.text)
+            if not nulls and (not known or NO_TYPE in known.values()):
+                context.warnings.append(
+                    "a side of a join has no rows that could tell its fields or their types, so "
+                    "the result lacks these: name them, as with read(columns=..., types=...)"
+                )
+            yield nulls or tuple(known)
 
 
 @dataclass(frozen=True)

@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import re
 import sys
 from collections.abc import Iterable, Sequence
 from typing import Any
@@ -52,6 +53,8 @@ def types_of(frame: Any) -> tuple[Operation, ...]:
 def _type_of(column: Any) -> str:
     if len(column) and not column.count():  # pandas takes a column of gaps for floats
         return NO_TYPE
+    if time := re.fullmatch(r"datetime64\[us(?:, ([\w/]+))?\]", column.dtype.name):
+        return f"timestamp[us,tz={time[1]}]" if time[1] else "timestamp[us]"
     return _COLUMN_TYPES.get(column.dtype.name) or _COLUMN_TYPES.get(column.dtype.kind, NO_TYPE)
 
 

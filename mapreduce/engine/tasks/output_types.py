@@ -80,7 +80,8 @@ def warnings(task: AttemptContext, parts: Iterable[Part]) -> Iterator[Note]:
         for name, loss in sorted(_types().merged(seen).losses.items()):
             yield Note(topic="warning", text=f"the column {name!r} {loss}")
     empty = [part for part in parts if is_main(part.name) and not part.records]
-    if empty and (form := _open_parquet(task)):
+    is_published = not task.subjob.spec.updates_table  # a table gets no files without rows
+    if empty and is_published and (form := _open_parquet(task)):
         has_names = form.columns or exact_columns.complete_in(context.output_types.text)
         yield from _unknown_types(empty[0].schema, has_names=bool(has_names))
 

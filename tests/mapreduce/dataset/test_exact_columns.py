@@ -72,6 +72,26 @@ def test_all_ends_show_the_same_columns_without_rows(source, verbs, capsys):
     assert not capsys.readouterr().err
 
 
+@pytest.mark.parametrize("ending", ["parquet", "csv"])
+def test_the_schema_of_a_file_without_rows(ending):
+    trips(ending, 0)
+    assert Dataset.read("trips").schema(**INLINE).names == ["line", "stops", "km", "year"]
+
+
+def test_an_empty_frame_tells_the_zone_of_its_times():
+    frame = pandas.DataFrame({"at": pandas.Series(dtype="datetime64[us, Europe/Rome]")})
+    assert written_types(Dataset.from_pandas(frame)) == [("at", "timestamp[us, tz=Europe/Rome]")]
+
+
+@pytest.mark.parametrize("told", [(), ("columns",), ("columns", "types")])
+def test_an_empty_side_warns_unless_its_columns_are_known(told, capsys):
+    Path("fines.jsonl").touch()
+    options = {"columns": ["book", "cents"], "types": {"book": int, "cents": int}}
+    fines = Dataset.read("fines.jsonl", **{name: options[name] for name in told})
+    written_types(stored("loans", book=[4]).join(fines, "left", on="book"))
+    assert ("a side of a join has no rows" in capsys.readouterr().err) == ("types" not in told)
+
+
 def test_a_limit_of_0_shows_the_columns():
     data = trips("parquet", 2)
     assert written_types(data.limit(0)) == written_types(data)

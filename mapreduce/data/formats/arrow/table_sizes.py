@@ -15,11 +15,8 @@ def decoded_bytes(table: Any) -> int:
     for at, kind in enumerate(table.schema.types):
         if pyarrow.types.is_dictionary(kind):
             for chunk in getattr(table.column(at), "chunks", [table.column(at)]):
-                size_bytes += (
-                    len(chunk)
-                    * batching.array_bytes(chunk.dictionary)
-                    // max(1, len(chunk.dictionary))
-                )
+                values = chunk.dictionary
+                size_bytes += len(chunk) * batching.array_bytes(values) // max(1, len(values))
     return size_bytes
 
 
