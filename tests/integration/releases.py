@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from dynamo import __version__
 from tests.waiting import DEADLINE_S
 
 ROOT = Path(__file__).parents[2]
@@ -24,12 +25,14 @@ VERSIONS = {"50c592d7": "0.1.0", V0_1: "0.1.0", V0_2: "0.2.0", V0_3: "0.3.0"}
 class Release:
     """The packages in the folder `sources`."""
 
-    def __init__(self, sources: Path) -> None:
-        self.sources = sources
+    def __init__(self, sources: Path, version: str) -> None:
+        self.sources, self.version = sources, version
         self.examples = sources / "examples"
         self._environment = {**os.environ, "PYTHONPATH": str(sources)}
 
-    def run(self, folder: Path, program: str, *arguments: object) -> subprocess.CompletedProcess:
+    def run(
+        self, folder: Path, program: str, *arguments: object, timeout_s: float = DEADLINE_S
+    ) -> subprocess.CompletedProcess:
         """Run `dynamo`, `mapreduce` or `python` in `folder`."""
         module = [] if program == "python" else ["-m", f"dynamo.cli.{program}"]
         return subprocess.run(
@@ -38,24 +41,23 @@ class Release:
             env=self._environment,
             capture_output=True,
             text=True,
-            timeout=DEADLINE_S,
+            timeout=timeout_s,
         )
 
 
-THIS = Release(ROOT)
+THIS = Release(ROOT, __version__)
 
 
 def earlier(commit: str, folders: pytest.TempPathFactory) -> Release:
     """The release of `commit`. Skips the test if this checkout does not have it."""
-    sources = folders.getbasetemp() / f"release-{commit}"
+    sources, version = folders.getbasetemp() / f"release-{commit}", VERSIONS[commit]
     if not sources.exists():
         command = ["git", "-C", ROOT, "archive", commit, "cli", "dynamo", "mapreduce", "examples"]
         try:
             archive = subprocess.run(command, capture_output=True, check=True)
         except (subprocess.CalledProcessError, FileNotFoundError) as error:
             pytest.skip(f"the repository's history lacks {commit}: {error}")
-        version = VERSIONS[commit]
         (metadata := sources / f"dynamo_mapreduce-{version}.dist-info").mkdir(parents=True)
         (metadata / "METADATA").write_text(f"Name: dynamo-mapreduce\nVersion: {version}\n")
         subprocess.run(["tar", "-x", "-C", sources], input=archive.stdout, check=True)
-    return Release(sources)
+    return Release(sources, version)

@@ -14,6 +14,7 @@ import time
 from pathlib import Path
 
 import pyarrow
+import pyarrow.csv
 import pyarrow.parquet
 
 from dynamo import files
@@ -51,6 +52,7 @@ def jobs():
 
     sales = Dataset.read(format="parquet")
     gated = sales.map_batches(gate, format="arrow")
+    csv = Dataset.read(format="csv", types={"shop": int, "cents": int})
     folds = {name: ("cents", name) for name in ("sum", "mean", "min")} | {
         "n": "count",
         "reducers": 3,
@@ -64,6 +66,11 @@ def jobs():
         "sample": gated.sort(["day", "id"], reducers=3),
         "sort": sales.sort(["day", "id"], reducers=3).map(gate),
         "join": gated.join(sales.aggregate("shop", **folds), on="shop", broadcast=False),
+        "count_distinct": gated.aggregate("shop", days=("day", "count_distinct"), reducers=3),
+        "limit": gated.limit(7000),
+        "unused": gated.join(sales.select("id"), on="id", broadcast=False).select("cents"),
+        "csv_maps": csv.map_batches(gate, format="arrow").aggregate("shop", **folds),
+        "csv_reduces": csv.aggregate("shop", **folds).map(gate),
         "steps": sales.aggregate("shop", **folds).sort("mean").map(gate).count_by("n"),
     }
     return {
@@ -84,17 +91,19 @@ def write_sales(store):
             {"id": n, "shop": n**3 % 5003, "day": f"d{n % 7}", "cents": n * n % 9973} for n in ids
         ]
         path = Path(f"sales/{part}.parquet")
-        pyarrow.parquet.write_table(pyarrow.Table.from_pylist(rows), path)
+        pyarrow.parquet.write_table(table := pyarrow.Table.from_pylist(rows), path)
         files.write(store, f"/{path}", io.BytesIO(path.read_bytes()))
+        pyarrow.csv.write_csv(table, text := io.BytesIO())
+        files.write(store, f"/csv/{part}.csv", io.BytesIO(text.getvalue()))
 
 
 def start(cluster, name):
-    job = jobs()[name]
-    expected = list(cluster.submit(job, "/sales").results())
+    job, folder = jobs()[name], "/csv" if name.startswith("csv") else "/sales"
+    expected = list(cluster.submit(job, folder).results())
     Path(f"{name}.expected").write_bytes(pickle.dumps(expected))
     REACHED.unlink(missing_ok=True)
     HOLD.touch()
-    running = cluster.submit(job, "/sales", name=name)
+    running = cluster.submit(job, folder, name=name)
     wait_for(REACHED.exists)
     running.pause()
     HOLD.unlink()

@@ -1,4 +1,4 @@
-"""`mapreduce restart` takes a cluster of the real release 0.2.0 to this one."""
+"""`mapreduce restart` takes a cluster of a real earlier release to this one."""
 
 import json
 from concurrent.futures import ThreadPoolExecutor
@@ -29,16 +29,19 @@ HOSTS = ("127.0.0.2", "127.0.0.3", "127.0.0.4")
 OLD_JOBS = Path(__file__).with_name("old_jobs.py")
 
 
-@pytest.fixture
-def old(tmp_path, tmp_path_factory, monkeypatch):
+@pytest.fixture(
+    params=[releases.V0_3, pytest.param(releases.V0_2, marks=pytest.mark.long)],
+    ids=releases.VERSIONS.get,
+)
+def old(request, tmp_path, tmp_path_factory, monkeypatch):
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
-    yield releases.earlier(releases.V0_2, tmp_path_factory)
+    yield releases.earlier(request.param, tmp_path_factory)
     for path in (*tmp_path.glob("cluster.ini"), *tmp_path.glob("127.*/cluster.ini")):
         ClusterProcesses(load(path)).down(say=lambda line: None)
 
 
-def run(release, folder, line):
-    ended = release.run(folder, *line.split())
+def run(release, folder, line, timeout_s=DEADLINE_S):
+    ended = release.run(folder, *line.split(), timeout_s=timeout_s)
     assert not ended.returncode, f"{line}\n{ended.stdout}{ended.stderr}"
     return ended.stdout
 
@@ -75,9 +78,10 @@ def fill(release, folder):
 def load_from(old, folder):
     """Requests of the old release before, during and after the block. None may fail or be lost."""
     keys = json.loads(run(old, folder, "mapreduce keys s3 ann --json"))
-    line = "python {} {AWS_ACCESS_KEY_ID} {AWS_SECRET_ACCESS_KEY}"
+    secrets = "{AWS_ACCESS_KEY_ID} {AWS_SECRET_ACCESS_KEY}".format(**keys)
+    line = f"python {old_requests.__file__} {secrets}"
     with ThreadPoolExecutor() as threads:
-        program = threads.submit(run, old, folder, line.format(old_requests.__file__, **keys))
+        program = threads.submit(run, old, folder, line, 3 * DEADLINE_S)  # it spans many waits
         try:
             wait_until(lambda: (folder / "busy").exists() or program.done(), "the first requests")
             assert not program.done(), program.result()
@@ -86,7 +90,7 @@ def load_from(old, folder):
             (folder / "enough").touch()
     version, puts, increments, objects = json.loads(program.result())
     print(puts, "puts,", increments, "increments,", objects, "objects")
-    assert version == "0.2.0"
+    assert version == old.version
     nodes = load(folder / "cluster.ini").node_addresses.values()
     with Client(nodes, key=folder / "ann.key", timeout_s=DEADLINE_S) as store:
         assert int(store.get_current("counter").value) == increments
@@ -115,11 +119,10 @@ def three_hosts(old, tmp_path):
         builds.install(tmp_path / "new-python", THIS.sources)
         path.write_text(text.replace("old-python", "new-python"))
         run(THIS, tmp_path, "mapreduce up --ssh --copy")
-        await_version(tmp_path, "0.2.0")
+        await_version(tmp_path, old.version)
         yield load(path)
 
 
-@pytest.mark.long
 def test_no_request_of_old_clients_fails_and_there_is_a_way_back(three_hosts, old, tmp_path):
     with load_from(old, tmp_path):
         result = done(mapreduce(three_hosts, "restart", "--ssh", "--json"))
@@ -139,8 +142,12 @@ def test_no_request_of_old_clients_fails_and_there_is_a_way_back(three_hosts, ol
     run(THIS, tmp_path, "mapreduce down --ssh")
     three_hosts.path.write_text(three_hosts.path.read_text().replace("new-python", "old-python"))
     run(old, tmp_path, "mapreduce up --ssh --copy")
-    await_version(tmp_path, "0.2.0")
+    await_version(tmp_path, old.version)
     run(old, tmp_path, f"python {sample_cluster.__file__} check check_unfinished")
+    options = "--input /in --output /out/finished --env HOLD=nothing"
+    run(old, tmp_path, f"mapreduce new_job finished job.py {options}")
+    run(old, tmp_path, "mapreduce run_job finished")
+    run(old, tmp_path, f"python {sample_cluster.__file__} check_finished")
 
 
 @pytest.mark.long
@@ -168,7 +175,7 @@ def test_an_upgrade_that_has_stopped_can_be_repeated(three_hosts, old, tmp_path,
         reached.append(host)
         failed(mapreduce(three_hosts, *command), 1, "unfinished: master m1")
         wait_until(lambda: versions(tmp_path)["m1"] == __version__, "the new master")
-        wait_until(lambda: versions(tmp_path)["m3"] == "0.2.0", "the old master")
+        wait_until(lambda: versions(tmp_path)["m3"] == old.version, "the old master")
     reached.append(HOSTS[2])
     assert len(steps_in(done(mapreduce(three_hosts, *command)).stdout)) == 1
     await_version(tmp_path, __version__)
