@@ -68,7 +68,7 @@ def test_a_program_that_fails_stops_the_benchmark_with_what_it_complained_of():
 @pytest.mark.skipif(sys.platform != "linux", reason="memory is read of /proc")
 def test_memory_is_that_of_the_largest_process_below_the_program():
     child = 'text = b"x" * (40 << 20); del text; print("had it", flush=True); input()'
-    command = ["sh", "-c", f"{sys.executable} -S -c '{child}'; true"]
+    command = ["sh", "-c", '"$@"; true', "sh", sys.executable, "-S", "-c", child]
     with Popen(command, stdin=PIPE, stdout=PIPE) as process:
         process.stdout.readline()
         peaks = sorted(map(peak_bytes, family(process.pid)))

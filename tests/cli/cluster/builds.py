@@ -60,6 +60,6 @@ def _add_field(path: Path, message: str) -> None:
 def install(python: Path, folder: Path) -> Path:
     """Make `python` a program that runs the build in `folder`. Processes that it has started keep
     their build."""
-    python.write_text(f'#!/bin/sh\nPYTHONPATH={folder}:{ROOT} exec {sys.executable} "$@"\n')
+    python.write_text(f'#!/bin/sh\nPYTHONPATH="{folder}:{ROOT}" exec "{sys.executable}" "$@"\n')
     python.chmod(0o755)
     return python

@@ -58,7 +58,7 @@ class SshServer:
 
     def _python(self) -> Path:
         script = self._folder / "python"
-        script.write_text(f'#!/bin/sh\nPYTHONPATH={ROOT} exec {sys.executable} "$@"\n')
+        script.write_text(f'#!/bin/sh\nPYTHONPATH="{ROOT}" exec "{sys.executable}" "$@"\n')
         script.chmod(0o755)
         return script
 
@@ -90,6 +90,8 @@ def ssh_server(folder: Path, bashrc: str = "") -> Iterator[SshServer]:
                 pytest.skip(
                     f"sshd does not start here: {log.read_text() if log.exists() else 'no right'}"
                 )
+            if os.geteuid() and _is_locked_out(port, folder, log):
+                pytest.skip("does not apply: sshd lets no user in whose account is locked")
             yield SshServer(folder, port, server.pid)
         finally:
             server.terminate()
@@ -102,6 +104,13 @@ def with_its_folder() -> list[str]:
         return []
     script = 'mount -t tmpfs tmpfs /run && mkdir -m 755 /run/sshd && exec "$@"'
     return ["unshare", "--mount", "sh", "-c", script, "sh"]
+
+
+def _is_locked_out(port: int, folder: Path, log: Path) -> bool:
+    """True for some accounts of services and containers. Only the log of a login tells."""
+    options = f"-oUserKnownHostsFile={folder}/known_hosts", "-oPreferredAuthentications=none"
+    subprocess.run(["ssh", "-nqT", "-Fnone", f"-p{port}", *options, "127.0.0.1"], check=False)
+    return "account is locked" in log.read_text()
 
 
 def _listens(port: int) -> bool:

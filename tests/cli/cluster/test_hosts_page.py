@@ -54,7 +54,9 @@ class Shell:
         for name, module in (("python", ""), ("mapreduce", "-m mapreduce"),
                              ("dynamo", "-m dynamo.cli.dynamo")):  # fmt: skip
             script = bin_folder / name
-            script.write_text(f'#!/bin/sh\nPYTHONPATH={ROOT} exec {sys.executable} {module} "$@"\n')
+            script.write_text(
+                f'#!/bin/sh\nPYTHONPATH="{ROOT}" exec "{sys.executable}" {module} "$@"\n'
+            )
             script.chmod(0o755)
         self._process = subprocess.Popen(
             [*with_its_folder(), "sh"], cwd=folder, text=True, start_new_session=True,

@@ -5,6 +5,7 @@ import pty
 import socket
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -37,6 +38,14 @@ def test_a_new_file_is_short_and_an_existing_one_is_never_changed(folder: Path) 
     assert private_files(folder) == {"keys": 0o700, "keys/server.key": 0o600}
     failed(mapreduce("init", "--nodes", "1"), 2, "cluster.ini exists already, and is not changed")
     assert (folder / "cluster.ini").read_text() == text
+
+
+@pytest.fixture(autouse=True)
+def usual_umask() -> Iterator[None]:
+    """With 077 all files would be private."""
+    before = os.umask(0o022)
+    yield
+    os.umask(before)
 
 
 def private_files(folder: Path) -> dict[str, int]:

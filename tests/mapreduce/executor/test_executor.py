@@ -65,7 +65,8 @@ def test_an_error_of_a_generator_has_no_frame_of_ours(bench: Bench) -> None:
         "class MyMapper(Mapper):\n    def map(self, k, v):\n        yield 1/0\n"
     )
     slices = (Slice(str(bench.folder / "lines"), 0, 2, source="local"),)
-    bench.executor.start(*map_order(bench.store, source, reducers=0, slices=slices))
+    output = str(bench.folder / "out")
+    bench.executor.start(*map_order(bench.store, source, reducers=0, slices=slices, output=output))
     error = bench.done.get(timeout=DEADLINE_S).error
     assert "mapreduce/" not in error
     assert error.splitlines()[1].strip() == 'File "job.py", line 4, in map'
@@ -89,7 +90,8 @@ def test_an_error_of_the_source_itself_is_told(bench: Bench) -> None:
 def test_a_missing_input_of_a_task_is_one_line(bench: Bench) -> None:
     gone = (Slice(str(bench.folder / "gone"), 0, 2, source="local"),)
     source = "from mapreduce import Mapper\nclass MyMapper(Mapper): ...\n"
-    bench.executor.start(*map_order(bench.store, source, reducers=0, slices=gone))
+    output = str(bench.folder / "out")
+    bench.executor.start(*map_order(bench.store, source, reducers=0, slices=gone, output=output))
     assert "gone" in bench.done.get(timeout=DEADLINE_S).error.splitlines()[-1]
 
 
