@@ -48,8 +48,8 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
         paths = _checked_paths(tree, text)
     except (ValueError, RecursionError, database.Error) as error:
         raise JobError(f"can't use the SQL {shown(text)}: {database.cause(error)}") from None
-    compared = (_operands(node) for node in nodes if node["type"].startswith("COMPARE_"))
-    comparisons = tuple(tuple(_plain_operand(one, own) for one in sides) for sides in compared)
+    operands = (_operands(node) for node in nodes if node["type"].startswith("COMPARE_"))
+    comparisons = tuple(tuple(_plain_operand(one, own) for one in sides) for sides in operands)
     is_cast = tree["class"] == "CAST"
     return Expression(text, paths, own, "decimal" in kinds, is_cast, comparisons, database.VERSION)
 
