@@ -32,6 +32,13 @@ _DATE = rf"[1-8]\d(?:\d\d-(?:{_DAY})|(?:0[48]|[2468][048]|[13579][26])-02-29)"
 _TIME = r"(?:[01]\d|2[0-3]):[0-5]\d(?::[0-5]\d(?:\.\d{1,6})?)?"
 _MOMENT = f"{_DATE}[ T]{_TIME}"
 _OFFSET = re.compile(r"[+-]\d\d:\d\d\Z")
+_CAUSES: dict[type, str] = {
+    int: "an integer has more than 64 bits",
+    Decimal: "its decimals differ in their places, or one is -0 or NaN; with_columns can cast them",
+    datetime: "its times differ in their offsets from UTC",
+    time: "a time of day has an offset from UTC",
+}
+"""Why no column holds values of a class. One always does for the other classes."""
 
 
 class _Form(NamedTuple):
@@ -89,7 +96,7 @@ def _choose_form(name: str, texts: Column, parser: Parser) -> _Form | None:
     for text in map(str, texts):
         if (value := _parse_or_none(parser, text)) is not None:
             if (form := _form_of(value, text)) is None:
-                raise _no_column(name)
+                raise _no_column(name, value)
             return form
     return None
 
@@ -164,7 +171,7 @@ def _parse_in_python(name: str, texts: Column, parser: Parser, kind: Any) -> Col
         column = pyarrow.array(values, kind)
         if list(map(str, columns.values(column))) == list(map(str, values)):
             return column.take(encoded.indices)
-    raise _no_column(name)
+    raise _no_column(name, next(value for value in values if value is not None))
 
 
 def _parse_or_none(parser: Parser, text: str) -> Any:
@@ -183,5 +190,5 @@ def _places(mask: Column) -> list[int]:
     return places
 
 
-def _no_column(name: str) -> NeedsRows:
-    return NeedsRows(f"no column has exactly the values that `types` makes of {name!r}")
+def _no_column(name: str, value: object) -> NeedsRows:
+    return NeedsRows(f"no column holds what `types` makes of {name!r}: {_CAUSES[type(value)]}")

@@ -109,7 +109,7 @@ class _Column(NamedTuple):
         if self.fold in ("sum", "mean") and isinstance(value, str | bytes | dict | list | tuple):
             raise JobError(
                 f"{self.fold} needs numbers, not {shown(value)}: name a field, and convert the "
-                'texts of a CSV file, as in lambda row: float(row["price"])'
+                'texts of a CSV file, as in Dataset.read(path, types={"price": float})'
             )
         return value if type(value) in IMMUTABLE else snapshot(value)
 

@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from datetime import date, datetime, time
-from decimal import Decimal
+from decimal import Decimal, InvalidOperation
 from typing import Any
 
 from mapreduce.api import Context
@@ -126,9 +126,10 @@ class Typed(Operation):
                     if rejects:
                         _reject(given, name)
                         break
+                    cause = "not a decimal" if isinstance(error, InvalidOperation) else error
                     raise JobError(
                         f"the field {name!r} is {shown(value)} in the row "
-                        f"{shown_as_read(row, context)} of {context.input!r}: {error}; "
+                        f"{shown_as_read(row, context)} of {context.input!r}: {cause}; "
                         + _remedy(str(value))
                     ) from error
             else:

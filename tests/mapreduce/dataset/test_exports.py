@@ -94,7 +94,8 @@ def test_the_tables_of_a_function_are_written_by_columns(options, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("first", "says"), [("0,0,1.5,\n", "makes of 'price'"), ("0,0\n", "more or fewer fields")]
+    ("first", "says"),
+    [("0,0,1.5,\n", "'price': its decimals differ"), ("0,0\n", "more or fewer fields")],
 )
 def test_a_note_tells_why_rows_were_needed(first, says):
     result = export(first, types={"price": Decimal}, on_error="reject").write("out.csv", **INLINE)

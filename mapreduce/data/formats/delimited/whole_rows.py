@@ -19,7 +19,7 @@ def cut(
     """Blocks of whole rows, in which no field is too long for the csv module. From a row whose end
     is not found, all remaining blocks follow as one iterator."""
     row_bytes = min(csv.field_size_limit(), MOST_ROW_BYTES)
-    rest = None
+    rest: TextBlock | None = None
     for block in blocks:
         if rest:
             position = block.position - len(rest.data)

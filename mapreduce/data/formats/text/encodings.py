@@ -129,6 +129,7 @@ def not_text(place: str, encoding: str, error: UnicodeDecodeError, start: int) -
     name = "UTF-8" if encoding == UTF8 else encoding
     invalid = error.object[error.start : error.start + 4].hex(" ")
     return BadRecord(
-        f"{place}: not {name} ({invalid}); name the file's encoding, as in text:encoding=latin-1, "
-        "or read it with the option errors=replace, ignore or surrogateescape"
+        f"{place}: not {name} ({invalid}); name the file's encoding, as in text:encoding=latin-1 "
+        "or csv:encoding=cp1252, or read it with the option errors=replace, ignore or "
+        "surrogateescape"
     )
