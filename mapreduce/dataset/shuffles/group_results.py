@@ -23,7 +23,7 @@ def checked(result: Any) -> Any:
         return _of_dict(result)
     if result is None or tabular.is_table(result):
         return result
-    is_series = isinstance(result, getattr(sys.modules.get("pandas"), "Series", ()))
+    is_series = _is_a(result, "pandas", "Series")
     if is_series or _is_scalar(result) or tabular.fields_of(result) is not None:
         raise JobError(
             f"map_groups got a {type(result).__name__} from its function: return a dict for one "
@@ -57,8 +57,13 @@ def _is_scalar(value: Any) -> bool:
 
 def _as_python(value: Any) -> Any:
     """The sum of a column is a scalar of numpy or pyarrow, and should be as in a returned table."""
-    if isinstance(value, getattr(sys.modules.get("pyarrow"), "Scalar", ())):
+    if _is_a(value, "pyarrow", "Scalar"):
         return value.as_py()
-    if isinstance(value, getattr(sys.modules.get("numpy"), "generic", ())):
+    if _is_a(value, "numpy", "generic"):
         return value if value.dtype.kind in "mM" else value.item()  # which makes times integers
     return None if tabular.is_missing(value) else value
+
+
+def _is_a(value: object, library: str, name: str) -> bool:
+    """Without importing the library."""
+    return isinstance(value, getattr(sys.modules.get(library), name, ()))
