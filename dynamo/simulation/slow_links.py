@@ -34,7 +34,7 @@ class SlowLink:
         """Queue an envelope; returns how long it takes to arrive.
 
         >>> from dynamo.protocol.messages import Ping
-        >>> link, ping = SlowLink("n1", bytes_per_s=15, delay_s=0.5), Envelope("n2", "n1", Ping(1))
+        >>> link, ping = SlowLink("n1", bytes_per_s=34, delay_s=0.5), Envelope("n2", "n1", Ping(1))
         >>> link.carry(ping, now=0.0), link.carry(ping, now=0.0)
         (1.5, 2.5)
         """
