@@ -165,9 +165,7 @@ def _for_pipeline(given: dict[str, Any], output: str) -> dict[str, Any]:
     """Move the options on which the steps of a `Dataset` depend to the arguments of `to_job`."""
     renamed = {"output_format": "format"}
     chosen = [name for name in ("input_format", "output_format", "partition_by") if name in given]
-    moved = {renamed.get(name, name): given.pop(name) for name in chosen}
-    of_reuse = {name: True for name in given if name.startswith("reuse") and given[name]}
-    return {"output": output} | moved | of_reuse
+    return {"output": output} | {renamed.get(name, name): given.pop(name) for name in chosen}
 
 
 def _loaded_job(source: bytes, code: Code, params: Mapping[str, str]) -> Any:

@@ -203,6 +203,11 @@ class JobSpec(JobOptions, frozen=True, kw_only=True):
         """True if any of its options asks for reuse."""
         return self.reuse or self.reuse_despite_changes or self.reuse_check
 
+    @property
+    def pipeline_options(self) -> dict[str, bool]:
+        """Those that a `Dataset` in a job file must know, and that may differ from run to run."""
+        return {"reuse": self.reuses}
+
 
 class SubjobSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """What all attempts of a subjob need to know. A worker receives it once, before the first."""

@@ -1,5 +1,6 @@
 """Results without rows have their columns, and unused columns are not read."""
 
+import json
 import os
 import random
 from datetime import date
@@ -10,9 +11,11 @@ import pandas
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+from click.testing import CliRunner
 from deltalake import write_deltalake
 from pyarrow.compute import field
 
+from dynamo.cli.mapreduce import main
 from mapreduce import Dataset
 from mapreduce.data.formats.wanted import ONLY_NAMES
 from mapreduce.dataset.verbs import groups
@@ -215,3 +218,18 @@ def test_with_reuse_another_last_select_keeps_the_map_tasks(tmp_path, monkeypatc
     for name, values in {"box": [1, 2], "id": [0, 1]}.items():  # these jobs are pruned already
         result = firsts.select(name).to_job().run(reuse=True, processes=1)
         assert [row[name] for row in result] == values
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("ending", ["", ".to_job(format='parquet')"])
+def test_reuse_of_a_job_file_never_brings_back_blanks(ending, tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    scans()
+    for name, values in {"box": [1, 2], "id": [0, 1]}.items():
+        pipeline = f"mapreduce.Dataset.read().distinct('box', reducers=1).select({name!r})"
+        Path("job.py").write_text(f"import mapreduce\njob = {pipeline}{ending}\n")
+        ran = CliRunner().invoke(main, f"run job.py scans.parquet -o {name}.parquet --reuse")
+        assert ran.exit_code == 0, ran.output
+        assert pq.read_table(f"{name}.parquet").to_pydict() == {name: values}
+    maps = json.loads(Path("id.parquet/_SUCCESS").read_text())["steps"][0]["map"]
+    assert bool(maps.get("reused")) == (not ending)  # a job is pruned before it hears of reuse

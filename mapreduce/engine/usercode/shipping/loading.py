@@ -105,7 +105,8 @@ def _loaded(spec: JobSpec, data: bytes, run: str) -> Program:
     module = load_source(data, spec.code.filename, MODULE)
     sys.modules[module_name(run)] = module
     if spec.code.job is not None:
-        job = compiled(job_in(module, spec.code, _accepted_params(module, spec)), spec.code)
+        found = job_in(module, spec.code, _accepted_params(module, spec))
+        job = compiled(found, spec.code, **spec.pipeline_options)
         return program_of(job.steps, job.inputs)
     steps = tuple(_step(module, spec.code, step) for step in spec.steps)
     others = (_named(module, spec.code, name) for name in spec.code.mappers)
@@ -125,9 +126,9 @@ def job_in(module: ModuleType, code: Code, params: Mapping[str, str]) -> Any:
     return job
 
 
-def compiled(job: Any, code: Code) -> Any:
+def compiled(job: Any, code: Code, **options: Any) -> Any:
     """The `Job` for what `job_in` has found."""
-    return job.to_job(**code.pipeline) if is_pipeline(job) else job
+    return job.to_job(**code.pipeline, **options) if is_pipeline(job) else job
 
 
 def is_pipeline(value: Any) -> bool:
