@@ -22,8 +22,8 @@ import gevent
 import gevent.event
 import msgspec
 
-from dynamo import host_names
 from dynamo.errors import DynamoError, NotPermitted, Overloaded, Unreachable
+from dynamo.host_names import problems
 from dynamo.net.client.batches import CoalescedOperation, coalesce
 from dynamo.net.client.calls import Call, Operation, Outcome
 from dynamo.net.client.direct_reads import DirectReads
@@ -312,7 +312,7 @@ class Router:
         asked = ", ".join(self._ring_refresh.addresses)
         return Unreachable(
             f"{what} had no answer after {operation.timeout_s:g} s from any node of {asked}; "
-            + (host_names.problems(self._ring_refresh.addresses) or remedy)
+            + (problems(self._ring_refresh.addresses) or remedy)
         )
 
     def _prepare(self, envelope: Envelope) -> Envelope | None:

@@ -21,8 +21,9 @@ from zmq.constants import NOBLOCK, PAIR, Event
 from zmq.error import Again, ZMQError
 from zmq.sugar.socket import Socket
 
-from dynamo import addresses, host_names
+from dynamo.addresses import host_of, ip_of
 from dynamo.errors import Unreachable
+from dynamo.host_names import look_up, problems
 from dynamo.net.identity import Identity, refusal
 from dynamo.net.transport.parts import Pace
 from dynamo.net.transport.rpc_client import ROUND_TRIPS, Client, no_socket
@@ -62,13 +63,13 @@ class Unresolved(ConnectionLost):
 
 def resolve(address: str, timeout_s: float) -> str:
     """The IP address of the host in "host:port". Blocks only its greenlet. Raises `Unresolved`."""
-    ip, deadline = host_names.look_up(address), time.monotonic() + timeout_s
+    ip, deadline = look_up(address), time.monotonic() + timeout_s
     wait_s, longest_s = LOOKUP_POLL_S
     while not ip.done() and time.monotonic() < deadline:
         gevent.sleep(wait_s)
         wait_s = min(2 * wait_s, longest_s)
     if not (ip.done() and ip.result()):
-        raise Unresolved(host_names.problems([address]) or f"{address} was not resolved in time")
+        raise Unresolved(problems([address]) or f"{address} was not resolved in time")
     return ip.result()
 
 
@@ -136,7 +137,7 @@ class Connection:
         self._ready = get_hub().loop.io(self._events.FD, 1)
         self._ready.start(self._read_events)
         self._read_events()  # ZeroMQ signals new events only after a read that found none
-        if relay or addresses.ip_of(addresses.host_of(address)):
+        if relay or ip_of(host_of(address)):
             self._connect(timeout_s)
 
     @property

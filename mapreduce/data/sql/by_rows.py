@@ -20,7 +20,8 @@ from mapreduce.data.columnar.tables import Column
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.arrow import column_building, columns
 from mapreduce.data.formats.arrow.column_casts import UNFIT
-from mapreduce.data.sql import evaluation
+from mapreduce.data.sql.evaluation import Warn, explained
+from mapreduce.data.sql.evaluation import evaluate as evaluate_columns
 from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.input_types import USUAL_DIGITS, FieldType, with_usual_digits
 from mapreduce.data.sql.paths import ITEM, Paths, branches, lower
@@ -34,7 +35,7 @@ def evaluate(
     expression: Expression,
     rows: Sequence[tabular.Row],
     schemas: Sequence[Columns],
-    warn: evaluation.Warn = None,
+    warn: Warn = None,
     *,
     in_pandas: bool = False,
 ) -> list[Any]:
@@ -49,10 +50,10 @@ def evaluate(
         alike[kinds].append(at)
     results = [None] * len(rows)
     for kinds, places in alike.items():
-        with evaluation.explained(expression, {}):
+        with explained(expression, {}):
             named = {one.name: one.column(places) for one in itertools.compress(fields, kinds)}
-        column = evaluation.evaluate(expression, named, len(places), warn)
-        with evaluation.explained(expression, {}):
+        column = evaluate_columns(expression, named, len(places), warn)
+        with explained(expression, {}):
             for at, value in zip(places, _values(column, in_pandas), strict=True):
                 results[at] = value
     return results

@@ -15,10 +15,11 @@ from mapreduce.api.exact_columns import NO_TYPE, Columns
 from mapreduce.data.columnar.tables import Column, ItemTable
 from mapreduce.data.formats.arrow.column_casts import UNFIT, cast
 from mapreduce.data.formats.arrow.column_types import family, schema_of, type_name
-from mapreduce.data.sql import database, results
+from mapreduce.data.sql.database import BinderError, Error, cause, table_of
 from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.input_types import FieldType, empty_columns
 from mapreduce.data.sql.paths import ITEM, Path, Paths, branches, dotted, lower, spelling
+from mapreduce.data.sql.results import column_of
 from mapreduce.errors import JobError
 
 Warn = Callable[[str], None] | None
@@ -58,9 +59,9 @@ def evaluate(
             named[name] = cast(column, _completed(column.type, paths))
             used |= _leaves(named[name].type, (name,), paths)
         keeps_decimals = expression.has_decimals or any(map(types.is_decimal, used.values()))
-        with database.table_of(named, size) as table:
+        with table_of(named, size) as table:
             select = f"select {expression.text}\n as result from {table}"  # \n ends a comment
-            result = results.column_of(select, expression.values, keeps_decimals=keeps_decimals)
+            result = column_of(select, expression.values, keeps_decimals=keeps_decimals)
     if warn and _compares_text_with_number(expression, used):
         warn(
             f"`{expression}` compares a text with a number, so '19.99' may count as 20: convert "
@@ -82,16 +83,16 @@ def explained(expression: Expression, used: Mapping[Path, Any]) -> Iterator[None
     """Turns errors into a `JobError` with the types of the `used` fields, and a remedy."""
     try:
         yield
-    except (database.Error, OSError, *UNFIT) as error:  # Arrow's streams raise OSError
+    except (Error, OSError, *UNFIT) as error:  # Arrow's streams raise OSError
         found = ", ".join(f"{dotted(path)} is {type_name(kind)}" for path, kind in used.items())
         raise JobError(
-            f"can't compute {expression}: {database.cause(error)}{found and f' ({found})'}"
+            f"can't compute {expression}: {cause(error)}{found and f' ({found})'}"
             + _remedy(error, used)
         ) from None
 
 
 def _remedy(error: Exception, used: Mapping[Path, Any]) -> str:
-    if not isinstance(error, database.BinderError):
+    if not isinstance(error, BinderError):
         return "; try(...) gives null instead" if "Conversion Error" in str(error) else ""
     if "lambda arrow" in str(error):  # its variable was taken for a field
         return ""

@@ -10,10 +10,21 @@ from mapreduce.data.formats import tabular
 from mapreduce.data.formats.arrow import column_building, columns
 from mapreduce.data.formats.arrow.column_casts import UNFIT
 from mapreduce.data.formats.contract import shown
-from mapreduce.data.sql import database, purity, results
-from mapreduce.data.sql.database import Node
+from mapreduce.data.sql.database import (
+    VERSION,
+    Error,
+    Node,
+    cause,
+    children,
+    nodes,
+    query,
+    receiver,
+    statements,
+)
 from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.paths import ITEM, Path, Paths, lower, spelling
+from mapreduce.data.sql.purity import CLOCK, CLOCK_WORDS, objection
+from mapreduce.data.sql.results import leaves
 from mapreduce.errors import JobError
 
 Scope = Mapping[str, Path | None]
@@ -36,28 +47,28 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
     """
     try:
         tree = _tree(text)
-        if objection := purity.objection(tree):
-            raise ValueError(objection)
-        nodes = list(database.nodes(tree))
-        names = (lower(node["identifier"]) for node in nodes if node["class"] == "PARAMETER")
+        if reason := objection(tree):
+            raise ValueError(reason)
+        all_nodes = list(nodes(tree))
+        names = (lower(node["identifier"]) for node in all_nodes if node["class"] == "PARAMETER")
         own = {name: _value(name, values) for name in names}
-        _check_lists(nodes, own)
-        _check_quotes(nodes, set(map(lower, values)) - set(own))
-        kinds = [lower(node["type_name"]) for node in nodes if node["class"] == "TYPE"]
-        kinds += (kind.id for value in own.values() for kind in results.leaves(_type_of(value)))
+        _check_lists(all_nodes, own)
+        _check_quotes(all_nodes, set(map(lower, values)) - set(own))
+        kinds = [lower(node["type_name"]) for node in all_nodes if node["class"] == "TYPE"]
+        kinds += (kind.id for value in own.values() for kind in leaves(_type_of(value)))
         paths = _checked_paths(tree, text)
-    except (ValueError, RecursionError, database.Error) as error:
-        raise JobError(f"can't use the SQL {shown(text)}: {database.cause(error)}") from None
-    operands = (_operands(node) for node in nodes if node["type"].startswith("COMPARE_"))
+    except (ValueError, RecursionError, Error) as error:
+        raise JobError(f"can't use the SQL {shown(text)}: {cause(error)}") from None
+    operands = (_operands(node) for node in all_nodes if node["type"].startswith("COMPARE_"))
     comparisons = tuple(tuple(_plain_operand(one, own) for one in sides) for sides in operands)
     is_cast = tree["class"] == "CAST"
-    return Expression(text, paths, own, "decimal" in kinds, is_cast, comparisons, database.VERSION)
+    return Expression(text, paths, own, "decimal" in kinds, is_cast, comparisons, VERSION)
 
 
 def _tree(text: str) -> Node:
     remedy = """write one expression, such as: town = 'Oslo' and "unit price" is not null"""
     try:
-        select, *others = database.statements(f"select {text}")
+        select, *others = statements(f"select {text}")
         listed: list[Node] = select.pop("select_list", [])
         select["from_table"] = {"type": select.get("from_table", {}).get("type")}
         if others or len(listed) != 1 or select != _BARE_SELECT:
@@ -65,7 +76,7 @@ def _tree(text: str) -> Node:
         if alias := listed[0].get("alias"):
             remedy = "remove it, add the operator before it, or put a name with spaces in quotes"
             raise ValueError(f"{alias!r} would be an alias")
-        database.statements(f"select {text}\n as it")  # it may end with a comma or a semicolon
+        statements(f"select {text}\n as it")  # it may end with a comma or a semicolon
     except ValueError as error:
         raise ValueError(f"{error}; {remedy}") from None
     return listed[0]
@@ -93,17 +104,17 @@ def _value(name: str, values: Mapping[str, Any]) -> Any:
         ) from None
 
 
-def _check_lists(nodes: list[Node], values: Mapping[str, Any]) -> None:
+def _check_lists(all_nodes: list[Node], values: Mapping[str, Any]) -> None:
     """`id in ($ids)` would compare `id` with the whole list."""
-    for node in nodes:
+    for node in all_nodes:
         match node:
             case {"type": "COMPARE_IN" | "COMPARE_NOT_IN", "children": [_, {"identifier": name}]}:
                 if isinstance(values[lower(name)], list):
                     raise ValueError(f"${name} is a list: write `in ${name}`, without parentheses")
 
 
-def _check_quotes(nodes: list[Node], unused: Set[str]) -> None:
-    for node in nodes:
+def _check_quotes(all_nodes: list[Node], unused: Set[str]) -> None:
+    for node in all_nodes:
         for name in re.findall(r"\$(\w+)", node.get("literal", {}).get("text", "")):
             if lower(name) in unused:
                 raise ValueError(f"${name} is inside quotes: remove them, and join texts with ||")
@@ -126,7 +137,7 @@ def _plain_operand(node: Node, values: Mapping[str, Any]) -> Path | str:
 
 
 def _type_of(value: Any) -> Any:
-    return database.query("select $value", {"value": value}).types[0]
+    return query("select $value", {"value": value}).types[0]
 
 
 # Fields ------------------------------------------------------------------------------------------
@@ -135,8 +146,8 @@ def _type_of(value: Any) -> Any:
 def _checked_paths(tree: Node, text: str) -> Paths:
     paths = tuple(dict.fromkeys(_paths(tree, {})))
     for name, *_ in paths:
-        if name in purity.CLOCK_WORDS and f'"{name}"' not in text.lower():
-            raise ValueError(f"{name} {purity.CLOCK}; a field of that name needs double quotes")
+        if name in CLOCK_WORDS and f'"{name}"' not in text.lower():
+            raise ValueError(f"{name} {CLOCK}; a field of that name needs double quotes")
     return paths
 
 
@@ -173,15 +184,15 @@ def _path(node: Node, scope: Scope) -> Path | None:
 
 
 def _operands(node: Node) -> list[Node]:
-    operands = list(database.children(node))
-    if node["class"] == "FUNCTION" and (names := database.receiver(node)):
+    operands = list(children(node))
+    if node["class"] == "FUNCTION" and (names := receiver(node)):
         return [{"class": "COLUMN_REF", "column_names": names}, *operands]
     return operands
 
 
 def _in_lambda(function: Node, items: Node, scope: Scope) -> Scope:
     """The first variable takes the `items`."""
-    variables = (one for one in database.nodes(function["lhs"]) if one["class"] == "COLUMN_REF")
+    variables = (one for one in nodes(function["lhs"]) if one["class"] == "COLUMN_REF")
     first, *others = (lower(one["column_names"][0]) for one in variables)
     path = _path(items, scope)
     return {**scope, **dict.fromkeys(others), first: path and (*path, ITEM)}

@@ -4,8 +4,7 @@ import functools
 import re
 from collections import defaultdict
 
-from mapreduce.data.sql import database
-from mapreduce.data.sql.database import Node
+from mapreduce.data.sql.database import Node, nodes, query, receiver, statements
 
 CLOCK_WORDS = ("current_date", "current_time", "current_timestamp", "localtime", "localtimestamp")
 """DuckDB parses them as fields, and reads the clock if there is no such column."""
@@ -31,12 +30,12 @@ _FUNCTIONS = {
 
 def objection(tree: Node) -> str | None:
     """Why an expression is refused, with the remedy."""
-    for node in database.nodes(tree):
+    for node in nodes(tree):
         if node["class"] in _CLASSES:
             return _CLASSES[node["class"]]
         if node["class"] == "FUNCTION" and not node["is_operator"]:
             name = node["function_name"].lower()
-            count = len(node.get("arguments", ())) + bool(database.receiver(node))
+            count = len(node.get("arguments", ())) + bool(receiver(node))
             if reason := CLOCK if (name, count) == ("age", 1) else _objection_to(name):
                 return f"{name}() {reason}"
     return None
@@ -55,7 +54,7 @@ def _objection_to(function: str) -> str | None:
         if kind == "macro":
             if any(word in macro.lower() for word in CLOCK_WORDS):
                 return CLOCK
-            if inner := objection(database.statements(f"select {macro}")[0]["select_list"][0]):
+            if inner := objection(statements(f"select {macro}")[0]["select_list"][0]):
                 return f"is a macro in which {inner}"
     return None
 
@@ -65,6 +64,6 @@ def _catalog() -> dict[str, list[list[str]]]:
     """The overloads of each function."""
     overloads = defaultdict(list)
     columns = "lower(function_name), function_type, stability, macro_definition"
-    for name, *overload in database.query(f"select {columns} from duckdb_functions()").fetchall():
+    for name, *overload in query(f"select {columns} from duckdb_functions()").fetchall():
         overloads[name].append(overload)
     return overloads

@@ -13,7 +13,7 @@ from pyarrow.compute import field
 
 from mapreduce import Dataset
 from mapreduce.data.formats.parquet.reading import ReadParquet
-from mapreduce.data.sql import database
+from mapreduce.data.sql import parsing
 from mapreduce.errors import JobError, JobFailed
 
 HERE = {"runner": "inline"}
@@ -242,7 +242,7 @@ def test_reuse_notices_another_text_value_or_version(monkeypatch):
 
     assert [run("n > $least", 1) for _ in range(2)] == [(2, 0), (2, 1)]
     assert [run("n > $least", 2), run("n >= $least", 1)] == [(1, 0), (3, 0)]
-    monkeypatch.setattr(database, "VERSION", "2.99")
+    monkeypatch.setattr(parsing, "VERSION", "2.99")
     assert run("n > $least", 1) == (2, 0)
     for _ in range(2):  # also from the cache
         with pytest.raises(JobFailed, match="the field 'm'"):
