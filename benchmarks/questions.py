@@ -50,7 +50,8 @@ def same_table(folder: Path) -> Answer:
 
     with duckdb.connect() as database:
         if any(folder.glob("*.csv")):
-            rows = database.read_csv(f"{folder}/*.csv")
+            # A sorted column may begin with nulls, so a sample would not show its type.
+            rows = database.read_csv(f"{folder}/*.csv", sample_size=-1)
         else:
             rows = database.read_parquet(f"{folder}/**/*.parquet", hive_partitioning=True)
         fields = (
