@@ -13,7 +13,7 @@ import click
 @click.argument("command", nargs=-1, required=True)
 @click.option(
     "--keep",
-    type=click.Path(path_type=Path),
+    type=click.Path(readable=False, path_type=Path),  # our own check names a foreign owner
     metavar="FOLDER",
     help="Keep finished work in this shared folder, so that jobs with reuse continue next time.",
 )
