@@ -1,5 +1,5 @@
 # One image for all servers: see docs/operating/services.md. Build it in a checkout that has the
-# wheel in dist/. BASE needs the Python that has built the wheel, with its module venv.
+# wheel in dist/. BASE needs the Python that has built the wheel, its module venv, and libstdc++.
 ARG BASE=python:3.11-slim
 FROM $BASE
 COPY constraints.txt dist/*.whl /tmp/

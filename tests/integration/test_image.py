@@ -24,7 +24,7 @@ def test_the_image_runs_a_cluster_as_its_own_user(tmp_path: Path) -> None:
     shutil.copy(CONSTRAINTS, context)
     wheels.build(tmp_path).rename(context / "dist")
     suite = platform.freedesktop_os_release()["VERSION_CODENAME"]
-    packages = "--variant=essential", "--include=python3-venv,passwd"
+    packages = "--variant=essential", "--include=python3-venv,passwd,libstdc++6"
     run(tmp_path, "unshare", "--mount", "mmdebstrap", *packages, suite, "base.tar")
 
     def buildah(*words: object) -> str:
