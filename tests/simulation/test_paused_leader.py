@@ -26,22 +26,28 @@ from tests.mapreduce.cluster.master.test_keys_output import OUTPUT, part_of, wri
 from tests.mapreduce.specs import job_spec
 from tests.waiting import DEADLINE_S, yield_until
 
+TIMED = (":journal:", ".servers:")
+"""Parts of keys that timers write. Their number differs from run to run, so a count that includes
+them may skip a write of the commit."""
+
 
 class View(Store):
-    """One master's way to the common store. After `writes_left` writes it is paused. The first
-    write of a key that ends with `refused` fails."""
+    """One master's way to the common store. After `writes_left` writes it is paused, apart from
+    the `uncounted` ones. The first write of a key that ends with `refused` fails."""
 
-    def __init__(self, common, refused=None):
+    def __init__(self, common, refused=None, uncounted=()):
         self._read, self._list, self.locate = common._read, common._list, common.locate
         self._common = common
         self._refused = refused
+        self._uncounted = uncounted
         self._lock = threading.Lock()
         self.writes_left = 10_000
         self.continued = threading.Event()
 
     def _write(self, key, value, options):
         with self._lock:
-            self.writes_left -= 1
+            if not any(part in key for part in self._uncounted):
+                self.writes_left -= 1
             is_paused = self.writes_left < 0
         if is_paused:
             assert self.continued.wait(DEADLINE_S)
@@ -95,12 +101,12 @@ def seen(store):
     return output(store), written(store), records.load(store)
 
 
-def harmed(masters, spec=SPEC, later=None, is_replacing=False, refused=None):
+def harmed(masters, spec=SPEC, later=None, is_replacing=False, refused=None, uncounted=TIMED):
     """For each write before which the leader can be paused: whether it changes what users see.
     The successor fails to write the key `refused`, and then runs the job `later`."""
     for writes in count():
         store = with_texts(MemoryStore())
-        view = View(store)
+        view = View(store, uncounted=uncounted)
         first = masters.lead(view)
         if is_replacing:
             start(first, spec)
@@ -130,6 +136,7 @@ ONE_PART = job_spec(reducers=0, inputs=["/books/a"])
 KEYS = job_spec(reducers=0, split_bytes=6, output=OUTPUT)
 SCENARIOS = {
     "first output": {"later": ONE_PART},
+    "also in the journal": {"later": ONE_PART, "uncounted": ()},
     "replacing": {"later": ONE_PART, "is_replacing": True},
     "keys": {"spec": KEYS, "later": KEYS},
     "retracted": {"refused": "/part-00000"},
