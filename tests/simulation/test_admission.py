@@ -131,6 +131,14 @@ def test_repair_and_transfers_end_under_an_application_that_never_pauses(seeds: 
     assert waits
 
 
+@pytest.mark.long
+def test_a_difference_that_old_hash_trees_hide_is_repaired_in_the_end() -> None:
+    """In this seed one owner reaps a value just after its partition was hashed."""
+    run = simulate(1175)
+    assert run.plan.application
+    assert not run.violations, report(run)
+
+
 class Starving(Controller):
     def rest_s(self, work_s: float, times: int = 0) -> float:
         return 1000.0 if self.is_late else 0.0
