@@ -86,7 +86,7 @@ USED_ONLY_IN = {
     "starlette": ("dynamo.cli.ui",),
     "jinja2": ("dynamo.cli.ui",),
     "uvicorn": ("dynamo.cli.ui", "dynamo.s3.server", "dynamo.s3.connections"),
-    "zlib_ng": ("dynamo.crc",),
+    "zlib_ng": ("dynamo.crc", "mapreduce.data.codecs"),
     "anycrc": ("dynamo.s3.checksums",),
 }
 

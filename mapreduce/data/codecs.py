@@ -21,6 +21,7 @@ from typing import Any, Literal
 
 import lz4.frame
 import zstandard
+from zlib_ng import zlib_ng
 
 from mapreduce.errors import BadRecord
 
@@ -64,13 +65,15 @@ _USTAR = 257
 
 INPUT_BYTES = 1 << 10
 """The most that a decompressor gets in one call, so that its output fits in memory even where zstd
-turns four bytes into 128 KiB. Larger inputs would hardly be faster."""
+turns four bytes into 128 KiB."""
+GZIP_INPUT_BYTES = 16 << 10
+"""The same for gzip, which turns a byte into 1,032 at most, and is slow with small inputs."""
 OUTPUT_BYTES = 1 << 20
 """The minimum size of decompressed blocks, except the last."""
 ZSTD_WINDOW_BYTES = 1 << 31
 """The largest window that zstd writes (`--long=31`). Its library accepts 128 MiB by default."""
 
-_CORRUPT = (zlib.error, OSError, EOFError, lzma.LZMAError, zstandard.ZstdError, RuntimeError)
+_CORRUPT = (zlib_ng.error, OSError, EOFError, lzma.LZMAError, zstandard.ZstdError, RuntimeError)
 """The errors that decompressors raise for corrupt data and for other formats."""
 
 
@@ -152,7 +155,7 @@ def _content(codec: Codec, blocks: Iterable[bytes], name: str) -> Iterator[bytes
     """The content in chunks of any size, as the decompressors return them."""
     member: Any = None
     position = members = 0
-    for data in _small_chunks(blocks):
+    for data in _small_chunks(blocks, GZIP_INPUT_BYTES if codec == "gzip" else INPUT_BYTES):
         position += len(data)
         while member is not None or (data := data.lstrip(b"\0")):
             if member is None:
@@ -200,15 +203,15 @@ def _output(member: Any, data: bytes) -> Iterator[bytes]:
         yield member.decompress(b"", OUTPUT_BYTES)
 
 
-def _small_chunks(blocks: Iterable[bytes]) -> Iterator[bytes]:
+def _small_chunks(blocks: Iterable[bytes], size_bytes: int) -> Iterator[bytes]:
     for block in blocks:
-        for start in range(0, len(block), INPUT_BYTES):
-            yield block[start : start + INPUT_BYTES]
+        for start in range(0, len(block), size_bytes):
+            yield block[start : start + size_bytes]
 
 
 _DECOMPRESSORS: Mapping[Codec, Callable[[], Any]] = {
     # Each object reads one member; it has decompress(data), eof and unused_data.
-    "gzip": lambda: zlib.decompressobj(wbits=16 + zlib.MAX_WBITS),
+    "gzip": lambda: zlib_ng.decompressobj(wbits=16 + zlib.MAX_WBITS),
     "bzip2": bz2.BZ2Decompressor,
     "xz": lambda: lzma.LZMADecompressor(lzma.FORMAT_XZ),
     "zstd": lambda: zstandard.ZstdDecompressor(max_window_size=ZSTD_WINDOW_BYTES).decompressobj(),
@@ -246,6 +249,7 @@ class Compressor:
 
 
 _COMPRESSORS: Mapping[Codec, Callable[[], Any]] = {
+    # zlib-ng is faster, but would write other bytes than earlier releases did.
     "gzip": lambda: zlib.compressobj(wbits=16 + zlib.MAX_WBITS),
     "bzip2": bz2.BZ2Compressor,
     "xz": lambda: lzma.LZMACompressor(lzma.FORMAT_XZ),
