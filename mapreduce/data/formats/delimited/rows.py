@@ -173,7 +173,8 @@ class ReadRows(LineFormat):
 
         blocks = self._content(part, reader, top.position)
         if part.start > top.position:
-            top.names, _ = self._names(part, reader, iter(()), top.position)
+            head = _with_header_apart(self._top_blocks(part, reader, top.position))
+            top.names, _ = self._names(part, iter(()), whole_rows.first(head, self.end_of_rows))
         else:
             blocks = _with_header_apart(blocks)
         for piece in whole_rows.cut(blocks, self.end_of_rows):
@@ -231,7 +232,8 @@ class ReadRows(LineFormat):
         """The rows in some blocks of a slice, without the header, and the names of their fields."""
         batches = self._rows(part, blocks)
         if self.header and not top.names:
-            top.names, batches = self._names(part, reader, batches, top.position)
+            head = self._top_blocks(part, reader, top.position)
+            top.names, batches = self._names(part, batches, head)
         for rows, positions in batches:
             if self.header and not _all_fit(rows, top.names):
                 rows, positions = _not_blank(rows, positions)
@@ -339,14 +341,17 @@ class ReadRows(LineFormat):
         if b"\n" not in block.data and b"\r" in _QUOTED.sub(b"", block.data)[:-1]:
             raise ends_with_cr(block.part)
 
+    def _top_blocks(self, part: Slice, reader: Reader, position: int) -> Iterator[TextBlock]:
+        """Some lines of a slice's file, from its header at `position` on."""
+        top = msgspec.structs.replace(part, start=0, stop=position + 1, starts_record=True)
+        return self._content(top, reader, position)
+
     def _names(
-        self, part: Slice, reader: Reader, batches: Iterator[Rows], position: int
+        self, part: Slice, batches: Iterator[Rows], head: Iterable[TextBlock]
     ) -> tuple[Row, Iterator[Rows]]:
-        """The names in the header, and the rows of the slice without it."""
-        first = batches
-        if part.start > 0:
-            top = msgspec.structs.replace(part, start=0, stop=position + 1, starts_record=True)
-            first = self._rows(top, self._content(top, reader, position))
+        """The names in the header, and the rows of the slice without it. Only a slice that does not
+        begin its file reads the `head`."""
+        first = self._rows(part, head) if part.start > 0 else batches
         rows, positions = next((batch for batch in first if batch[0]), ([], []))
         if not rows:
             return [], batches

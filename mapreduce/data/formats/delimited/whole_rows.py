@@ -36,5 +36,11 @@ def cut(
         yield itertools.chain([rest], blocks)
 
 
+def first(blocks: Iterator[TextBlock], end_of_rows: EndOfRows) -> Iterator[TextBlock]:
+    """As few of the blocks as certainly hold the first row."""
+    piece = next(cut(blocks, end_of_rows), iter(()))
+    return iter([piece]) if isinstance(piece, TextBlock) else piece
+
+
 def between(block: TextBlock, start: int, stop: int | None = None) -> TextBlock:
     return block._replace(position=block.position + start, data=block.data[start:stop])
