@@ -45,7 +45,9 @@ def query(text: str, values: Mapping[str, Any] | None = None) -> Any:
 
 
 def first_column(relation: Any) -> Any:
-    return pyarrow.RecordBatchReader.from_stream(relation).read_all().column(0).combine_chunks()
+    column = pyarrow.RecordBatchReader.from_stream(relation).read_all().column(0)
+    # Without chunks, `combine_chunks` would import pandas.
+    return column.combine_chunks() if column.num_chunks else pyarrow.nulls(0, column.type)
 
 
 @contextlib.contextmanager

@@ -36,7 +36,10 @@ from mapreduce.data.formats.arrow.column_types import (
 )
 
 _NONE: Mapping[str, Any] = MappingProxyType({})
-_DETECTED = pyarrow.int64(), pyarrow.float64(), pyarrow.string(), pyarrow.bool_(), pyarrow.date32()
+_DETECTED = tuple(
+    pyarrow.type_for_alias(name)
+    for name in ("int64", "float64", "string", "bool", "date32", "time64[us]", "timestamp[us]")
+)
 """Values of these types get the same type again without being known."""
 
 
