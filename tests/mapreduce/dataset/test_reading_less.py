@@ -14,6 +14,7 @@ import pyarrow.parquet
 import pytest
 
 from mapreduce import Dataset
+from mapreduce.data.formats.parquet.row_groups import RowGroups
 from mapreduce.dataset.base import operations
 from mapreduce.dataset.shuffles import aggregation
 from mapreduce.errors import BadRecord, JobError
@@ -177,12 +178,20 @@ def test_aggregate_joins_columns_and_rows_of_other_files(tmp_path):
     assert result.counters["map_input_records"] == 4
 
 
+@pytest.mark.parametrize("as_tables", [True, False])
+def test_rows_without_columns_come_in_full_batches(tmp_path, as_tables):
+    with pyarrow.parquet.ParquetFile(stored(tmp_path / "in.parquet", {"n": range(2500)})) as file:
+        batches = RowGroups(file, [], as_tables=as_tables).batches(0, 1000)
+        assert list(map(len, batches)) == [1000, 1000, 500]
+
+
 @pytest.mark.slow
-def test_folding_columns_does_not_import_pandas(tmp_path):
+@pytest.mark.parametrize("verb", ["", ".with_columns({'key': 'key + 1'})"])
+def test_folding_columns_does_not_import_pandas(tmp_path, verb):
     pyarrow.parquet.write_table(pyarrow.table({"key": [1, 1, 2]}), tmp_path / "in.parquet")
     program = (
         "import sys; from mapreduce import Dataset; "
-        "totals = Dataset.read(sys.argv[1]).aggregate('key', total=('key', 'sum')); "
+        f"totals = Dataset.read(sys.argv[1]){verb}.aggregate('key', total=('key', 'sum')); "
         "print(totals.count(runner='inline'), 'pandas' in sys.modules)"
     )
     command = [sys.executable, "-c", program, tmp_path / "in.parquet"]

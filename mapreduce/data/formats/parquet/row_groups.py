@@ -33,6 +33,9 @@ class RowGroups:
 
     def batches(self, group: int, count: int) -> Iterator[Any]:
         """The rows of a row group, in record batches of `count` rows; fewer if they are large."""
+        if self._names is not None and not self._names:  # pyarrow would keep the first length
+            yield from self._file.iter_batches(count, [group], [])
+            return
         held: list[Any] = []
         rows = size_bytes = 0
         for read in self._file.iter_batches(min(count, self._next_rows), [group], self._names):
