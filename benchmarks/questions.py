@@ -33,6 +33,7 @@ OF_CSV = {
     "csv_gzip": "CSV: the same from one .csv.gz",
     "csv_wide": "CSV: the same from 100 columns",
     "csv_to_parquet": "CSV to Parquet, all columns typed",
+    "csv_to_parts": "the same with `split=yes`",
     "sorted_to_csv": "CSV to CSV, sorted by a float",
     "parquet_to_csv": "Parquet to CSV",
 }

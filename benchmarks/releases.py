@@ -1,4 +1,4 @@
-"""This release beside another one on a cluster: a sort, a tiny `collect()`, and empty tasks.
+"""This release beside another one on a cluster: jobs, and requests to the store.
 
     python -m benchmarks.releases PYTHON [--scale 0.1] [--rounds 2] [--only ROW...]
 
@@ -20,9 +20,9 @@ import time
 import zlib
 from collections.abc import Sequence
 from pathlib import Path
-from typing import NamedTuple
+from timeit import timeit
 
-from benchmarks import cache, pieces, tables, tasks, tiny, warm
+from benchmarks import cache, pieces, store, tables, tasks, tiny, warm
 from benchmarks.cluster import Running, cluster
 from benchmarks.programs import our_jobs
 from dynamo import files
@@ -31,23 +31,22 @@ from mapreduce.runners.cluster.client import Cluster
 RECORDS = 2_000_000
 ACTIONS = 30
 TASKS = 5_000
+KEYS = 50_000
+CALLERS = 500
 DELETION_S = 60.0
 
 Figures = dict[str, float]
 
-
-class Row(NamedTuple):
-    title: str
-    aim: str
-    """As a ratio to release 0.2.0."""
-
-
 ROWS = {
-    "sort": Row("a sort, processor seconds", "at most 0.85"),
-    "action": Row("a tiny `collect()`, median ms", "at most 0.7"),
-    "tasks": Row("empty tasks a second", "at least 1.3"),
-    "deletion": Row(f"{pieces.TITLE}, %", f"{pieces.AIM:.0%} for this release"),
+    "sort": "a sort, processor seconds",
+    "action": "a tiny `collect()`, median ms",
+    "tasks": "empty tasks a second",
+    "deletion": f"{pieces.TITLE}, %",
+    "upload": "an upload, seconds",
+    "load": "`multi_put`, seconds",
+    "callers": f"puts a second from {CALLERS} callers",
 }
+AIM = "aim: nothing takes more than 1.05 times as long as in the last release"
 
 
 def main(arguments: Sequence[str] = ()) -> None:
@@ -73,12 +72,13 @@ def main(arguments: Sequence[str] = ()) -> None:
 def report(ours: Sequence[Figures], theirs: Sequence[Figures]) -> None:
     if len({figures.get("checksum") for figures in (*ours, *theirs)}) > 1:
         raise SystemExit("the outputs of the sorts differ")
-    print("| | this release | the other | ratio | aim, beside 0.2.0 |")
-    print("|---|---:|---:|---:|---:|")
-    for name, row in ROWS.items():
+    print("| | this release | the other | ratio |")
+    print("|---|---:|---:|---:|")
+    for name, title in ROWS.items():
         if name in ours[0]:
             one, other = (statistics.median(turn[name] for turn in side) for side in (ours, theirs))
-            print(f"| {row.title} | {one:,.1f} | {other:,.1f} | {one / other:.2f} | {row.aim} |")
+            print(f"| {title} | {one:,.1f} | {other:,.1f} | {one / other:.2f} |")
+    print(f"\n{AIM}")
 
 
 def take_turn(python: Path, source: Path, scale: float, names: Sequence[str]) -> Figures:
@@ -109,7 +109,22 @@ def measure(source: str, scale: float, names: Sequence[str]) -> Figures:
         if "deletion" in names:
             put_us, delete_us = pieces.measure(running, max(int(pieces.MAPS * scale), 2))
             found["deletion"] = 100 * delete_us / put_us
-    return {name: round(figure, 2) for name, figure in found.items()}
+        found |= measure_store(running, Path(source), scale, names)
+    return {name: round(figure, 4) for name, figure in found.items()}
+
+
+def measure_store(running: Running, source: Path, scale: float, names: Sequence[str]) -> Figures:
+    """The callers come last: bulk work would yield to them."""
+    found: Figures = {}
+    if "upload" in names:
+        with source.open("rb") as file:
+            found["upload"] = timeit(lambda: files.write(running.client, "/up", file), number=1)
+    if "load" in names:
+        items = {f"user:{number}": store.VALUE for number in range(int(KEYS * scale))}
+        found["load"] = timeit(lambda: running.client.multi_put(items), number=1)
+    if "callers" in names:
+        found["callers"] = len(store.puts(running, CALLERS)) / store.SECONDS
+    return found
 
 
 def measure_sort(running: Running, source: Path) -> Figures:

@@ -6,7 +6,7 @@ from datetime import date
 import dask
 import dask.dataframe as dd
 
-from benchmarks.programs.sql_questions import CSV_FILES
+from benchmarks.programs.sql_questions import CSV_FILES, TYPED
 
 
 def of_visits(name, folder):
@@ -37,7 +37,7 @@ def of_sales(name, folder):
     if name == "parquet_to_csv":
         return dd.read_parquet(f"{folder}/sales")
     path = f"{folder}/{CSV_FILES[name]}"
-    if name == "csv_to_parquet":
+    if name in TYPED:
         return dd.read_csv(path, parse_dates=["day", "paid"]).astype({"day": "date32[pyarrow]"})
     sales = dd.read_csv(path, blocksize=None if name == "csv_gzip" else "default")
     if name == "sorted_to_csv":

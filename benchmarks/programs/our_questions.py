@@ -4,7 +4,7 @@ import sys
 from datetime import date, datetime
 
 from benchmarks.programs import our_tpch
-from benchmarks.programs.sql_questions import CSV_FILES
+from benchmarks.programs.sql_questions import CSV_FILES, TYPED
 from mapreduce import Dataset
 
 BATCH_ROWS = 1 << 17
@@ -39,9 +39,10 @@ def of_sales(name, folder):
     if name == "parquet_to_csv":
         return Dataset.read(f"{folder}/sales")
     path = f"{folder}/{CSV_FILES[name]}"
-    if name == "csv_to_parquet":
+    if name in TYPED:
         types = {"id": int, "day": date, "paid": datetime, "items": int, "price": float}
-        return Dataset.read(path, types=types)
+        form = "csv:split=yes" if name == "csv_to_parts" else "csv"
+        return Dataset.read(path, format=form, types=types)
     sales = Dataset.read(path, types={"price": float})
     if name == "sorted_to_csv":
         return sales.sort("price")

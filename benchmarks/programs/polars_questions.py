@@ -4,14 +4,14 @@ import functools
 import os
 import sys
 
-from benchmarks.programs.sql_questions import CSV_FILES, SQL, tables_of
+from benchmarks.programs.sql_questions import CSV_FILES, SQL, TYPED, tables_of
 
 
 def answer(name, output, folder):
     os.environ["POLARS_MAX_THREADS"] = "2"
     import polars
 
-    scan_csv = functools.partial(polars.scan_csv, try_parse_dates=name == "csv_to_parquet")
+    scan_csv = functools.partial(polars.scan_csv, try_parse_dates=name in TYPED)
     scan = scan_csv if name in CSV_FILES else polars.scan_parquet
     tables = {table: scan(files) for table, files in tables_of(name, folder).items()}
     rows = polars.SQLContext(tables).execute(SQL[name])

@@ -4,8 +4,9 @@ from itertools import pairwise
 from pathlib import Path
 
 TPCH = dict(enumerate(Path(__file__).with_name("tpch.sql").read_text().split(";")[:-1], 1))
+TYPED = ("csv_to_parquet", "csv_to_parts")
 CSV_FILES = {
-    **dict.fromkeys(["csv_sum", "csv_to_parquet", "sorted_to_csv"], "sales.csv"),
+    **dict.fromkeys(["csv_sum", *TYPED, "sorted_to_csv"], "sales.csv"),
     "csv_gzip": "sales.csv.gz",
     "csv_wide": "wide.csv",
 }
@@ -24,7 +25,7 @@ SQL = {
         ["csv_sum", "csv_gzip", "csv_wide"],
         "SELECT town, sum(price) AS price FROM sales GROUP BY town",
     ),
-    "csv_to_parquet": "SELECT * FROM sales",
+    **dict.fromkeys(TYPED, "SELECT * FROM sales"),
     "sorted_to_csv": "SELECT * FROM sales ORDER BY price",
     "parquet_to_csv": "SELECT * FROM sales",
     **{f"tpch{number}": TPCH[number] for number in (1, 3, 6)},

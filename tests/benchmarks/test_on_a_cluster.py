@@ -138,8 +138,8 @@ def test_each_page_of_the_dashboard_is_loaded_and_its_cost_is_told(monkeypatch, 
 def test_two_installations_take_turns(monkeypatch, tmp_path, capsys):
     monkeypatch.setattr(cache, "FOLDER", tmp_path)
     releases.main([sys.executable, "--scale", "0.001", "--rounds", "1"])
-    rows = [line.split(" | ") for line in capsys.readouterr().out.splitlines()[2:]]
-    assert [float(row[3]) > 0 for row in rows] == [True] * len(releases.ROWS)
+    rows = [line.split(" | ") for line in capsys.readouterr().out.splitlines()[2:-2]]
+    assert [float(row[3].rstrip("|")) > 0 for row in rows] == [True] * len(releases.ROWS)
 
 
 def test_releases_are_compared_only_if_their_outputs_are_equal(capsys):
