@@ -209,6 +209,8 @@ class Connection:
                     answer = self._call_leader(route, method, args)
                 except NotListening:
                     continue
+                except _LeaderRefuses as error:
+                    raise failure(str(error)) from None
                 except Incompatible as error:
                     refusal = str(error)
                     continue
@@ -257,6 +259,8 @@ class Connection:
         timeout_s = PLANNING_TIMEOUT_S if method in SLOW_CALLS else self._timeout_s
         try:
             return self._call_one(route, method, args, timeout_s)
+        except Incompatible as error:
+            raise _LeaderRefuses(str(error)) from None
         except _TimedOut:
             problem = f"did not answer {method} in {timeout_s:g} s"
         except _Disconnected:
@@ -298,6 +302,10 @@ class _NotLeading(DynamoError):
 
 class _TermOver(_NotLeading):
     """A master stopped leading during a call, which it may have carried out."""
+
+
+class _LeaderRefuses(DynamoError):
+    """The leader is of another release or cluster, so waiting for an election would not help."""
 
 
 class _TimedOut(DynamoError):

@@ -113,6 +113,16 @@ def test_a_refusal_names_the_releases_the_numbers_and_the_remedy(call, protocol,
 
 
 @pytest.mark.slow
+def test_a_refusal_by_one_of_several_masters_is_not_taken_for_an_election(tmp_path, become):
+    config = write_config(tmp_path, nodes=1, workers=0, masters=2)
+    addresses = config.master_addresses.values()
+    with running(config), closing(Connection(addresses, timeout_s=DEADLINE_S)) as masters:
+        become("job")
+        with pytest.raises(Unreachable, match="install the same release"):
+            masters.kill_job("words")
+
+
+@pytest.mark.slow
 def test_status_shows_the_versions_of_servers_that_refuse_it(config, become):
     become("client", "job")
     status = CliRunner().invoke(main, ["status", "--json", "--config", str(config.path)])
