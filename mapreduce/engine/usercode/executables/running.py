@@ -139,7 +139,7 @@ class ExecutableTask:
         if ended.unread:
             raise ProgramFailed(
                 f"{self._description} {ended} without reading all of its input: let it read to "
-                f"the end, as in `head -3; cat > /dev/null`; {errors}",
+                f"the end, as in `sh -c 'head -3; cat > /dev/null'`; {errors}",
                 ended.status,
             )
 
