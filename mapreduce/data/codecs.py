@@ -73,7 +73,8 @@ OUTPUT_BYTES = 1 << 20
 ZSTD_WINDOW_BYTES = 1 << 31
 """The largest window that zstd writes (`--long=31`). Its library accepts 128 MiB by default."""
 
-_CORRUPT = (zlib_ng.error, OSError, EOFError, lzma.LZMAError, zstandard.ZstdError, RuntimeError)
+_GzipError: Any = zlib_ng.error  # its stub declares an instance, not a class
+_CORRUPT = (_GzipError, OSError, EOFError, lzma.LZMAError, zstandard.ZstdError, RuntimeError)
 """The errors that decompressors raise for corrupt data and for other formats."""
 
 
