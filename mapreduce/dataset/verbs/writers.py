@@ -64,7 +64,10 @@ class Rows(KeepsRows):
     def of_table(self, table: ItemTable) -> ItemTable:
         if self.convert is not as_row and type(table.layout) is not dict:
             raise NeedsRows  # the fields of a pair are written by position
-        return table.with_layout((Same(None), table.row(self.delimited or ())))
+        row = table.row(self.delimited or ())
+        # The table may still become rows, so its values must be those that `convert` makes.
+        fields = tuple(row[name] for name in self.delimited) if self.delimited else row
+        return table.with_layout((Same(None), fields))
 
 
 @dataclass(frozen=True)

@@ -269,9 +269,12 @@ class _PartStream:
 
     def _add_table(self, pairs: ItemTable) -> tuple[()]:
         add_rows = getattr(self._encoder, "add_rows", None)
+        add_columns = getattr(self._encoder, "add_columns", None)
         if isinstance(self._encoder, TypedEncoder):
             for frame, records in self._encoder.add_items(pairs):
                 self._write(frame, records)
+        elif add_columns and type(pairs.values.layout) is tuple:
+            self._write(add_columns(pairs.values.layout), pairs.size)
         elif add_rows and (data := add_rows(pairs.values.row(), pairs.size)) is not None:
             self._write(data, pairs.size)
         else:

@@ -6,6 +6,7 @@ import io
 import random
 from pathlib import Path
 
+import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
@@ -106,7 +107,7 @@ class Export:
             result = self.pipeline.write(
                 output, rejects=True, runner="inline", max_attempts=1, **self.options
             )
-        except (JobError, JobFailed) as error:
+        except (JobError, JobFailed, TypeError) as error:  # `max` of naive and zoned times
             print(output, error)  # shown if the test fails
             return type(error)
         paths = sorted([*output.glob("part-*"), *output.glob("_rejected*")])
@@ -139,3 +140,22 @@ def test_tables_give_what_rows_give(seed, tmp_path, monkeypatch):
         monkeypatch.setattr(tables, "table_of_rows", None)
         monkeypatch.setattr(Rows, "_records", refuse_rows)
     assert export.outcome(tmp_path / "by tables") == expected
+
+
+@pytest.mark.parametrize(
+    ("form", "lines"),
+    [
+        ("csv:header=town", ["town", "Rome", "Oslo"]),
+        ("csv:header=n,town", ["n,town", "1,Rome", "x,Oslo"]),
+        ("csv:header=n", ["n", "1", "x"]),
+        ("tsv:header=n,town,n", ["n\ttown\tn", "1\tRome\t1", "x\tOslo\tx"]),
+    ],
+)
+def test_a_header_chooses_the_fields_of_tables_that_become_rows(form, lines, tmp_path):
+    batches = [pa.table({"town": ["Rome"], "n": [1]}), pa.table({"town": ["Oslo"], "n": ["x"]})]
+    (tmp_path / "in").mkdir()
+    for number, table in enumerate(batches):
+        pq.write_table(table, tmp_path / "in" / f"{number}.parquet")
+    Dataset.read(tmp_path / "in").write(tmp_path / "out", format=form, runner="inline")
+    [part] = (tmp_path / "out").glob("part-*")
+    assert part.read_text().splitlines() == lines

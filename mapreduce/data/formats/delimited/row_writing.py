@@ -55,9 +55,10 @@ class _RowEncoder(BlockEncoder):
     def add_rows(self, row: Mapping[str, Column], rows: int) -> bytes | None:
         """Like `add`, for dicts without keys. Returns None or raises `NeedsRows` if they have to be
         added as pairs."""
-        return self._add_columns([row[name] for name in self._form.header.split(",")])
+        return self.add_columns([row[name] for name in self._form.header.split(",")])
 
-    def _add_columns(self, columns: Sequence[Column]) -> bytes | None:
+    def add_columns(self, columns: Sequence[Column]) -> bytes | None:
+        """The same for tuples."""
         return self.add_lines(self._form.write_columns(columns)) if columns else None
 
 
@@ -80,7 +81,7 @@ class _DictEncoder(_RowEncoder):
         if not row.keys() <= self._columns.names.keys():
             return None
         missing = columnar.arrays.nulls(rows)
-        return self._add_columns([row.get(name, missing) for name in self._columns.names])
+        return self.add_columns([row.get(name, missing) for name in self._columns.names])
 
     def _set_names(self, given: Iterable[str]) -> None:
         self._columns.names = names = dict.fromkeys(given)
