@@ -256,7 +256,7 @@ class _PartStream:
     def add_tables(self, pairs: TableStream) -> None:
         """Add the records of a `Dataset`. Pickled files, Parquet, CSV and TSV take its tables."""
         tables = pairs.gather(TABLE_SHARE)
-        if hasattr(self._encoder, "add_rows") and isinstance(self._encoder, formats.BlockEncoder):
+        if hasattr(self._encoder, "add_columns"):
             # As text, values may be far larger than in their columns.
             tables = tables.flat_map(
                 lambda one: one.slices(fitting(one.size, one.object_bytes)), lambda rest: rest

@@ -52,13 +52,9 @@ class _RowEncoder(BlockEncoder):
         super().__init__(write, head, None if form.compress == "no" else Compressor(form.compress))
         self._form = form
 
-    def add_rows(self, row: Mapping[str, Column], rows: int) -> bytes | None:
-        """Like `add`, for dicts without keys. Returns None or raises `NeedsRows` if they have to be
-        added as pairs."""
-        return self.add_columns([row[name] for name in self._form.header.split(",")])
-
     def add_columns(self, columns: Sequence[Column]) -> bytes | None:
-        """The same for tuples."""
+        """Like `add`, for tuples without keys. Returns None or raises `NeedsRows` if they have to
+        be added as pairs."""
         return self.add_lines(self._form.write_columns(columns)) if columns else None
 
 
@@ -76,6 +72,7 @@ class _DictEncoder(_RowEncoder):
         super().__init__(form, functools.partial(write, self._columns), b"")
 
     def add_rows(self, row: Mapping[str, Column], rows: int) -> bytes | None:
+        """`add_columns` for dicts."""
         if not self._columns.names:
             self._set_names(row)
         if not row.keys() <= self._columns.names.keys():
