@@ -69,7 +69,8 @@ class Export:
 
     def _text(self, form: str) -> str:
         odd = ["", *self.nulls]
-        if self.rejects or self.draw.random() < 0.03:
+        # An awkward file is damaged too, and either of two faults may be reported.
+        if self.rejects or (self.draw.random() < 0.03 and not self.is_awkward):
             odd += ODD[form] + (IN_NO_COLUMN.get(form, []) if self.is_awkward else [])
         return self.draw.choice(odd) if self.draw.random() < 0.2 else USUAL[form][1](self.draw)
 
@@ -90,9 +91,10 @@ class Export:
 
     def _save(self, folder: Path) -> None:
         draw = self.draw
-        data = (
-            draw.choice(["", "\ufeff"]) + draw.choice(["", "Sales\n\n"]) + self._lines()
-        ).encode()
+        mark, title = draw.choice(["", "\ufeff"]), draw.choice(["", "Sales\n\n"])
+        lines = self._lines()
+        is_ambiguous = self.delimiter == ";" and lines.count("\n") == 1  # see test_headers.py
+        data = (mark + ("" if is_ambiguous else title) + lines).encode()
         if self.is_awkward:
             at = data.find(b"\n", draw.randrange(len(data))) + 1
             data = data[:at] + draw.choice(DAMAGE) + data[at:-1]

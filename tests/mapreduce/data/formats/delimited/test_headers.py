@@ -116,6 +116,12 @@ def test_the_first_line_and_the_comma_hold_unless_the_rows_show_otherwise(text):
     assert len(items(text)) == text.count("\n") - 1
 
 
+def test_an_empty_export_with_a_title_needs_its_delimiter():
+    assert items("tags\n\na;b;c\n") == [{"tags": "a;b;c"}]
+    assert items("Sales\n\na;b;c\n", "csv:header=yes:delimiter=;") == []
+    assert items("Sales\n\na,b,c\n") == []
+
+
 @given(st.integers(2, 4), st.data())
 def test_whatever_is_below_plain_names_they_are_the_header(width, data):
     cell = st.text('a1 ,;|\t"\n', max_size=4)
