@@ -20,6 +20,7 @@ from dynamo.store import Store
 from mapreduce.api import Pair
 from mapreduce.cluster import records
 from mapreduce.cluster.master.stored import saved_subjobs
+from mapreduce.data.formats.pickled import NO_KEY
 from mapreduce.data.inputs import Split
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.engine.plan import auto_reducers, store_keys
@@ -46,7 +47,7 @@ from mapreduce.values.snapshots import snapshot
 
 def replay(store: Store, record: JobRecord, task: TaskName) -> Generator[Pair, None, None]:
     """The output of a task of the job's latest run. Errors of user code are raised while the pairs
-    are read.
+    are read. An item of a dataset that is no pair has the key None.
 
     `record` is the job's record from the master. Raises `JobError` if the task does not exist, or
     if its input was deleted: the store keeps the input of the latest run, and of the data between
@@ -71,7 +72,9 @@ def replay(store: Store, record: JobRecord, task: TaskName) -> Generator[Pair, N
             pieces.put(key, split_points)
         environment = AttemptEnvironment(store, pieces, "store", scratch, side_files)
         replayed = _Replay(spec, record.run, task, splits, task_code, environment)
-        yield from replayed.mapped() if task.kind == "map" else replayed.reduced()
+        pairs = replayed.mapped() if task.kind == "map" else replayed.reduced()
+        for key, value in resources.enter_context(contextlib.closing(pairs)):
+            yield None if type(key) is bytes and key == NO_KEY else key, value
 
 
 def variables_here(spec: JobSpec) -> dict[str, str]:
@@ -93,7 +96,7 @@ class _Replay(NamedTuple):
     code: TaskCode
     environment: AttemptEnvironment
 
-    def mapped(self) -> Iterator[Pair]:
+    def mapped(self) -> Generator[Pair, None, None]:
         pairs = []
         with self._opened(self._task_spec("map", self.task.number)) as task:
             for pair in map(calling.check_pair, mapping.map_split(task)):
@@ -101,7 +104,7 @@ class _Replay(NamedTuple):
                 yield pair
             attempts.store_pairs(task, pairs)  # some errors occur only when pairs are stored
 
-    def reduced(self) -> Iterator[Pair]:
+    def reduced(self) -> Generator[Pair, None, None]:
         pieces = []
         for index in range(len(self.splits)):
             with self._opened(self._task_spec("map", index)) as task:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from dynamo import files
-from mapreduce import Cluster, Items, Job, Mapper, Step
+from mapreduce import Cluster, Dataset, Items, Job, Mapper, Step
 from mapreduce.engine.scheduling.tasknames import parse_task
 from mapreduce.errors import JobError
 from mapreduce.features.report.record import of_reply
@@ -92,6 +92,15 @@ def test_a_task_over_items_is_replayed(cluster):
     assert list(pairs) == [(0, 5), (1, 6)]
     handle.remove(output=True)
     assert not list(cluster.store.list("/_jobs/"))
+
+
+def test_replayed_items_of_a_dataset_have_no_key(cluster):
+    job = Dataset.from_items([5, ("six", 6)], per_task=2).to_job("keyless", format="pickle")
+    handle = cluster.submit(job, output="/keyless")
+    handle.wait()
+    pairs = replay(cluster.store, of_reply(handle.record()), parse_task("map-00000"))
+    assert list(pairs) == [(None, 5), ("six", 6)]
+    handle.remove(output=True)
 
 
 def test_pairs_are_served_by_get(cluster):
