@@ -69,9 +69,10 @@ AWKWARD = [
 
 class Drawing:
     """Draws a pipeline whose rows always have the keys `k` and `j`, and the number `v`. Unless it
-    `is_awkward`, nothing in it needs rows."""
+    `is_awkward` or `limits_batches`, nothing in it needs rows."""
 
     most_rows = 99
+    has_batches = limits_batches = False
 
     def __init__(self, seed: int, folder: Path) -> None:
         self.random = random.Random(seed)
@@ -89,6 +90,7 @@ class Drawing:
         return files.union(self.batches(self.files(pools))) if self.pick(0, 0, 1) else files
 
     def batches(self, data):
+        self.has_batches = True
         return data.map_batches(with_copy, size=3, format="arrow").drop("copy")
 
     def groups(self, data, options):
@@ -148,14 +150,16 @@ class Drawing:
         return data.aggregate("k", j=("j", self.pick("min", "max")), **results, **options)
 
     def choose(self, data, options):
-        return self.pick(
+        chosen = self.pick(
             data.distinct(self.key(), **options),
             data.select("v", "k", "j").distinct(**options),
-            data.limit(self.pick(0, 3, 11)),
+            limited := data.limit(self.pick(0, 3, 11)),
             self.groups(data, options),
             data.top(self.pick(0, 1, 6, 99), self.key()),
             data.filter(pc.field("k").is_valid() | pc.field("v").is_null()),
         )
+        self.limits_batches |= chosen is limited and self.has_batches
+        return chosen
 
     def reshape(self, data, options):
         return self.pick(
@@ -220,13 +224,13 @@ def with_copy(table):
     return pa.table({**columns, "copy": table["k"]})
 
 
-def outcome(seed: int, folder: Path, output: str):
+def outcome(drawn: Drawing, output: str):
     try:
-        return drawing(seed, folder).outcome(folder / output)
+        return drawn.outcome(drawn.folder / output)
     except (JobError, JobFailed, TypeError, pa.ArrowException) as error:
         print(output, error)  # shown if the test fails
         # A column of mixed types fails a batch of rows, but tables only when they are written.
-        return "JobError" if isinstance(error, BadPair) else type(error).__name__, ["failed"]
+        return "JobError" if isinstance(error, BadPair) else type(error).__name__, [str(error)]
 
 
 def make_memory_tiny(patch: pytest.MonkeyPatch) -> None:
@@ -247,15 +251,16 @@ def test_tables_give_what_rows_give(seed, tmp_path, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(table_path, "gains_from_tables", lambda operations: False)
         patch.setattr(Wanted, "includes", lambda wanted, name: True)
-        expected, failed = outcome(seed, tmp_path, "by rows")
+        expected, failed = outcome(drawn := drawing(seed, tmp_path), "by rows")
     if seed % 2:
         make_memory_tiny(monkeypatch)
-    stays_in_tables = not (failed or drawing(seed, tmp_path).is_awkward)
+    stays_in_tables = not (failed or drawn.is_awkward or drawn.limits_batches)
     if stays_in_tables:
         monkeypatch.setattr(key_ranges.KeyRange, "fits_into_memory", lambda keys: True)
         monkeypatch.delattr(ParquetEncoder, "add")
-    found, notes = outcome(seed, tmp_path, "by tables")
-    assert found == expected
+    found, notes = outcome(drawing(seed, tmp_path), "by tables")
+    # A batch of rows may mix the types of two files, which stay apart as tables.
+    assert found == expected or any("take the batches as lists" in error for error in failed)
     assert not (stays_in_tables and notes)
 
 
