@@ -182,7 +182,8 @@ def _parse_or_none(parser: Parser, text: str) -> Any:
 
 
 def _without(texts: Column, mask: Column) -> Column:
-    return pyarrow.compute.if_else(mask, pyarrow.nulls(1, texts.type)[0], texts)
+    # With a null scalar, older pyarrow (such as 17) garbles the texts of a slice.
+    return pyarrow.compute.if_else(mask, pyarrow.nulls(len(texts), texts.type), texts)
 
 
 def _places(mask: Column) -> list[int]:

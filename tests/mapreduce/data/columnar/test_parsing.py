@@ -1,6 +1,7 @@
 """Columns of texts get the values that Python makes of each text."""
 
 import random
+from datetime import datetime, timezone
 
 import pyarrow as pa
 import pytest
@@ -21,6 +22,13 @@ def usual(form, draw, count):
     return [USUAL[form][1](draw) for _ in range(count)]
 
 
+def shown(value):
+    """Older pyarrow has offsets as objects of pytz."""
+    if isinstance(value, datetime) and type(value.tzinfo).__module__ == "pytz":
+        value = value.replace(tzinfo=timezone(value.utcoffset()))
+    return repr(value)
+
+
 def check(form, texts):
     expected, refused = [None] * len(texts), []
     for at, text in enumerate(texts):
@@ -29,7 +37,12 @@ def check(form, texts):
         except (ValueError, ArithmeticError):
             refused.append(at)
     column, places = parsing.parse(form, pa.array(["cut off", *texts])[1:], parser_of(form))
-    assert (list(map(repr, values(column))), places) == (list(map(repr, expected)), refused)
+    assert (list(map(shown, values(column))), places) == (list(map(repr, expected)), refused)
+
+
+def test_nulls_leave_the_other_texts_of_a_slice_alone():
+    texts = pa.array(["cut off", "Rome", "NA", None, "Oslo"])[1:]
+    assert parsing.with_nulls(texts, ["NA"]).to_pylist() == ["Rome", None, None, "Oslo"]
 
 
 @pytest.mark.parametrize("form", USUAL)
