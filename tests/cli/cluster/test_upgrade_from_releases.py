@@ -21,6 +21,7 @@ from tests.cli.cluster.test_restart import mapreduce, pids, refused
 from tests.cli.conftest import done, failed
 from tests.integration import releases, sample_cluster
 from tests.integration.releases import THIS
+from tests.lengths import first
 from tests.waiting import DEADLINE_S, wait_until
 
 pytestmark = [pytest.mark.systems, pytest.mark.spawns]
@@ -30,7 +31,7 @@ OLD_JOBS = Path(__file__).with_name("old_jobs.py")
 
 
 @pytest.fixture(
-    params=[releases.V0_3, pytest.param(releases.V0_2, marks=pytest.mark.long)],
+    params=first([releases.V0_4, releases.V0_3, releases.V0_2], in_ci=1),
     ids=releases.VERSIONS.get,
 )
 def old(request, tmp_path, tmp_path_factory, monkeypatch):

@@ -102,6 +102,14 @@ ACTIONS = {
     "with_columns": """
         table.filter("cents > $least", values={"least": 4}).with_columns({"tax": "cents * 0.25"})
     """,
+    "0.4.0": """
+        rows.map_groups(lambda shop, group: [(shop, len(list(group)))], by="shop")
+        table.map_groups(lambda shop, frame: frame.head(1), by="shop", format="pandas")
+        table.join(shops.rename({"shop": "name"}), on={"shop": "name"}).select("town").limit(1)
+        Dataset.from_arrow(table.to_arrow(**HERE))
+        Dataset.read("sales.csv", types={"cents": int}).aggregate("shop", **folds("sum"))
+        table.sort("cents").write("sorted", format="csv", **HERE)
+    """,
 }
 OF_EARLIER_RELEASES = {"Keys"}
 """Operations that remain only for stored jobs."""
