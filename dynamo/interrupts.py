@@ -1,9 +1,10 @@
 """What notebooks show after Ctrl-C."""
 
 import traceback
+from collections.abc import Generator
 from concurrent.futures import Future
 from contextlib import ContextDecorator
-from typing import TypeVar
+from typing import Any, TypeVar
 
 Result = TypeVar("Result")
 
@@ -23,8 +24,14 @@ class OneLineInterrupt(ContextDecorator):
 
 
 class RemoteResult(Future[Result]):
-    """The future of a request to a server. Ctrl-C during `result` is a `OneLineInterrupt`."""
+    """The future of a request to a server, which coroutines of asyncio can await. Ctrl-C during
+    `result` is a `OneLineInterrupt`."""
 
     def result(self, timeout: float | None = None) -> Result:
         with OneLineInterrupt():
             return super().result(timeout)
+
+    def __await__(self) -> Generator[Any, None, Result]:
+        import asyncio  # slow to import, and few programs need it
+
+        return asyncio.wrap_future(self).__await__()

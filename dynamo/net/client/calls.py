@@ -4,7 +4,6 @@ import math
 import random
 import time
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import Future
 from contextlib import suppress
 from typing import Any, Generic, NamedTuple, TypeVar
 
@@ -252,7 +251,7 @@ class Call(Generic[Result]):
     ) -> None:
         self.operations = operations
         self.is_async = is_async
-        self.future: Future[Result] = RemoteResult()
+        self.future: RemoteResult[Result] = RemoteResult()
         # Requests can't be taken back: `cancel` returns False, and the result is accepted.
         self.future.set_running_or_notify_cancel()
         self._finish = finish

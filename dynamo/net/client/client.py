@@ -24,6 +24,7 @@ import dynamo.net.traffic as traffic
 import dynamo.people as people
 from dynamo.addresses import check_all
 from dynamo.errors import BatchFailed, DynamoError, Unreachable
+from dynamo.interrupts import RemoteResult
 from dynamo.net.client.batches import Batch, SizeBytes, batches_of, singly, windows
 from dynamo.net.client.calls import Call, Operation, Outcome, PartlyWritten
 from dynamo.net.client.deletion_log import tell_nodes
@@ -233,13 +234,13 @@ class Client(Store):
         ephemeral: bool = False,
         if_absent: bool = False,
         if_context: Context | None = None,
-    ) -> "Future[Written]":
-        """Start a put; the future has the result or the error of `put`.
+    ) -> RemoteResult[Written]:
+        """Start a put; returns a `concurrent.futures.Future` with the result or the error of `put`.
+        Under asyncio, write `await store.put_async(key, value)`.
 
-        For programs with hundreds of concurrent operations and few threads. The future completes
-        within the timeout and can't be cancelled. Its callbacks run in the client's thread and must
-        not block. Use `asyncio.wrap_future` to await it. It fails with `Overloaded` if the client
-        has 512 MiB of such calls in progress.
+        The future completes within the timeout and can't be cancelled. Its callbacks run in the
+        client's thread and must not block. It fails with `Overloaded` if the client has 512 MiB of
+        such calls in progress.
         """
         check_key(key)
         check_value(value)
@@ -255,14 +256,14 @@ class Client(Store):
         n: int | None = None,
         r: int | None = None,
         timeout_s: float | None = None,
-    ) -> "Future[Reading]":
+    ) -> RemoteResult[Reading]:
         """Start a get; the future has the result or the error of `get`. See `put_async`."""
         check_key(key)
         return self._begin_read(key, ReadOptions(n, r, timeout_s), is_async=True)
 
     def _begin_read(
         self, key: str, options: ReadOptions, is_async: bool = False
-    ) -> "Future[Reading]":
+    ) -> RemoteResult[Reading]:
         request = self._get_request([key], options)
         return self._begin(
             "get",
@@ -275,7 +276,7 @@ class Client(Store):
 
     def _begin_write(
         self, key: str, value: bytes | None, options: PutOptions, is_async: bool = False
-    ) -> "Future[Written]":
+    ) -> RemoteResult[Written]:
         began_at = time.monotonic()
         request = self._put_request({key: value}, [key], options, _time_of(options))
         name = "delete" if value is None else "put"
@@ -479,7 +480,7 @@ class Client(Store):
         began_at: float = 0.0,
         keeps_time: bool = False,
         is_async: bool = False,
-    ) -> "Future[Result]":
+    ) -> RemoteResult[Result]:
         """Pass requests to the hub, which completes the future by its deadline. Puts need
         `began_at` and `keeps_time`: see `Operation`."""
         limit_s, is_strict = timeout_s or self._timeout_s, bool(timeout_s) or self._is_strict
@@ -489,7 +490,7 @@ class Client(Store):
         ]
         return self._dispatch(Call(operations, finish, is_async))
 
-    def _dispatch(self, call: Call[Result]) -> "Future[Result]":
+    def _dispatch(self, call: Call[Result]) -> RemoteResult[Result]:
         session = self._sessions.here()
         session.hub.post(partial(session.router.dispatch, call))
         return call.future

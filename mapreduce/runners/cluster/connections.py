@@ -7,7 +7,6 @@ import sys
 import threading
 import weakref
 from collections.abc import Callable
-from concurrent.futures import Future
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +15,7 @@ from dynamo.config import ENVIRONMENT, ClusterConfig
 from dynamo.config.from_key import load_for_client
 from dynamo.errors import ConfigError, DynamoError
 from dynamo.finalizers import in_a_thread
+from dynamo.interrupts import RemoteResult
 from dynamo.net.client import Client
 from dynamo.net.transport.hub import HubThread
 from dynamo.net.transport.sockets import SocketContext
@@ -164,7 +164,7 @@ class _SelfClosingClient(Client):
         super().__init__(addresses, **options)
         weakref.finalize(self, in_a_thread, _close, self._hub, self._context)
 
-    def _begin(self, *args: Any, **options: Any) -> "Future[Any]":
+    def _begin(self, *args: Any, **options: Any) -> RemoteResult[Any]:
         future = super()._begin(*args, **options)
         future.add_done_callback(lambda _: self)  # a request in flight keeps the client alive
         return future

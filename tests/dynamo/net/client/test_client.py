@@ -215,6 +215,27 @@ def test_futures_are_there_for_programs_without_threads(client: Client) -> None:
     assert client.get_async("later 7", r=1).result().value == b"x"
 
 
+def test_futures_can_be_awaited(client: Client) -> None:
+    async def use() -> None:
+        await asyncio.gather(*[client.put_async(f"awaited {one}", b"x") for one in range(20)])
+        future = client.get_async("awaited 7")
+        assert (await future).value == b"x"
+        assert await future is future.result()
+        with pytest.raises(Conflict):
+            await client.put_async("awaited 7", b"y", if_absent=True)
+
+    asyncio.run(use())
+
+
+def test_awaiting_a_future_does_not_block_the_event_loop() -> None:
+    async def give_up(client: Client) -> None:
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(client.get_async("k"), 0.01)
+
+    with Client(f"127.0.0.1:{free_ports(1)[0]}", timeout_s=DEADLINE_S) as client:
+        asyncio.run(give_up(client))
+
+
 def test_who_stops_awaiting_a_future_harms_no_later_call(client: Client) -> None:
     """`asyncio.wait_for` cancels the future at its deadline."""
 
