@@ -11,10 +11,11 @@ import msgspec
 
 from dynamo.errors import UNDECODABLE, CorruptData, RequestError
 from dynamo.keyfiles import KeyFile, Role
+from dynamo.own_keys import PEOPLE
 from dynamo.store import Reading, Store
 from dynamo.update import update
 
-KEY = "access:people"
+KEY = PEOPLE
 """Only administrators may write it."""
 
 

@@ -11,11 +11,10 @@ from dynamo.cli.ui.preview import Preview, preview, wanted_bytes
 from dynamo.config import ClusterConfig
 from dynamo.errors import CorruptData, DynamoError, FileMissing
 from dynamo.options import Listing
+from dynamo.own_keys import NOT_BROWSED
 from dynamo.store import Store, entries_of
 
 PAGE_ENTRIES = 100
-INTERNAL = ("access:", "file-meta:", "file:", "job:", "piece:")
-"""The store and the jobs keep their own data at keys that begin with one of these."""
 
 
 class FolderItem(NamedTuple):
@@ -86,7 +85,7 @@ def own_keys(store: Store, after: str = "") -> Iterator[str]:
     while skipped:
         skipped = False
         for key in store.list("", after=after):
-            if others := next((p for p in ("/", *INTERNAL) if key.startswith(p)), ""):
+            if others := next((p for p in NOT_BROWSED if key.startswith(p)), ""):
                 after, skipped = f"{others}{chr(0x10FFFF)}", True
                 break
             yield key

@@ -10,7 +10,6 @@ together that belong together:
   the backup says that it lacks this output: see `outputs`.
 """
 
-import re
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -21,7 +20,7 @@ from typing import IO, NamedTuple
 
 import msgspec
 
-from dynamo import files, people
+from dynamo import files, own_keys
 from dynamo.backup import format, inspection, outputs
 from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import EXTENTS, SEGMENTS, Backup, SavedKey, Segment, Value
@@ -30,7 +29,7 @@ from dynamo.backup.pipeline import Pipeline, Progress
 from dynamo.backup.quorum import Quorum
 from dynamo.errors import CorruptData
 from dynamo.files import publishing
-from dynamo.files.catalog import damage, folders
+from dynamo.files.catalog import damage
 from dynamo.files.catalog import keys as catalog_keys
 from dynamo.files.chunks import Expected
 from dynamo.files.manifest import Manifest
@@ -48,16 +47,6 @@ BATCH_KEYS = 4096
 BATCH_BYTES = 16 << 20
 SAMPLE_EACH = 128
 """Listings have no sizes, so one of this many values is read ahead to choose a batch's size."""
-
-_RECORDS = catalog_keys.LEASES, catalog_keys.BEATS, catalog_keys.SHARED, catalog_keys.DELETED
-_PASSING = re.compile(
-    r"piece:\{[^:]+:\d{5,}\}:\d{5,}\.\d+\.\d+:\d{5,}\Z|"
-    r"piece:(deleting|dropping|cache:(entry|use|run)):|"
-    rf"{'|'.join(_RECORDS)}|({people.KEY}|{folders.SIZES})\Z|"
-    r"job:\.workers\Z|job:[^:]+\.backup:"
-)
-"""Keys that mean something only in the running cluster. Only our own forms: a user's key may begin
-alike, as piece:rook does."""
 
 
 class Source(NamedTuple):
@@ -80,7 +69,7 @@ class _Unreadable(Exception):
 
 def is_saved(key: str) -> bool:
     """False for the cluster's own keys. Chunks are saved through the files that name them."""
-    return not (_PASSING.match(key) or catalog_keys.upload_of(key))
+    return not (own_keys.is_transient(key) or catalog_keys.upload_of(key))
 
 
 def save(

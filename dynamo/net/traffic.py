@@ -7,17 +7,13 @@ import os
 from collections.abc import Collection
 from enum import IntEnum, auto
 
+from dynamo.own_keys import DATA, NOT_OF_APPLICATIONS, RECORDS
+
 BULK_KEYS = 100
 BULK_BYTES = 1 << 20
 """A multi-key call that reaches one of these is bulk work."""
 TASK_VARIABLE = "MAPREDUCE_TASK_PROCESS"
 """The processes of tasks have this in their environment, and so has all that they start."""
-
-_DATA = ("file:{", "piece:{")
-"""Chunks and pieces."""
-_RECORDS = ("job:", "file-meta:", "access:")
-"""Journals, leases and the like, which must never wait."""
-_NOT_OF_USERS = ("/", "piece:", *_DATA, *_RECORDS)
 
 
 class Traffic(IntEnum):
@@ -36,19 +32,19 @@ def of_key(key: str, in_task: bool = False) -> Traffic:
     >>> [of_key(key).name for key in ("cart:7", "file:{4f2a:00000}:00003", "/logs/monday")]
     ['APPLICATION', 'BULK', 'OTHER']
     """
-    if key.startswith(_NOT_OF_USERS):
-        return Traffic.BULK if key.startswith(_DATA) else Traffic.OTHER
+    if key.startswith(NOT_OF_APPLICATIONS):
+        return Traffic.BULK if key.startswith(DATA) else Traffic.OTHER
     return Traffic.OTHER if in_task else Traffic.APPLICATION
 
 
 def of_keys(keys: Collection[str], size_bytes: int = 0) -> Traffic:
     """The kind of a multi-key call, with the size of the values that it writes."""
-    if all(key.startswith(_RECORDS) for key in keys):
+    if all(key.startswith(RECORDS) for key in keys):
         return Traffic.OTHER
     is_large = len(keys) >= BULK_KEYS or size_bytes >= BULK_BYTES
-    return Traffic.BULK if is_large or any(key.startswith(_DATA) for key in keys) else Traffic.OTHER
+    return Traffic.BULK if is_large or any(key.startswith(DATA) for key in keys) else Traffic.OTHER
 
 
 def of_page(prefix: str, is_first: bool) -> Traffic:
     """The kind of a page of a listing."""
-    return Traffic.OTHER if is_first or prefix.startswith(_RECORDS) else Traffic.BULK
+    return Traffic.OTHER if is_first or prefix.startswith(RECORDS) else Traffic.BULK

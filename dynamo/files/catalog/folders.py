@@ -29,11 +29,12 @@ from dynamo.files.catalog.calls import Errors
 from dynamo.files.manifest import Manifest
 from dynamo.files.paths import is_path
 from dynamo.keyfiles import Role
+from dynamo.own_keys import FOLDER_RULES, FOLDER_SIZES
 from dynamo.store import Reading, Store
 from dynamo.update import update
 
-RULES = "access:folders"
-SIZES = "access:sizes"
+RULES = FOLDER_RULES
+SIZES = FOLDER_SIZES
 """Only administrators may write these two keys."""
 
 FRESH_S = 1.0

@@ -9,12 +9,11 @@ from collections.abc import Callable, Iterable, Mapping
 
 import msgspec
 
-import dynamo.people as people
 from dynamo.errors import NotPermitted
-from dynamo.files.catalog import folders
 from dynamo.keyfiles import Role
 from dynamo.net.transport.access import Caller
 from dynamo.net.wire import Frame
+from dynamo.own_keys import OF_ADMINS, OF_SERVERS
 from dynamo.protocol.messages import (
     ClearPlan,
     CommitPlan,
@@ -56,8 +55,8 @@ ROLES: Mapping[type, tuple[Role, str]] = {
 }
 """The role that a request needs, and what it does. All others are for members only."""
 RESERVED: Mapping[str, Role] = {
-    **dict.fromkeys((people.KEY, folders.RULES, folders.SIZES), Role.ADMIN),
-    **dict.fromkeys(("job:", "piece:"), Role.SERVER),
+    **dict.fromkeys(OF_ADMINS, Role.ADMIN),
+    **dict.fromkeys(OF_SERVERS, Role.SERVER),
 }
 """Keys with these prefixes belong to the cluster itself; writing them needs this role."""
 _PREFIXES = tuple(RESERVED)

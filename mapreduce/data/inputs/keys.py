@@ -4,24 +4,12 @@ import hashlib
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 
+from dynamo.own_keys import NOT_INPUT
 from dynamo.store import Reading, Store
 from mapreduce.data.inputs.sources import Extent, InputFile, changed, check_version
 from mapreduce.data.locations import KEYS
 from mapreduce.data.slices import Slice
 from mapreduce.errors import InputChanged, InputMissing, JobError
-
-INTERNAL = (
-    "/",
-    "file:{",
-    "file-meta:",
-    "job:",
-    "piece:{",
-    "piece:cache:",
-    "piece:deleting:",
-    "piece:dropping:",
-)
-"""The prefixes of keys that can't be input: those of files and their chunks, of jobs and their
-intermediate data. See `dynamo.files` and `mapreduce.engine.plan.store_keys`."""
 
 WINDOW_BYTES = 8 << 20
 WINDOW_KEYS = 1000
@@ -40,12 +28,12 @@ class KeySource:
 
     def find(self, path: str, split_bytes: int) -> Iterable[InputFile]:
         prefix = path.removeprefix(KEYS)
-        if prefix.startswith(INTERNAL):
+        if prefix.startswith(NOT_INPUT):
             raise JobError(
                 f"{path!r} names keys that the system keeps for files and jobs; to read a file, "
                 "give its path without `keys:`"
             )
-        keys = (key for key in self._store.list(prefix) if not key.startswith(INTERNAL))
+        keys = (key for key in self._store.list(prefix) if not key.startswith(NOT_INPUT))
         first = next(keys, None)
         if first is None:
             raise InputMissing(path, f"`dynamo ls {prefix}` lists the keys with this prefix")

@@ -18,21 +18,17 @@ from typing import Any
 
 import msgspec
 
-from dynamo import people
 from dynamo.errors import UNDECODABLE, DynamoError, RequestError
-from dynamo.files.catalog import folders
+from dynamo.own_keys import NOT_OUTPUT
 from dynamo.store import Store, check_key, check_value
 from mapreduce.api import Pair
 from mapreduce.data.formats.contract import BlockEncoder, Encoder, shown
 from mapreduce.data.formats.json.json_encoder import ENCODER
-from mapreduce.data.inputs.keys import INTERNAL
 from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs.parts import Part
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.errors import BadRecord, JobError
 
-RESERVED = (*INTERNAL, "piece:", people.KEY, folders.RULES, folders.SIZES)
-"""The prefixes of the cluster's own keys. A master may write these, but not on a user's behalf."""
 _LENGTH_BYTES = 4
 
 
@@ -43,7 +39,7 @@ def prefix_of(path: str) -> str:
     'count:'
     """
     prefix = path.removeprefix(KEYS)
-    for reserved in RESERVED:
+    for reserved in NOT_OUTPUT:
         if prefix.startswith(reserved) or reserved.startswith(prefix):
             raise JobError(
                 f"the output {path!r} could overwrite keys of the cluster itself, which begin with "

@@ -45,7 +45,8 @@ and ATTEMPT count from 1; RUN (of a piece), BLOCK and SEQ count from 0. TERM is 
 master that wrote the key (`mapreduce.cluster.consensus.election`). All pieces for one reducer share
 the routing part in braces, so they are stored on the nodes of `reducer_key(subjob, reducer)`.
 
-If the last arguments of a function are left out, it returns the prefix of all such keys.
+If the last arguments of a function are left out, it returns the prefix of all such keys. A new kind
+of key also needs its form in `dynamo.own_keys`.
 """
 
 import functools
