@@ -1,15 +1,24 @@
 """Tells the temporary files of a dead run from those of a living one, in a local output folder.
 
     _temporary/TAG/        the unfinished files of one run
-    _temporary/TAG.lock    its claim: locked by the program that waits for the run
+    _temporary/TAG.lock    its claim: the host of the program that waits for the run, which locks it
 
 A claim is made before the run's first file and deleted after its last. The lock ends with its
-process, so a claim that is not locked proves that the run is dead. Without a claim nobody knows:
-a standing cluster and earlier releases make none, and some file systems have no locks.
+process, but a shared disk may not show it to other hosts, as Lustre with `localflock`.
+
+    the claim is          the run is    its files
+    locked                alive         stay, and occupy the folder
+    free, of this host    dead          are deleted
+    free, of another      either        stay, but block no run: a requeued job must start
+    missing               either        stay, and occupy the folder
+
+Claims of 0.4.0 name no host. A standing cluster and earlier releases make none, and some file
+systems have no locks.
 """
 
 import contextlib
 import fcntl
+import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -26,12 +35,17 @@ def held(temporary: Path, tag: str) -> Iterator[None]:
     with contextlib.ExitStack() as stack:
         try:
             temporary.mkdir(parents=True, exist_ok=True)
-            claim = temporary / (tag + SUFFIX)
-            stack.enter_context(locked_file(claim, lambda file: fcntl.flock(file, fcntl.LOCK_EX)))
+            stack.enter_context(locked_file(temporary / (tag + SUFFIX), _take))
         except OSError:
             with contextlib.suppress(OSError):
                 temporary.rmdir()
         yield
+
+
+def _take(claim: int) -> None:
+    fcntl.flock(claim, fcntl.LOCK_EX)  # first, so that a new claim never looks dead
+    os.ftruncate(claim, 0)
+    os.write(claim, _this_host())
 
 
 def tag_of(entry: str) -> str:
@@ -39,13 +53,26 @@ def tag_of(entry: str) -> str:
     return entry.removesuffix(SUFFIX)
 
 
+def is_free(entry: Path) -> bool:
+    """True for the folder and the claim of a run whose claim this host finds unlocked."""
+    return _host_if_free(entry) is not None
+
+
 def is_dead(entry: Path) -> bool:
     """True for the folder and the claim of a run that is known to be dead."""
+    return _host_if_free(entry) == _this_host()
+
+
+def _host_if_free(entry: Path) -> bytes | None:
     if not TAG.fullmatch(tag := tag_of(entry.name)):
-        return False
+        return None
     try:
         with entry.with_name(tag + SUFFIX).open("rb") as claim:
             fcntl.flock(claim, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            return claim.read()
     except OSError:
-        return False
-    return True
+        return None
+
+
+def _this_host() -> bytes:
+    return os.fsencode(f"{os.uname().nodename}\n")

@@ -42,10 +42,10 @@ class FolderOutput(TreeOutput):
         return self._folder.exists()
 
     def _is_harmless(self, name: str) -> bool:
-        """True for a temporary folder with only the files of this run and of dead ones."""
+        """True for a temporary folder with only the files of this run and of free `claims`."""
         inside = self.names_in(name) if name.startswith(TEMPORARY) else []
         return bool(inside) and all(
-            claims.tag_of(one) == self.tag or claims.is_dead(self._folder / name / one)
+            claims.tag_of(one) == self.tag or claims.is_free(self._folder / name / one)
             for one in inside
         )
 
@@ -53,12 +53,13 @@ class FolderOutput(TreeOutput):
     def claimed(self) -> Iterator[None]:
         try:
             with claims.held(self._folder / self.temporary, self.tag):
-                self._remove_dead_runs()
+                self.remove_dead_runs()
                 yield
         finally:
             self.remove_if_empty(self.temporary)
 
-    def _remove_dead_runs(self) -> None:
+    def remove_dead_runs(self) -> None:
+        """Delete the temporary files of the programs that have died on this host."""
         with contextlib.suppress(OSError):  # a folder may go while it is listed
             entries = sorted(self._folder.glob(f"{TEMPORARY}*/*"))  # a claim after its files
             for entry in filter(claims.is_dead, entries):

@@ -1,7 +1,8 @@
 """Scratch folders: creates them, and deletes them, whatever user code has put into them.
 
 A process that is killed at a bad moment can't delete its folders. Each has a lock as long as its
-process lives, so that a later process finds the abandoned ones.
+process lives, so that a later process finds the abandoned ones. NFS and Lustre may not show a lock
+to other hosts, so a folder's name stands for its host, and each host deletes only its own.
 """
 
 import contextlib
@@ -11,6 +12,7 @@ import shutil
 import subprocess
 import tempfile
 import time
+import zlib
 from pathlib import Path
 
 PREFIX = "mapreduce-scratch-"
@@ -30,8 +32,13 @@ def provide_root(root: str) -> str:
 def create(root: str) -> tuple[str, int]:
     """A new folder in `root`, or in the system's temporary folder for "". Also returns a file
     descriptor with its lock, to be closed when the folder has been removed."""
-    folder = tempfile.mkdtemp(prefix=PREFIX, dir=provide_root(root))
+    folder = tempfile.mkdtemp(prefix=_own_prefix(), dir=provide_root(root))
     return folder, locked(folder)
+
+
+def _own_prefix() -> str:
+    """It has a checksum of the host's name, because paths of sockets must be short."""
+    return f"{PREFIX}{zlib.crc32(os.fsencode(os.uname().nodename)):08x}-"
 
 
 def locked(folder: str) -> int:
@@ -43,8 +50,8 @@ def locked(folder: str) -> int:
 
 
 def remove_abandoned(root: str) -> None:
-    """Delete the folders of processes that were killed."""
-    for folder in Path(root or tempfile.gettempdir()).glob(f"{PREFIX}*"):
+    """Delete the folders of this host's processes that were killed."""
+    for folder in Path(root or tempfile.gettempdir()).glob(f"{_own_prefix()}*"):
         with contextlib.suppress(OSError):  # it is in use, has just been deleted, or is not ours
             if folder.stat().st_mtime > time.time() - FRESH_S:
                 continue

@@ -10,6 +10,7 @@ from dynamo.store import MemoryStore
 from mapreduce import Dataset
 from mapreduce.data.outputs import open_output
 from mapreduce.errors import OutputExists
+from tests.hosts import on_another_host
 
 
 def of_run(path, writer, update=""):
@@ -56,6 +57,35 @@ def test_a_run_that_may_be_alive_keeps_its_files(tmp_path):
             write(tmp_path)
         write(tmp_path, overwrite=True)
         assert list(output.read_part(part)) == [b"first"]
+
+
+@pytest.mark.parametrize("update", ["", "first"])
+@pytest.mark.parametrize("how", [{}, {"overwrite": True}, {"append": True}], ids=str)
+def test_a_free_claim_of_another_host_keeps_its_files_and_blocks_no_run(tmp_path, update, how):
+    with (output := of_run(tmp_path, "first", update)).claimed():
+        part = part_of(output)
+        with on_another_host():
+            assert write(tmp_path, **how) == ["_SUCCESS", "_temporary", "part-00000"]
+        assert list(output.read_part(part)) == [b"first"]
+        assert Dataset.read(tmp_path).collect(runner="inline") == ["0"]
+
+
+def test_of_two_hosts_that_create_one_output_the_later_commit_fails(tmp_path):
+    with (output := of_run(tmp_path, "first")).claimed():
+        part = part_of(output)
+        with on_another_host(shares_locks=True), pytest.raises(OutputExists):
+            write(tmp_path)
+        with on_another_host():
+            write(tmp_path)
+        with pytest.raises(OutputExists):
+            output.commit([part], {})
+
+
+def test_a_free_claim_without_a_host_keeps_its_files_and_blocks_no_run(tmp_path):
+    [claim] = (folder := dead(tmp_path)).rglob("*.lock")
+    claim.write_bytes(b"")
+    assert write(folder) == ["_SUCCESS", "_temporary", "part-00000"]
+    assert claim.with_suffix("").is_dir()
 
 
 def test_without_locks_jobs_run_and_leftovers_are_refused(tmp_path, monkeypatch):

@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 from mapreduce.engine.processes import scratch
+from tests.hosts import on_another_host
 from tests.mapreduce.bench import Bench
 from tests.waiting import wait_until
 
@@ -37,6 +38,17 @@ def test_folders_in_use_and_new_ones_stay(tmp_path: Path) -> None:
     os.close(lock)
     scratch.remove_abandoned(str(tmp_path))
     assert set(tmp_path.iterdir()) == {new}
+
+
+def test_folders_of_other_and_unknown_hosts_stay(tmp_path: Path) -> None:
+    used, lock = scratch.create(str(tmp_path))
+    (of_old_release := tmp_path / f"{scratch.PREFIX}0a1b2c3d").mkdir()
+    for folder in tmp_path.iterdir():
+        make_old(folder)
+    with on_another_host():
+        scratch.remove_abandoned(str(tmp_path))
+    os.close(lock)
+    assert set(tmp_path.iterdir()) == {Path(used), of_old_release}
 
 
 def test_who_runs_tasks_deletes_abandoned_folders(tmp_path: Path, monkeypatch) -> None:
