@@ -2,6 +2,7 @@
 
 import click
 
+from dynamo import addresses
 from dynamo.cli.options import become_server, config_file_option, ready_option, say_ready
 from dynamo.config import ClusterConfig
 
@@ -27,13 +28,14 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
     become_server(config)
     ready = say_ready(f"master {name} answers on {me.address}", ready_fd)
     nodes, description = config.node_addresses.values(), describe(config)
+    hosts = {node.name: addresses.host_of(node.address) for node in config.nodes}
     with Client(nodes, silence_s=config.timeout_s, cluster=config.name) as store:
         server.serve(
             me,
             config.masters,
             store,
             ready,
-            Policy(preempt_after_s=config.preempt_after_s),
+            Policy(preempt_after_s=config.preempt_after_s, node_hosts=hosts),
             trusted_network=config.trusted_network,
             sandboxed=description.sandboxed,
             description=description,

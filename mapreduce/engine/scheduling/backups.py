@@ -118,8 +118,7 @@ def _choose_worker(
     """A worker with an idle slot that has had no attempt of the task, near its data if possible."""
     barred = _barred_workers(job, task)
     free = [w for w in reservations.with_room(job, workers, reserved, 1) if w.name not in barred]
-    near = (w for w in free if w.node in task.nodes)
-    return next(near, free[0] if free else None)
+    return workers.nearest(free, task.nodes) if free else None
 
 
 def _barred_workers(job: ScheduledSubjob, task: Task) -> set[str]:

@@ -88,8 +88,7 @@ def _choose_retry(
         shunned = task.failed_on if has_untried else ()
         allowed = (worker for worker in free() if worker.name not in shunned)
         if accepted := [worker for worker in allowed if not avoids(task, worker)]:
-            near = (worker for worker in accepted if worker.node in task.nodes)
-            return task, next(near, accepted[0])
+            return task, workers.nearest(accepted, task.nodes)
     return None
 
 

@@ -18,6 +18,8 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True):
     """How long a task waits for a worker at a node that has its data."""
     host_wait_s: float = 1.0
     """How long it then waits for a worker on a machine that has its data."""
+    node_hosts: dict[str, str] = {}
+    """Store node -> its machine. Reports tell that only for the nodes that have a worker."""
 
     # Loss
     worker_timeout_s: float = 5.0

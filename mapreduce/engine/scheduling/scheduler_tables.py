@@ -32,7 +32,7 @@ class SchedulerTables(StatusViews):
         """Everyone who has run a job under this leader, by name."""
         self._places = Places()
         self._assignments = 0
-        self._workers = Workers()
+        self._workers = Workers(self.policy.node_hosts)
         self._timers: list[tuple[float, int, Callable[[], None]]] = []
         """A heap of (time, sequence number, callback)."""
         self._timers_set = 0

@@ -7,7 +7,7 @@ Workers in the same bucket take turns.
 
 import math
 from collections import Counter, OrderedDict
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from mapreduce.engine.scheduling.events import WorkerReported
 from mapreduce.engine.scheduling.task_table import Worker
@@ -19,8 +19,8 @@ GONE_LIMIT = 1_000
 class Workers:
     """All live workers of a cluster; `len` counts them."""
 
-    def __init__(self) -> None:
-        self.hosts: dict[str, str] = {}
+    def __init__(self, node_hosts: Mapping[str, str]) -> None:
+        self.hosts = dict(node_hosts)
         """Store node -> its machine, where known."""
         self.usable = 0
         """The number of workers that do not drain."""
@@ -130,6 +130,11 @@ class Workers:
         """The machines of `nodes` that have a usable worker, each once."""
         known = (self.hosts.get(node) for node in nodes)
         return tuple({host: None for host in known if host and host in self._hosts})
+
+    def nearest(self, candidates: Sequence[Worker], nodes: Collection[str]) -> Worker:
+        """The first of the candidates at one of `nodes`, or else on their machines, or else any."""
+        hosts = self.hosts_of(nodes)
+        return max(candidates, key=lambda worker: (worker.node in nodes, worker.host in hosts))
 
     # Free workers --------------------------------------------------------------------------------
 

@@ -10,7 +10,7 @@ from mapreduce.engine.scheduling.events import (
     WorkerLost,
     WorkerReported,
 )
-from mapreduce.engine.scheduling.scheduler import Policy
+from mapreduce.engine.scheduling.scheduler import Policy, Scheduler
 from tests.mapreduce.engine.scheduling.helpers import (
     map_attempt,
     reduce_attempt,
@@ -75,6 +75,15 @@ class TestPlacement:
         s = with_workers("w1@h1", "w2@h2")
         event = JobStarted("job", (("n9",),), (), hosts={"n9": "h2"})
         assert s.handle(event, 0.0) == [RunAttempt("w2", map_attempt(0), Locality.HOST)]
+
+    def test_all_nodes_of_a_machine_are_equally_near_for_a_worker_without_a_node(self):
+        s = Scheduler(Policy(node_hosts={"n0": "h0", "n1": "h1", "n2": "h0", "n3": "h1"}))
+        for host in ("h1", "h0"):
+            s.handle(WorkerReported(f"on-{host}", "", 2, (), host=host), 0.0)
+        nodes = tuple((f"n{number % 4}",) for number in range(8))
+        assert set(s.handle(JobStarted("job", nodes, ()), 0.0)) == {
+            RunAttempt(f"on-h{task % 2}", map_attempt(task), Locality.HOST) for task in range(4)
+        }
 
     def test_a_task_that_waited_for_all_slots_takes_the_first_and_others_stay_beside_data(self):
         s = with_workers("w1", "w2")
