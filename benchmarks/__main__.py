@@ -20,6 +20,7 @@ BENCHMARKS = {
     "engines": "the store on LevelDB and on RocksDB, in turns",
     "keys": "the store and a job with encrypted connections and without, in turns",
     "growth": "keys, a large file and many small ones: what ten times as much takes",
+    "many_keys": "latency, processor time and repair with one and ten million keys; a join",
     "failures": "latency while a node is down and catches up; the time until it agrees again",
     "serving": "an application's latency beside loaders, jobs, backups, joins and repair",
     "disks": "failures and latency while one of three disks is slow or hangs",

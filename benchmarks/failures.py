@@ -39,7 +39,7 @@ def main() -> None:
     with cluster(nodes=4) as running:
         print(f"{CALLERS} callers, half puts and half gets; latency in ms (median, 99.9%)")
         _row("all nodes up", load(running, "before"))
-        down = threading.Timer(0.5, _kill, [running])
+        down = threading.Timer(0.5, kill, [running])
         down.start()
         _row("killed after 0.5 s, down", load(running, "down"))
         back = threading.Timer(0.5, _start, [running])
@@ -66,7 +66,7 @@ def load(running: Running, phase: str) -> Latencies:
 
 def _measure_catching_up(running: Running) -> None:
     items = {f"missed/{number:06d}": VALUE for number in range(MISSED_KEYS)}
-    _kill(running)
+    kill(running)
     began = time.perf_counter()
     running.client.multi_put(items)
     put_s = time.perf_counter() - began
@@ -88,7 +88,7 @@ def _measure_catching_up(running: Running) -> None:
 def miss_keys(running: Running, count: int) -> list[str]:
     """Kill a node, and put so many keys."""
     keys = [f"missed/{number:06d}" for number in range(count)]
-    _kill(running)
+    kill(running)
     for start in range(0, count, 10_000):
         running.client.multi_put(dict.fromkeys(keys[start : start + 10_000], VALUE))
     return keys
@@ -124,7 +124,7 @@ def _has(running: Running, key: str) -> bool:
     return not isinstance(copy, DynamoError) and copy.values == (VALUE,)
 
 
-def _kill(running: Running) -> None:
+def kill(running: Running) -> None:
     process = running.processes.process(_victim(running))
     assert process is not None, "the node to kill does not run"
     process.signal(signal.SIGKILL)

@@ -126,7 +126,21 @@ def timed(work: Callable[[], object], after_s: float = 0.0) -> float:
 
 
 def serve(client: Client, keys: int, work: Callable[[], object]) -> tuple[Latencies, float]:
-    """The sorted latencies beside `work`, and its seconds. Raises if a request fails."""
+    """`at_rate` for gets of stored keys, and puts of new ones."""
+
+    def begin(number: int) -> "Future[Any]":
+        if number % 2:
+            return client.get_async(f"user:{random.randrange(keys)}")
+        return client.put_async(f"cart:{number}", os.urandom(500))
+
+    return at_rate(begin, work)
+
+
+def at_rate(
+    begin: Callable[[int], "Future[Any]"], work: Callable[[], object]
+) -> tuple[Latencies, float]:
+    """The sorted latencies beside `work`, and its seconds. `begin` starts the request with a
+    number. Raises if a request fails."""
     latencies: Latencies = []
     requests: list[Future[Any]] = []
 
@@ -139,10 +153,7 @@ def serve(client: Client, keys: int, work: Callable[[], object]) -> tuple[Latenc
         while not working.done():
             due = began + len(requests) / RATE
             time.sleep(max(due - time.monotonic(), 0.0))
-            if len(requests) % 2:
-                requests.append(client.get_async(f"user:{random.randrange(keys)}"))
-            else:
-                requests.append(client.put_async(f"cart:{len(requests)}", os.urandom(500)))
+            requests.append(begin(len(requests)))
             requests[-1].add_done_callback(partial(note, due))
     for request in requests:
         request.result()
@@ -205,7 +216,7 @@ def neighbour(
 
 
 def _has_hashed(client: Client) -> bool:
-    """A node that starts hashes all its keys, which is bulk work too. True once that is over."""
+    """A node without saved trees hashes its keys, which is bulk work too. True after that."""
     return all(
         not isinstance(status, str)
         and any(peer["age_s"] is not None for peer in status["anti_entropy"]["peers"].values())

@@ -17,7 +17,8 @@ Keys on disk:
 
 So the copies of a partition are adjacent and in key order, and so are the hints for one owner, and
 the index entries of one segment of a partition's hash tree. Expiries are in the order in which the
-copies may be dropped (`when` is a big-endian double, in seconds since 1970).
+copies may be dropped (`when` is a big-endian double, in seconds since 1970). The hash trees of a
+node that has stopped are among them: see `dynamo.protocol.replica.saved_trees`.
 
 Copies and hints are *records*. A disk in a folder keeps the large ones in files, and has further
 keys for itself: see `dynamo.disk.ledger`.
@@ -147,7 +148,7 @@ def copies_range(first: int, stop: int) -> tuple[bytes, bytes]:
 
 
 def partition_of(disk_key: bytes) -> int:
-    """The partition of a `copy_key` or `bootstrap_key`."""
+    """The partition of a `copy_key`, `index_key` or `bootstrap_key`."""
     return int.from_bytes(disk_key[1:3], "big")
 
 
@@ -263,6 +264,8 @@ ABSTENTIONS = (b"q", b"r")
 """Start and stop of a scan over these marks."""
 COPIES = (b"v", b"w")
 """Start and stop of a scan over all copies."""
+INDEX = (b"w", b"x")
+"""Start and stop of a scan over all index entries."""
 RECORD_KEYS = (HINTS[0], COPIES[0])
 """What the disk keys of records begin with."""
 SCRUBBED = (b"mscrubbed", b"mscrubbee")

@@ -647,7 +647,8 @@ class Completeness(IntEnum):
 
 
 class GetTreeRoots(Request, frozen=True):
-    """Read the roots of these partitions' hash trees, which may be `max_age_s` old."""
+    """Read the roots of these partitions' hash trees. Those of releases up to 0.4.0 lag behind
+    their writes, by at most `max_age_s`."""
 
     partitions: tuple[int, ...]
     max_age_s: float

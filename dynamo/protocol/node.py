@@ -253,7 +253,6 @@ class Node:
             writing = tuple(ticker for ticker in writing if ticker is not self.antientropy)
         elif self.read_only:
             writing = ()
-        # Trees come last: they need all writes that the others have staged.
         serving = self.coordinator, self.proposer, self.members, self.gossip, self._deferred
         return (self.bulk, *serving, *writing, self.trees)
 
@@ -303,7 +302,13 @@ class Node:
                 sent += component.tick(now)
         if self.view.table is not table:
             sent += self.coordinator.on_ring_change(now)
+        self.trees.end_step()
         return Step(*self._staging.take(), self.monitor.tell(sent, now))
+
+    def last_writes(self) -> list[Write]:
+        """What to commit when this node stops, if its last step has been committed. A read-only
+        node has none: a commit that has failed may still turn out to be applied."""
+        return [] if self.read_only else self.trees.saved()
 
     def on_answered(self, request: Envelope, reply: Message, took_s: float, now: float) -> None:
         """The driver has sent the reply to a client's request, `took_s` after its arrival. Only the

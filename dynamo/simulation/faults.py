@@ -33,6 +33,7 @@ class Faults:
         self._ended = False
         kinds: dict[str, Callable[[Random], None]] = {
             "crashes": self._crash,
+            "restarts": self._restart,
             "outages": self._outage,
             "blackouts": self._blackout,
             "cuts": self._cut,
@@ -88,6 +89,11 @@ class Faults:
     def _crash(self, random: Random) -> None:
         for_s = random.choice((0.02, 0.2, 1.0)) * random.random()
         self._stop(self._any_machine(random), for_s)
+
+    def _restart(self, random: Random) -> None:
+        machine = self._any_machine(random)
+        machine.commit_last_writes()
+        self._stop(machine, 0.5 * random.random())
 
     def _outage(self, random: Random) -> None:
         self._stop(self._any_machine(random), random.uniform(1.0, 3.0))

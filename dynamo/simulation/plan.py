@@ -12,6 +12,7 @@ FAULTS = {
     "slow": "envelopes are delayed, so that later ones overtake them",
     "slow_links": "a machine reaches the others over a link with a low rate and a delay",
     "crashes": "a machine crashes and restarts; half of the time it loses writes without fsync",
+    "restarts": "a machine stops in order, saves its hash trees, and starts again",
     "outages": "a machine is down long enough for the others to notice",
     "blackouts": "all machines crash at the same time",
     "cuts": "a node is cut off from all others",
@@ -47,6 +48,8 @@ SLOW_DISKS_EVERY = 17
 """The same for disks."""
 APPLICATION_EVERY = 6
 """One seed in this many has an application, to which all other work yields."""
+RESTARTS_EVERY = 3
+"""In one seed of this many machines also stop in order."""
 
 
 def stream(seed: int, name: str) -> Random:
@@ -131,6 +134,8 @@ class Plan:
     replicas: tuple[int, ...] = ()
     """The numbers of replicas among which changes choose; they also change capacities then."""
     outages: int = 0
+    restarts: int = 0
+    """With these, nodes hash their trees at the start: most faults precede the first exchange."""
     resets: float = 0.5
     """Share of requests to a node that is down which are reported as lost immediately."""
     application: bool = False
@@ -159,6 +164,8 @@ class Plan:
             plan = plan.with_application()
         if seed % REAPING_EVERY == 0:
             return replace(plan.soon_reaped(), fast_clocks=1, expiring=0.5, outages=2)
+        if seed % RESTARTS_EVERY == RESTARTS_EVERY - 1:
+            plan = replace(plan, restarts=6)
         if seed % SLOW_LINKS_EVERY == SLOW_LINKS_EVERY - 1:
             plan = replace(plan, slow_links=2)
         if seed % SLOW_DISKS_EVERY == SLOW_DISKS_EVERY - 1:

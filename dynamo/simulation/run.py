@@ -113,6 +113,9 @@ def simulate(
         stored, {key: world.owners(key) for keys in stored.values() for key in keys}
     )
     violations += forgotten_hints(_disk_keys(world, HINTS))
+    for machine in world.machines.values():
+        machine.check_trees()
+    violations += sorted(world.wrong_trees)
     commits = sum(machine.commits for machine in world.machines.values())
     return Run(plan, world.history, world.trace, violations, commits, copies)
 

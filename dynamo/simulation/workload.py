@@ -24,7 +24,6 @@ from dynamo.protocol.messages import (
     with_dots,
 )
 from dynamo.protocol.overtaken import OvertakenPut
-from dynamo.protocol.replica.trees import SLOWDOWN
 from dynamo.protocol.requests.pending import is_overdue
 from dynamo.simulation.application import Application
 from dynamo.simulation.faults import Faults, Losses
@@ -313,8 +312,6 @@ def work(world: World) -> None:
     faults.end()
     clock.run(until=lambda: not operator.working and not losses.absent, for_s=CHANGES_S)
     clock.run(for_s=REST_S)
-    if world.plan.application:  # hash trees may be older, so they show a difference later
-        clock.run(for_s=(SLOWDOWN - 1) * world.plan.settings.anti_entropy_s)
 
 
 def read_back(world: World) -> None:

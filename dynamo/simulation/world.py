@@ -16,9 +16,11 @@ from dynamo.protocol.cluster.gossip import load
 from dynamo.protocol.cluster.view import View
 from dynamo.protocol.messages import Envelope, Progress, Put, Request
 from dynamo.protocol.node import Node, Step
+from dynamo.simulation import tree_checks
 from dynamo.simulation.history import Clocks, History
 from dynamo.simulation.network import EVENT_LIMIT, Clock, Network, Note, Trace
 from dynamo.simulation.plan import Plan
+from dynamo.simulation.writes import Violation
 from dynamo.values.cluster import ClusterState, initial_state
 from dynamo.values.versions import EMPTY, Siblings
 
@@ -101,6 +103,18 @@ class Machine:
     def draw_incarnation(self) -> int:
         return self._random.getrandbits(38)
 
+    def commit_last_writes(self) -> None:
+        """Prepare to stop, as after SIGTERM; `crash` must follow. A machine that is in a commit, or
+        can't make one, is killed before it gets that far."""
+        if self.node is not None and not (self._committing or self._paused or self._full):
+            self.disk.commit(self.node.last_writes(), sync=True)
+            self.note("saves its hash trees")
+
+    def check_trees(self) -> None:
+        """Compare all complete trees with the disk, unless they are ahead of it by a commit."""
+        if self.node is not None and self._committing is None:
+            self._world.wrong_trees.update(tree_checks.of_all(self.node, self.disk))
+
     def crash(self) -> None:
         """Stop immediately. A commit in progress happens completely or not at all.
 
@@ -108,6 +122,7 @@ class Machine:
         """
         if self.node is None:
             return
+        self.check_trees()
         committing = self._committing
         if committing is not None and self._can_commit and self._random.random() < 0.5:
             self.disk.commit(committing.writes, sync=committing.sync, use_reserve=True)
@@ -242,6 +257,9 @@ class Machine:
         incarnation = self.draw_incarnation()
         self.node = self._world.make_node(self.name, self.disk, incarnation, read_only)
         self._up = self.node.members.up
+        self.check_trees()
+        for partition in self.node.view.local_partitions if self._world.plan.restarts else ():
+            self.node.trees.tree(partition)
 
     def _forget(self) -> None:
         """Drop the plans of the last node, whose memory is lost."""
@@ -252,6 +270,7 @@ class Machine:
     def _replace_node(self) -> None:
         """Replace the node by a new one, as the server does when the disk becomes read-only or
         writable. The new node receives all requests without a reply."""
+        self.check_trees()
         self._forget()
         self._make_node()
         self._inbox = []
@@ -331,6 +350,8 @@ class Machine:
             return
         self.disk.commit(step.writes, sync=step.sync, use_reserve=True)
         self.commits += 1
+        if self.node is not None:
+            self._world.wrong_trees.update(tree_checks.of_commit(self.node, self.disk, step.writes))
         if self._watch:
             self._watch.end(self._now)
         self._committing = None
@@ -396,6 +417,7 @@ class World:
         self.clock = Clock(event_limit)
         self.trace: Trace = []
         self.history = History(clocks=Clocks(EPOCH_S))
+        self.wrong_trees: set[Violation] = set()
         self.network = network_type(self.clock, plan, self.trace)
         self._node_type = node_type
         self._partitions = partitions

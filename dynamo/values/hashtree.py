@@ -1,8 +1,9 @@
 """A hash tree over one partition, with which two owners find the keys that differ between them.
 
-A hash of its own assigns each key to one of a fixed number of *segments*. A segment's hash covers
-its keys, and for each key a *digest* of this node's copy. An inner node's hash covers the hashes of
-its `width` children. The root is at level 0, the segments are at level `depth`.
+A hash of its own assigns each key to one of a fixed number of *segments*. An *entry* is a key with
+a *digest* of this node's copy. A segment's hash is the exclusive or of its entries' hashes, so a
+write changes it without reading the other entries. An inner node's hash covers the hashes of its
+`width` children. The root is at level 0, the segments are at level `depth`.
 
 The tree contains hashes only. Keys and digests are on disk (`dynamo.protocol.replica.trees`).
 
@@ -12,7 +13,7 @@ there are. The trees may change during the descent. Then it may find a key too m
 that the next comparison finds.
 
 Source: the Dynamo paper, section 4.7. The fixed shape, which needs no balancing, is that of Riak's
-hashtree.
+hashtree, and the exclusive or is that of its TicTac trees.
 
 >>> here, there = HashTree(), HashTree()
 >>> there.put(segment_of("colour"), hash_of([(b"colour", b"digest")]))
@@ -38,6 +39,8 @@ SEGMENTS = 1024
 WIDTH = 32
 """Two levels below the root, so a comparison takes few round trips, and each is small."""
 MAX_SEGMENTS = 1 << 20
+NO_KEYS = blake2b(b"", digest_size=HASH_BYTES).digest()
+"""The hash of an empty segment. Releases up to 0.4.0 agree on it, but on no other segment's."""
 
 Hashes = tuple[bytes, ...]
 """The hashes of a node's children, in order."""
@@ -56,19 +59,16 @@ def segment_of(key: str, segments: int = SEGMENTS) -> int:
     return int.from_bytes(hashed, "big") * segments >> 64
 
 
-def hash_of(entries: Iterable[tuple[bytes, bytes]]) -> bytes:
-    """The hash of a segment with these keys and digests, which come in order of keys.
+def hash_of(entries: Iterable[tuple[bytes, bytes]], start: bytes = NO_KEYS) -> bytes:
+    """The hash of a segment with these keys and digests, in any order. `start` is the hash of its
+    other entries.
 
-    It includes their lengths, so that different entries can't be the same bytes.
+    An entry's hash includes both lengths, so that different entries can't be the same bytes.
     """
-    parts = []
+    total = int.from_bytes(start)
     for key, digest in entries:
-        parts += [_ENTRY.pack(len(key), len(digest)), key, digest]
-    return _hash(b"".join(parts))
-
-
-NO_KEYS = blake2b(b"", digest_size=HASH_BYTES).digest()
-"""The hash of an empty segment."""
+        total ^= int.from_bytes(_hash(_ENTRY.pack(len(key), len(digest)) + key + digest))
+    return total.to_bytes(HASH_BYTES)
 
 
 class HashTree:
@@ -85,6 +85,29 @@ class HashTree:
         """The level of the segments; the root's is 0."""
         self._levels = [list(level) for level in _empty_levels(self.depth, width)]
         self._dirty: set[int] = set()  # segments changed since the hashes above were computed
+
+    @classmethod
+    def from_bytes(cls, hashes: bytes) -> "HashTree":
+        """The inverse of `to_bytes`, for a tree of the default shape."""
+        tree = cls()
+        for segment in range(SEGMENTS):
+            hash = hashes[segment * HASH_BYTES : (segment + 1) * HASH_BYTES]
+            if hash != NO_KEYS:
+                tree.put(segment, hash)
+        tree._rehash()  # or the first comparison would do it for all partitions in one step
+        return tree
+
+    def to_bytes(self) -> bytes:
+        """The hashes of all segments, concatenated."""
+        return b"".join(self._levels[self.depth])
+
+    def get(self, segment: int) -> bytes:
+        """The hash of a segment."""
+        return self._levels[self.depth][segment]
+
+    def toggle(self, segment: int, entries: Iterable[tuple[bytes, bytes]]) -> None:
+        """Remove those of `entries` that the segment has, and add the others."""
+        self.put(segment, hash_of(entries, self.get(segment)))
 
     def put(self, segment: int, hash: bytes) -> None:
         """Set the hash of a segment (see `hash_of`). Raises ValueError if it does not exist."""

@@ -14,6 +14,15 @@ PROVEN = {
             "::test_the_old_release_never_widens_the_credentials_of_a_tool"
         ),
     },
+    ("node", 14): {
+        (
+            "hash of a segment was `'8d4a36483fa4e72df0df78e2c8318950'`, "
+            "and is now `'47ac5f09e64b5a6dbe92f0974697ff20'`"
+        ): (
+            "tests/protocols/test_trees_beside_0_4.py"
+            "::test_nodes_of_both_releases_repair_each_other_and_take_a_new_member"
+        ),
+    },
 }
 """By protocol and number: each addition, with the test that runs the earlier release beside this
 one. If `comparison.breaks` reports the addition, use its words. It stays here as long as the number

@@ -1,6 +1,7 @@
 """Section 6.5 of the Dynamo paper on a simulated clock: an application beside bulk work."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import cache
 from itertools import count
 from typing import Any, NamedTuple
@@ -132,9 +133,9 @@ def test_repair_and_transfers_end_under_an_application_that_never_pauses(seeds: 
 
 
 @pytest.mark.long
-def test_a_difference_that_old_hash_trees_hide_is_repaired_in_the_end() -> None:
+def test_a_late_application_does_not_delay_the_discovery_of_a_difference() -> None:
     """In this seed one owner reaps a value just after its partition was hashed."""
-    run = simulate(1175)
+    run = simulate(replace(Plan.of_seed(1175), restarts=0))
     assert run.plan.application
     assert not run.violations, report(run)
 

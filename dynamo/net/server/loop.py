@@ -214,16 +214,28 @@ class NodeLoop:
         Raises `NodeFailed` if the disk is gone, or if the cluster is not the configured one.
         """
         tidying = gevent.spawn(self._tidy_disk)
+        is_ahead_of_disk = True
         try:
             while not self._stopping:
                 try:
                     self._step()
+                    is_ahead_of_disk = False
                 except Unreadable as error:
+                    is_ahead_of_disk = True  # a stop may come before the node is replaced
                     self._recover_from(error)
         finally:
             tidying.kill()
         if self._failure:
             raise self._failure
+        if not is_ahead_of_disk:
+            self._commit_last_writes()
+
+    def _commit_last_writes(self) -> None:
+        try:
+            if writes := self.node.last_writes():
+                _in_thread(lambda: self._disk.commit(writes, sync=True))
+        except (ReadOnly, Unreadable) as error:
+            log.warning("node %s will hash its keys again at its start: %s", self.node.name, error)
 
     def _step(self) -> None:
         self._inbox.wait(self._until_wake())

@@ -7,7 +7,7 @@ its own index that way. A member that is back up is compared soon, and the other
 partition that this node bootstraps are compared at once.
 
 An exchange fails if its peer stops answering. A long one is interrupted when other peers are due,
-and continues with the remaining partitions in its next turn.
+and continues at the same segment in its next turn.
 
 A node whose disk is full starts no exchange, which would fetch the values that it has refused.
 """
@@ -54,6 +54,8 @@ class AntiEntropy(Requester):
         """The ring state that `_shared` was computed from."""
         self._shared: dict[str, list[int]] = {}
         """Peer -> the partitions that both it and this node replicate."""
+        self._shared_since: dict[str, float] = {}
+        """Peer -> since when it shares partitions with this incarnation of the node."""
         self._due: dict[str, float] = {}
         """Peer -> when to start the next exchange with it."""
         self._both_up_since: dict[str, float] = {}
@@ -61,8 +63,8 @@ class AntiEntropy(Requester):
         older, so trees hashed after this time include them."""
         self._begin_at = -math.inf
         """When to start the next exchange, if none is in progress."""
-        self._unfinished: dict[str, list[int]] = {}
-        """Peer -> the partitions that remained when its exchange was interrupted."""
+        self._unfinished: dict[str, Exchange] = {}
+        """Peer -> its exchange that was interrupted."""
         self._up: Collection[str] = ()
         self._finished_at: dict[str, float] = {}
         """Peer -> when an exchange with it last succeeded."""
@@ -92,6 +94,7 @@ class AntiEntropy(Requester):
             self._exchange.fail("a bootstrap has begun")
             self._exchange.compared.clear()
             self._exchange = None
+        self._unfinished.clear()
         for peer in self._due:
             self._due[peer] = -math.inf
         self._begin_at = -math.inf
@@ -155,6 +158,7 @@ class AntiEntropy(Requester):
         for partition in sorted(used.difference(view.local_partitions)):
             self._trees.forget(partition)
             self._bootstrap.cancel(partition)
+        self._shared_since = {peer: self._shared_since.get(peer, now) for peer in self._shared}
         self._due = {peer: at for peer, at in self._due.items() if peer in self._shared}
         # Begin with the next member by name, so that not all nodes start with the same peer.
         order = sorted(self._shared, key=lambda peer: (peer < me, peer))
@@ -213,9 +217,12 @@ class AntiEntropy(Requester):
             self._schedule()
             return []
         _, peer = min(due)
-        remaining = self._unfinished.pop(peer, [])
+        interrupted = self._unfinished.pop(peer, None)
+        remaining = interrupted.remaining if interrupted else []
         partitions = self._to_bootstrap(peer) or remaining or self._shared[peer]
         self._exchange = Exchange(self.local, peer, partitions, now, self._both_up_since[peer])
+        if interrupted:
+            self._exchange.continue_from(interrupted)
         return self._advance(now)
 
     # The exchange in progress --------------------------------------------------------------------
@@ -234,7 +241,7 @@ class AntiEntropy(Requester):
         if compared and self._bootstrap.pending:
             self._finish_bootstraps()
         if exchange.failed == INTERRUPTED:
-            self._unfinished[exchange.peer] = exchange.remaining
+            self._unfinished[exchange.peer] = exchange
         if exchange.ended:
             self._end(exchange, now)
         return sent
@@ -277,6 +284,7 @@ class AntiEntropy(Requester):
                 "peer": exchange.peer,
                 "for_s": now - exchange.began_at,
                 "partitions_left": len(exchange.remaining),
+                "segments_left": exchange.segments_left,
                 "differing": exchange.differing,
                 "repaired": exchange.repaired,
             },
@@ -295,6 +303,7 @@ class AntiEntropy(Requester):
         return {
             "partitions": len(self._shared[peer]),
             "age_s": None if finished_at is None else now - finished_at,
+            "uncompared_s": now - self._finished_at.get(peer, self._shared_since[peer]),
             "differing": self._differing.get(peer, 0),
             "waits_for": waits_for,
         }

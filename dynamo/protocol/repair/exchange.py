@@ -10,9 +10,9 @@ either of them had.
     ListSegments                several segments in one request
     FetchCopies, StoreCopies    in batches (`dynamo.protocol.repair.repairs`)
 
-Under load two trees always differ a little, because they are not hashed at the same time. Most of
-the segments that differ then turn out to have equal digests. The requester pauses after each list
-without a difference.
+Under load two trees often differ by the writes in flight, and the segments then turn out to have
+equal digests. Beside release 0.4.0 or earlier, which hash segments in another way, that happens to
+every segment with keys. So the requester pauses after each list without a difference.
 
 Over a slow link each node fetches, and none pushes: several would send it the same copies at once.
 
@@ -41,7 +41,7 @@ from dynamo.protocol.messages import (
 from dynamo.protocol.repair.repairs import LocalSide, Repairs
 from dynamo.protocol.replica.bootstrap import Bootstrap
 from dynamo.protocol.replica.trees import Trees
-from dynamo.values.hashtree import differing_children, differing_keys
+from dynamo.values.hashtree import SEGMENTS, differing_children, differing_keys
 
 ROOTS_LIMIT = 1024
 """Maximum number of partitions in one `GetTreeRoots`."""
@@ -68,7 +68,7 @@ class ExchangeResponder:
 
     def _on_roots(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         request: GetTreeRoots = envelope.message  # type: ignore[assignment]
-        trees = {p: self._trees.tree(p, now, request.max_age_s) for p in request.partitions}
+        trees = {p: self._trees.tree(p) for p in request.partitions}
         roots = tuple((p, tree.root) for p, tree in trees.items() if tree is not None)
         incomplete = self._bootstrap.incomplete
         filling = {p: incomplete[p] for p in request.partitions if p in incomplete}
@@ -176,6 +176,22 @@ class Exchange:
         """The partitions whose comparison or repair has not ended."""
         begun = [walk.partition for walk in (self._walk, *self._walks) if walk is not None]
         return begun + list(self._uncompared)
+
+    @property
+    def segments_left(self) -> int:
+        """At most so many segments of the `remaining` partitions must still be listed."""
+        walk = self._walk
+        done = SEGMENTS - len(walk.segments) if walk is not None and not walk.nodes else 0
+        return len(self.remaining) * SEGMENTS - done
+
+    def continue_from(self, interrupted: "Exchange") -> None:
+        """Take over the segments that an exchange with the same peer was listing. Otherwise a
+        partition whose lists take longer than one turn might never end."""
+        walk = interrupted._walk
+        if walk is not None and walk.segments and walk.partition in self._uncompared:
+            del self._uncompared[walk.partition]
+            self._walk, self.differing = walk, 1
+            self._repairs.continue_from(interrupted._repairs)
 
     def expects(self, id: int) -> bool:
         is_current = self._request is not None and self._request.message.id == id
@@ -287,10 +303,9 @@ class Exchange:
         if self.ended or now < self._roots_at:
             return []
         partitions = tuple(islice(self._uncompared, ROOTS_LIMIT))
-        max_age_s = self._max_age_s(now)
         for partition in partitions:  # this node hashes its trees while the peer does
-            self._local.trees.tree(partition, now, max_age_s)
-        return self._make_request(GetTreeRoots, partitions, max_age_s)
+            self._local.trees.tree(partition)
+        return self._make_request(GetTreeRoots, partitions, self._max_age_s(now))
 
     def _make_request(self, kind: Callable[..., Message], *details: object) -> list[Envelope]:
         request = kind(self._local.next_id(), *details)
@@ -298,9 +313,9 @@ class Exchange:
         return [self._request]
 
     def _max_age_s(self, now: float) -> float:
-        """Maximum age of the trees. Those of a bootstrap must be newer than its start. If
-        hashing is slowed, they may be older: else one node's would expire before the other's is
-        hashed."""
+        """Maximum age of the peer's trees, which lag behind its writes up to release 0.4.0. Those
+        of a bootstrap must be newer than its start. If hashing is slowed, they may be older: else
+        they would expire before they are complete."""
         bootstrap = self._local.bootstrap
         began = [bootstrap.began_at(p, now) for p in self._uncompared if p in bootstrap.pending]
         oldest = max([self._trees_from, *began])
@@ -309,9 +324,8 @@ class Exchange:
     # Replies -------------------------------------------------------------------------------------
 
     def _on_roots(self, reply: GetTreeRootsReply, now: float) -> None:
-        max_age_s = self._max_age_s(now)
         for partition, root in reply.roots:
-            tree = self._local.trees.tree(partition, now, max_age_s)
+            tree = self._local.trees.tree(partition)
             if tree is None or partition not in self._uncompared:
                 continue
             del self._uncompared[partition]

@@ -84,6 +84,11 @@ class Repairs:
         self._partition = partition
         self.complete = True
 
+    def continue_from(self, interrupted: "Repairs") -> None:
+        """Start with the partition and the waiting keys of others, which have none in flight."""
+        self._partition, self.complete = interrupted._partition, interrupted.complete
+        self._waiting, self._copy_bytes = interrupted._waiting, interrupted._copy_bytes
+
     def add(self, keys: Sequence[str], *, fetch: bool) -> None:
         """Repair these keys, which differ: fetch the peer's copies, or push this node's."""
         for start in range(0, len(keys), BATCH_KEYS):

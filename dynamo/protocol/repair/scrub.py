@@ -3,7 +3,7 @@
 Each partition is read once in `scrub_interval_s`, and soon after an exchange has found a wrong
 index entry in it. The scrub also builds the index of a disk from an older version without one.
 Until then other nodes can't compare the partitions. It does not search for entries without a copy:
-an exchange removes those that it finds.
+an exchange removes those that it finds. At the end the partition's tree is hashed anew.
 
 If a scan can't get past corrupt data, the scrub takes the remaining keys from the index, and reads
 their copies one by one. Those that can't be read are reported as corrupt.
@@ -207,6 +207,7 @@ class Scrub:
         self._ended[partition] = self._wall()
         self._staging.put(scrubbed_key(partition), str(self._wall()).encode(), durable=False)
         self._trees.unindexed.discard(partition)
+        self._trees.hash_anew(partition)
 
     def status(self) -> dict[str, Any]:
         """Progress of the scrub, as text and numbers only."""

@@ -1,12 +1,16 @@
 """The index of this node's copies, and a hash tree over it for each partition.
 
 The index is on disk. It has an entry for each copy, with a digest of its versions, written in the
-same commit as the copy, so it is always up to date. Memory has only the hashes. A write adds an
-entry and marks its segment as changed. Changed segments are hashed again when a peer wants to
-compare the partition. This happens in slices, so that no step takes long and hashing takes a small
-share of the time.
+same commit as the copy, so it is always up to date. Memory has only the hashes.
 
-So under load a tree lags a little behind the index. The caller says how old it may be.
+A partition is hashed when it is first compared, in slices, so that no step takes long and hashing
+takes a small share of the time. From then on its tree follows each write: the old entry is taken
+out and the new one put in. So during a step a complete tree is that of the index on the disk, and
+after the step it is that of the index once the step is committed.
+
+A node that stops saves its trees (`dynamo.protocol.replica.saved_trees`). They are hashed again
+only after a crash or a failed commit, and after each scrub, because damage changes a disk without a
+write.
 
 Purely ephemeral copies are not in the index: anti-entropy doesn't repair them.
 """
@@ -20,11 +24,18 @@ from operator import itemgetter
 
 import msgspec
 
-from dynamo.disk.contract import index_key, index_range, segment_and_key_of_index, until_corrupt
+from dynamo.disk.contract import (
+    Write,
+    index_key,
+    index_range,
+    segment_and_key_of_index,
+    until_corrupt,
+)
 from dynamo.disk.write_batch import WriteBatch
 from dynamo.errors import CorruptData
 from dynamo.protocol.admission.controller import Controller
 from dynamo.protocol.messages import Envelope
+from dynamo.protocol.replica import saved_trees
 from dynamo.values import versions
 from dynamo.values.hashtree import SEGMENTS, HashTree, hash_of, segment_of
 from dynamo.values.versions import Siblings
@@ -34,13 +45,11 @@ DIGEST_BYTES = 8
 SLICE = 2048
 """Index entries hashed in one step, approximately."""
 LOOK_UP = 16
-"""The cost of reading one segment on its own, in entries of a `SLICE`."""
+"""The cost of beginning a scan, in entries of a `SLICE`."""
 PAUSE_S = 0.03
 """From one slice to the next. Each takes 3 to 20 ms, depending on the processor."""
 SLOWDOWN = 4
 """While an application is late, slices are so many times shorter: its requests wait for each."""
-TOO_MANY = SEGMENTS // 8
-"""With more changed segments than this, the whole partition is hashed again."""
 
 _encode = msgspec.msgpack.Encoder().encode
 
@@ -64,11 +73,14 @@ class Trees:
     def __init__(self, staging: WriteBatch, admission: Controller) -> None:
         self._admission = admission
         self._staging = staging
-        self._partitions: dict[int, _Partition] = {}
-        self._written: set[tuple[int, int]] = set()
-        """Partition and segment of entries staged in this step, which a scan doesn't find yet."""
-        self._wanted: dict[int, None] = {}
-        """Partitions to hash, in the order of the requests."""
+        self._trees = saved_trees.take(staging)
+        self._complete = set(self._trees)
+        """The partitions whose trees cover all segments."""
+        self._hashing: dict[int, int] = {}
+        """Partition -> the next segment to hash, in the order of the requests."""
+        self._staged: dict[tuple[int, int, str], bytes | None] = {}
+        """Partition, segment and key -> the digest that this step writes; None for a deletion."""
+        self._outdated: set[int] = set()
         self._work_at = -math.inf
         self.idle_until = math.inf
         self.unindexed: set[int] = set()
@@ -80,20 +92,15 @@ class Trees:
         """Stage the index entry of a copy, in the same step as the copy itself."""
         if versions.is_ephemeral(siblings):
             return
-        segment = segment_of(key)
-        place = index_key(partition, segment, key)
-        self._staging.put(place, digest_of(siblings), durable=durable)
-        self._note(partition, segment)
+        segment, digest = segment_of(key), digest_of(siblings)
+        self._staging.put(index_key(partition, segment, key), digest, durable=durable)
+        self._staged[partition, segment, key] = digest
 
     def remove(self, partition: int, key: str) -> None:
         """Stage the deletion of an index entry, in the same step as that of the copy."""
         segment = segment_of(key)
         self._staging.delete(index_key(partition, segment, key))
-        self._note(partition, segment)
-
-    def _note(self, partition: int, segment: int) -> None:
-        self._written.add((partition, segment))
-        self.idle_until = -math.inf
+        self._staged[partition, segment, key] = None
 
     def fix_entry(self, partition: int, key: str, siblings: Siblings) -> bool:
         """Correct the entry of `key` for this copy; True if it was wrong."""
@@ -133,147 +140,112 @@ class Trees:
             place = segment + 1
         yield from ((empty, {}) for empty in range(place, stop))
 
+    def _scan(self, partition: int, first: int, stop: int) -> Iterator[tuple[int, bytes, bytes]]:
+        """Segment, key and digest of the entries on disk, in order.
+
+        The entries end where the disk can't be read. The trees then differ, so no peer assumes that
+        this node has the copies behind that point.
+        """
+        entries = self._staging.disk.scan(*index_range(partition, first, stop))
+        for disk_key, digest in until_corrupt(entries):
+            yield *segment_and_key_of_index(disk_key), digest
+
     # The trees -----------------------------------------------------------------------------------
 
-    def tree(self, partition: int, now: float, max_age_s: float) -> HashTree | None:
-        """The tree of a partition, at most `max_age_s` old.
-
-        None if it must be hashed first; this call requests that.
-        """
-        if partition in self.unindexed:
+    def tree(self, partition: int) -> HashTree | None:
+        """The tree of a partition, to begin a comparison. None if the caller must ask again later;
+        the first call starts the hashing."""
+        if partition in self.unindexed or partition in self._outdated:
             return None
-        in_memory = self._partitions.get(partition)
-        if in_memory is None:
-            in_memory = self._partitions[partition] = _Partition()
-        if in_memory.is_current or in_memory.hashed_at >= now - max_age_s:
-            return in_memory.tree
-        self._wanted[partition] = None
-        self.idle_until = min(self.idle_until, self._work_at)
-        return None
+        if partition not in self._trees:
+            self._trees[partition] = HashTree()
+            self.hash_anew(partition)
+        return self.known_tree(partition)
 
     def known_tree(self, partition: int) -> HashTree | None:
-        """The tree of a partition, whatever its age; None if it is not in memory."""
-        in_memory = self._partitions.get(partition)
-        return in_memory.tree if in_memory is not None else None
+        """The tree of a partition if it is complete."""
+        return self._trees[partition] if partition in self._complete else None
 
     @property
     def in_memory(self) -> Collection[int]:
-        """The partitions whose trees are in memory."""
-        return self._partitions.keys()
+        """The partitions whose trees are in memory, complete or not."""
+        return self._trees.keys()
+
+    def outdate(self, partition: int) -> None:
+        """Begin no comparison until the tree has the writes of this step: the partition has become
+        complete, and a peer that has the same root will count on having all of it."""
+        self._outdated.add(partition)
+
+    def forget(self, partition: int) -> None:
+        """Free the tree of a partition that is not compared any more."""
+        self._trees.pop(partition, None)
+        self._complete.discard(partition)
+        self._hashing.pop(partition, None)
+
+    def end_step(self) -> None:
+        """Apply the staged entries to the trees. This must follow all writes and scans of a step,
+        and precede its commit: until then the disk has the old entries."""
+        if not self._staging.read_only:
+            for (partition, segment, key), digest in self._staged.items():
+                if partition in self._complete or segment < self._hashing.get(partition, 0):
+                    self._replace_entry(partition, segment, key, digest)
+        self._staged.clear()
+        self._outdated.clear()
+
+    def _replace_entry(self, partition: int, segment: int, key: str, new: bytes | None) -> None:
+        try:
+            old = self._staging.disk.get(index_key(partition, segment, key))
+        except CorruptData:
+            old = None
+            self.hash_anew(partition)
+        if old != new:
+            entries = [(key.encode(), digest) for digest in (old, new) if digest is not None]
+            self._trees[partition].toggle(segment, entries)
+
+    def saved(self) -> list[Write]:
+        """The last commit of a node that stops. All its steps must have been committed."""
+        hashed = {p: tree for p, tree in self._trees.items() if p not in self._hashing}
+        return saved_trees.writes(hashed)
+
+    # Hashing -------------------------------------------------------------------------------------
+
+    def hash_anew(self, partition: int) -> None:
+        """Hash a tree that is in memory from the index. A complete tree stays in use meanwhile."""
+        if partition in self._trees:
+            self._hashing[partition] = 0
+            self.idle_until = self._work_at
 
     @property
     def slowdown(self) -> int:
         """Hashing takes so many times as long as usual."""
         return SLOWDOWN if self._admission.is_late else 1
 
-    def outdate(self, partition: int) -> None:
-        """Answer no more with a tree that lacks the latest writes: the partition has become
-        complete, and a peer that has the same root will count on having all of it."""
-        if partition in self._partitions:
-            self._partitions[partition].hashed_at = -math.inf
-
-    def forget(self, partition: int) -> None:
-        """Free the tree of a partition that is not compared any more."""
-        self._partitions.pop(partition, None)
-        self._wanted.pop(partition, None)
-
     def next_wake(self) -> float:
-        return self._work_at if self._wanted else math.inf
+        return self._work_at if self._hashing else math.inf
 
     def tick(self, now: float) -> Iterable[Envelope]:
         """Hash one slice of the requested partitions."""
-        if self._wanted and now >= self._work_at:
+        if self._hashing and now >= self._work_at:
             self._work_at = now + PAUSE_S
             left = SLICE // self.slowdown
-            for partition in list(self._wanted):
-                left = self._hash(partition, left, now)
-                if left <= 0:
-                    break
-        if self._written:
-            for partition, segment in self._written:
-                if partition in self._partitions:
-                    self._partitions[partition].changed.add(segment)
-            self._written.clear()
+            while self._hashing and left > 0:
+                left -= self._hash(next(iter(self._hashing)), left) + LOOK_UP
         self.idle_until = self.next_wake()
         return []
 
-    def _hash(self, partition: int, left: int, now: float) -> int:
-        """Hash about `left` entries of a partition. Returns how many of them are left over."""
-        in_memory = self._partitions[partition]
-        if not in_memory.is_hashing:
-            in_memory.begin(now)
-        while left > 0 and in_memory.hashed_to < SEGMENTS:
-            in_memory.hashed_to, read = self._hash_from(
-                in_memory.tree, partition, in_memory.hashed_to, left
-            )
-            left -= read + LOOK_UP
-        while left > 0 and in_memory.again:
-            segment = in_memory.again.pop()
-            entries = [(key, digest) for _, key, digest in self._scan(partition, segment)]
-            in_memory.tree.put(segment, hash_of(entries))
-            left -= len(entries) + LOOK_UP
-        if not in_memory.is_hashing:
-            in_memory.hashed_at = in_memory.began_at
-            del self._wanted[partition]
-        return left
-
-    def _hash_from(self, tree: HashTree, partition: int, first: int, limit: int) -> tuple[int, int]:
-        """Hash segments from `first` on until `limit` entries have been read. Returns the next
-        segment, and the number of entries."""
-        read, place = 0, first
-        scanned = self._scan(partition, first, SEGMENTS)
-        for segment, group in groupby(scanned, key=itemgetter(0)):
+    def _hash(self, partition: int, limit: int) -> int:
+        """Hash the next segments of a partition until `limit` entries have been read. Returns the
+        number of entries."""
+        tree, place, read = self._trees[partition], self._hashing[partition], 0
+        for segment, group in groupby(self._scan(partition, place, SEGMENTS), key=itemgetter(0)):
+            if read >= limit:
+                self._hashing[partition] = place
+                return read
             entries = [(key, digest) for _, key, digest in group]
             tree.empty(place, segment)
             tree.put(segment, hash_of(entries))
-            place = segment + 1
-            read += len(entries)
-            if read >= limit:
-                return place, read
+            place, read = segment + 1, read + len(entries)
         tree.empty(place, SEGMENTS)
-        return SEGMENTS, read
-
-    def _scan(
-        self, partition: int, first: int, stop: int | None = None
-    ) -> Iterator[tuple[int, bytes, bytes]]:
-        """Segment, key and digest of the entries on disk, in order; `stop` is `first + 1`.
-
-        The entries end where the disk can't be read. The trees then differ, so no peer assumes that
-        this node has the copies behind that point.
-        """
-        start_and_stop = index_range(partition, first, stop or first + 1)
-        for disk_key, digest in until_corrupt(self._staging.disk.scan(*start_and_stop)):
-            yield *segment_and_key_of_index(disk_key), digest
-
-
-class _Partition:
-    """The hash tree of one partition in memory."""
-
-    def __init__(self) -> None:
-        self.tree = HashTree()
-        self.hashed_at = -math.inf
-        """The tree includes all entries that were on disk at this time."""
-        self.hashed_to = 0
-        """Segments from this one on are not hashed yet."""
-        self.changed: set[int] = set()
-        """Segments written since they were hashed."""
-        self.again: list[int] = []
-        """Changed segments that are now being hashed again."""
-        self.began_at = -math.inf
-
-    @property
-    def is_hashing(self) -> bool:
-        return bool(self.again) or (self.hashed_to < SEGMENTS and self.began_at > -math.inf)
-
-    @property
-    def is_current(self) -> bool:
-        return self.hashed_to == SEGMENTS and not self.again and not self.changed
-
-    def begin(self, now: float) -> None:
-        """Begin to hash all segments that have changed."""
-        self.began_at = now
-        if len(self.changed) > TOO_MANY:
-            self.hashed_to = 0
-        if self.hashed_to == SEGMENTS:
-            self.again = sorted(self.changed, reverse=True)
-        self.changed = set()
+        del self._hashing[partition]
+        self._complete.add(partition)
+        return read

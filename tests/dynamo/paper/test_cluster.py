@@ -63,7 +63,7 @@ def test_hash_trees_outlive_a_change_of_members() -> None:
     bench.hears(StageChange(7, JOIN))
     trees, held = bench.node.trees, {*bench.node.view.local_partitions}
     for partition in held:
-        while trees.tree(partition, bench.now, 0.0) is None:
+        while trees.tree(partition) is None:
             bench.at(bench.now + 1.0)
     before = {partition: trees.known_tree(partition) for partition in held}
     bench.hears(CommitPlan(8, bench.node.view.table.ring_version))

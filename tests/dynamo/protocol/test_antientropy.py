@@ -26,6 +26,7 @@ from dynamo.protocol.messages import (
 )
 from dynamo.protocol.repair.exchange import ENTRIES_LIMIT, SEGMENTS_LIMIT
 from dynamo.protocol.repair.repairs import WINDOW_BYTES
+from dynamo.simulation.tree_checks import fresh_tree
 from dynamo.values.hashtree import segment_of
 from dynamo.values.ring import Ring
 from dynamo.values.versions import Siblings, reconcile, update, values_bytes
@@ -119,7 +120,7 @@ def test_what_a_node_missed_a_moment_ago_is_in_the_trees_it_is_compared_by() -> 
     benches = Benches(settings=replace(COMPARING, anti_entropy_s=1000.0))
     for name, peer in (("n1", "n2"), ("n2", "n1"), ("n3", "n1")):
         benches.send(name, GetTreeRoots(1, tuple(range(8)), 1000.0), sender=peer)
-    benches.run(1.0)  # now there are trees, young enough for this period
+    benches.run(1.0)  # now there are trees
     benches.down.add("n3")
     benches.send("n1", Put(1, (Item("colour", b"v"),), 1.0))
     benches.run(5.0)
@@ -445,19 +446,16 @@ def test_roots_are_told_once_the_partition_has_been_hashed() -> None:
     assert [p for p, _ in second.message.roots] == [partition]
 
 
-def test_while_much_is_written_a_tree_may_be_as_old_as_the_asker_says() -> None:
+def test_a_root_has_the_latest_writes_whatever_age_the_asker_allows() -> None:
     bench = Bench()
     bench.hears(GetTreeRoots(1, (0,), 10.0), sender="n2")
     key = keys_of(bench.ring, 0, 1)[0]
     bench.node.replica.merge(key, version("v"), durable=True)
     bench.at(5.0)
-    [old] = bench.hears(GetTreeRoots(2, (0,), 10.0), sender="n2")
-    [young] = bench.hears(GetTreeRoots(3, (0,), 1.0), sender="n2")
-    [now] = bench.hears(GetTreeRoots(4, (0,), 1.0), sender="n2")
-    roots = [dict(e.message.roots).get(0) for e in (old, young, now)]  # type: ignore[union-attr]
-    assert roots[0] is not None
-    assert roots[1] is None
-    assert roots[2] not in (None, roots[0])
+    current = GetTreeRootsReply(2, ((0, fresh_tree(bench.disk, 0).root),), {})
+    for max_age_s in (10.0, 0.0):
+        [reply] = bench.hears(GetTreeRoots(2, (0,), max_age_s), sender="n2")
+        assert reply.message == current
 
 
 # Filling -----------------------------------------------------------------------------------------

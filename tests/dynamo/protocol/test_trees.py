@@ -2,6 +2,7 @@
 
 import math
 from random import Random
+from unittest import mock
 
 import pytest
 from hypothesis import given
@@ -11,7 +12,7 @@ from dynamo.disk.contract import MemoryDisk
 from dynamo.disk.write_batch import WriteBatch
 from dynamo.protocol.admission.controller import Controller
 from dynamo.protocol.messages import Item, Put
-from dynamo.protocol.replica.trees import PAUSE_S, TOO_MANY, Trees, digest_of
+from dynamo.protocol.replica.trees import PAUSE_S, Trees, digest_of
 from dynamo.values.hashtree import HashTree, segment_of
 from dynamo.values.versions import EMPTY, NOTHING_SEEN, Siblings, reconcile, update
 from tests.dynamo.protocol.bench import Bench
@@ -29,6 +30,7 @@ class Index:
 
     def step(self) -> None:
         self.trees.tick(self.now)
+        self.trees.end_step()
         writes, sync = self.staging.take()
         self.disk.commit(writes, sync=sync)
         self.now += PAUSE_S
@@ -41,7 +43,7 @@ class Index:
     def tree(self) -> HashTree:
         """What is on disk now, hashed by as many steps as it takes."""
         for _ in range(1000):
-            tree = self.trees.tree(0, self.now, 0.0)
+            tree = self.trees.tree(0)
             if tree is not None:
                 return tree
             self.step()
@@ -72,13 +74,13 @@ def test_a_tree_is_always_that_of_what_is_on_disk(
         else:
             index.trees.add(0, key, version(text, f"{text}-1-1"), durable=True)
         if look:  # in the very step that has staged it
-            index.trees.tree(0, index.now, 0.0)
+            index.trees.tree(0)
         index.step()
     assert index.root() == fresh_root(index)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("count", [1, TOO_MANY, 10_000])
+@pytest.mark.parametrize("count", [1, 128, 10_000])
 def test_few_changes_and_many_give_the_same_tree_as_a_new_one(count: int) -> None:
     index = Index()
     index.enter(*(f"key {number}" for number in range(5000)))
@@ -95,7 +97,7 @@ def test_one_step_hashes_a_slice_only() -> None:
     index = Index()
     index.enter(*(f"key {number}" for number in range(10_000)))
     steps = 0
-    while index.trees.tree(0, index.now, 0.0) is None:
+    while index.trees.tree(0) is None:
         index.step()
         steps += 1
     assert 5 <= steps <= 20
@@ -106,10 +108,50 @@ def test_one_step_hashes_a_slice_only() -> None:
 def test_what_is_staged_while_a_tree_is_hashed_is_in_the_next_one() -> None:
     index = Index()
     index.enter(*(f"key {number}" for number in range(10_000)))
-    index.trees.tree(0, index.now, 0.0)
+    index.trees.tree(0)
     for number in range(30):
         index.enter(f"key {number}", copy=version("w", "w"))
     assert index.root() == fresh_root(index)
+
+
+@given(CHANGES)
+def test_writes_before_and_after_the_scan_of_a_step_count_once(
+    changes: list[tuple[str, str | None, bool]],
+) -> None:
+    index = Index()
+    index.enter(*"abcd")
+    index.trees.tree(0)
+    with mock.patch("dynamo.protocol.replica.trees.SLICE", 1):
+        for key, text, ends_step in changes:
+            if text is None:
+                index.trees.remove(0, key)
+            else:
+                index.trees.add(0, key, version(text, f"{text}-1-1"), durable=True)
+            index.trees.tick(index.now)
+            if ends_step:
+                index.step()
+    index.step()
+    assert index.root() == fresh_root(index)
+
+
+def test_a_complete_tree_follows_writes_without_a_scan() -> None:
+    index = Index()
+    index.enter("a", "b")
+    before = index.root()
+    with mock.patch.object(index.disk, "scan", side_effect=AssertionError):
+        index.enter("a", "c", copy=version("w", "w"))
+        after = index.root()
+    assert after == fresh_root(index) != before
+
+
+def test_an_outdated_tree_is_withheld_until_it_has_the_writes_of_its_step() -> None:
+    index = Index()
+    before = index.root()
+    index.trees.add(0, "a", version("v"), durable=True)
+    index.trees.outdate(0)
+    assert index.trees.tree(0) is None
+    index.step()
+    assert index.trees.tree(0).root == fresh_root(index) != before
 
 
 def test_a_partition_that_nobody_compares_costs_no_hashing() -> None:

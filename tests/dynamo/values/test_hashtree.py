@@ -142,7 +142,7 @@ def test_a_key_and_its_digest_do_not_run_into_each_other() -> None:
 
 def test_hashes_and_segments_are_the_same_on_every_machine() -> None:
     root = root_of({"colour": b"green", "größe": b"\x00", "": b"x"}, (16, 4))
-    assert root.hex() == "dca795a6c1857d1dafaf42aa1ebcb9b1"
+    assert root.hex() == "ad04635622a34e374175c2f6870933c5"
     assert [segment_of(key, 16) for key in ("colour", "größe", "")] == [12, 8, 3]
 
 

@@ -8,6 +8,7 @@ import gevent
 import pytest
 
 from dynamo.disk.contract import INDEXED, MemoryDisk, Write
+from dynamo.disk.unreadable import Unreadable
 from dynamo.errors import NodeFailed, Unreachable
 from dynamo.net import wire
 from dynamo.net.server import loop
@@ -30,6 +31,7 @@ from dynamo.protocol.messages import (
     StoreCopies,
 )
 from dynamo.protocol.node import Node, Step
+from dynamo.protocol.replica import saved_trees
 from dynamo.protocol.settings import Settings
 from dynamo.values.cluster import initial_state
 from mapreduce.cluster.launch.ports import free_ports
@@ -337,3 +339,18 @@ def test_a_request_that_a_link_has_lost_is_news_to_the_node() -> None:
     at_work.stop()
     running.join(timeout=DEADLINE_S)
     at_work.close()
+
+
+@pytest.mark.parametrize("fault", ["", "full", "unreadable"])
+def test_a_stop_saves_the_trees_only_after_a_committed_step(bench: Bench, fault: str) -> None:
+    def fail_halfway() -> None:
+        raise Unreadable("too many open files")
+
+    if fault == "full":
+        bench.disk.full = "the disk is full"
+    elif fault == "unreadable":
+        bench.loop.node.trees.end_step = fail_halfway
+    yield_until(lambda: bench.loop.wait_until_settled(0), "the end of the first step")
+    bench.loop.stop()  # wakes the loop for a last step
+    bench.running.get(timeout=DEADLINE_S)
+    assert (bench.disk.get(saved_trees.LIST_KEY) is None) == bool(fault)

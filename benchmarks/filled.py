@@ -1,0 +1,109 @@
+"""Stores with millions of keys, for which puts would take an hour.
+
+`fill` writes one database directly, as a node leaves it after a `multi_put` of all keys, a
+compaction and a stop. It belongs to no node yet, so each of three nodes can start on a `copy`.
+"""
+
+import contextlib
+import os
+import shutil
+import tempfile
+import time
+from array import array
+from collections.abc import Iterator
+from itertools import groupby
+from operator import itemgetter
+from pathlib import Path
+
+from benchmarks.cluster import Running
+from dynamo.disk import record
+from dynamo.disk.contract import INDEXED, Disk, Write, copy_key, index_key
+from dynamo.disk.engines import default_engine, disk_class, engine_of
+from dynamo.net.client import Client
+from dynamo.protocol.replica import saved_trees
+from dynamo.protocol.replica.trees import digest_of
+from dynamo.values import versions
+from dynamo.values.hashtree import HashTree, segment_of
+from dynamo.values.ring import position
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+from mapreduce.cluster.launch.loopback import write_config
+
+PARTITIONS = 64
+"""The default of cluster.ini."""
+VALUE = b"x" * 100
+BATCH = 10_000
+
+
+def key_of(number: int) -> str:
+    return f"user:{number:011}"
+
+
+def fill(parent: Path, keys: int, engine: str = "") -> Path:
+    """The folder of a database with `VALUE` under so many keys. It is made in `parent`, unless an
+    earlier call has left it there. Never open it: take a `copy`."""
+    engine = engine or default_engine()
+    folder = parent / f"{engine}-{keys}"
+    if not folder.exists():
+        unfinished = folder.with_suffix(".unfinished")
+        shutil.rmtree(unfinished, ignore_errors=True)
+        with contextlib.closing(disk_class(engine)(unfinished, fsync=False)) as disk:
+            _write(disk, keys)
+        unfinished.rename(folder)
+    return folder
+
+
+def _write(disk: Disk, keys: int) -> None:
+    """In the order of the disk, so that the engine has little to merge."""
+    numbers = [array("L") for _ in range(PARTITIONS)]
+    for number in range(keys):
+        numbers[position(key_of(number)) * PARTITIONS >> 64].append(number)
+    siblings = versions.update(versions.EMPTY, None, "", VALUE, time.time())
+    stored, digest = record.of_siblings(siblings), digest_of(siblings)
+    _put(disk, [INDEXED], str(time.time()).encode())
+    for partition in range(PARTITIONS):
+        _put(disk, [copy_key(partition, key) for key in map(key_of, numbers[partition])], stored)
+    trees = {partition: HashTree() for partition in range(PARTITIONS)}
+    for partition, tree in trees.items():
+        placed = [(segment_of(key), key) for key in map(key_of, numbers[partition])]
+        placed.sort(key=itemgetter(0))
+        _put(disk, [index_key(partition, segment, key) for segment, key in placed], digest)
+        for segment, group in groupby(placed, key=itemgetter(0)):
+            tree.toggle(segment, [(key.encode(), digest) for _, key in group])
+    disk.commit(saved_trees.writes(trees), sync=False)
+
+
+def _put(disk: Disk, disk_keys: list[bytes], value: bytes) -> None:
+    for first in range(0, len(disk_keys), BATCH):
+        disk.commit([Write(key, value) for key in disk_keys[first : first + BATCH]], sync=False)
+
+
+def copy(filled: Path, target: Path) -> None:
+    """Copy a database within its file system. Sorted files never change, so they are linked."""
+    target.mkdir(parents=True)
+    for path in filled.iterdir():
+        if path.suffix in (".ldb", ".sst"):
+            os.link(path, target / path.name)
+        elif path.is_file():
+            shutil.copy(path, target)
+
+
+@contextlib.contextmanager
+def cluster(
+    filled: Path, *, masters: int = 0, workers: int = 0, settings: str = ""
+) -> Iterator[Running]:
+    """Three nodes on copies of `filled`, as `benchmarks.cluster.cluster` gives empty ones."""
+    with tempfile.TemporaryDirectory(dir=filled.parent) as name:
+        settings = f"engine = {engine_of(filled)}\npartitions = {PARTITIONS}\n{settings}"
+        config = write_config(
+            Path(name), nodes=3, masters=masters, workers=workers, settings=settings
+        )
+        for node in config.nodes:
+            copy(filled, node.data)
+        servers = ClusterProcesses(config)
+        try:
+            servers.up(say=lambda line: None)
+            with Client(config.node_addresses.values(), timeout_s=60.0) as client:
+                client.get(key_of(0))
+                yield Running(Path(name), config, servers, client)
+        finally:
+            servers.down(say=lambda line: None)

@@ -1,0 +1,61 @@
+"""The rule for hash trees: between steps, each complete tree equals a fresh hash of its index.
+
+A tree that follows writes keeps an error until the next scrub, and a crash would hide it. So
+machines check while they run: the segments that each commit changes, and all trees when a node
+begins and ends.
+"""
+
+from collections.abc import Iterable, Iterator
+
+from dynamo.disk.contract import (
+    INDEX,
+    Disk,
+    Write,
+    index_range,
+    partition_of,
+    segment_and_key_of_index,
+)
+from dynamo.protocol.node import Node
+from dynamo.simulation.writes import Violation
+from dynamo.values.hashtree import SEGMENTS, HashTree, hash_of
+
+
+def of_all(node: Node, disk: Disk) -> Iterator[Violation]:
+    """Check all complete trees of `node`."""
+    for partition in node.trees.in_memory:
+        tree = node.trees.known_tree(partition)
+        if tree is not None and tree.root != fresh_tree(disk, partition).root:
+            yield _violation(node, partition)
+
+
+def of_commit(node: Node, disk: Disk, writes: Iterable[Write]) -> Iterator[Violation]:
+    """Check the segments that `writes` have just changed."""
+    for disk_key in (write.key for write in writes if write.key.startswith(INDEX[0])):
+        partition, (segment, _) = partition_of(disk_key), segment_and_key_of_index(disk_key)
+        if tree := node.trees.known_tree(partition):
+            entries = _entries(disk, partition, segment, segment + 1).get(segment, [])
+            if tree.get(segment) != hash_of(entries):
+                yield _violation(node, partition)
+
+
+def fresh_tree(disk: Disk, partition: int) -> HashTree:
+    """The tree of a partition, from nothing but the index on `disk`."""
+    tree = HashTree()
+    for segment, entries in _entries(disk, partition, 0, SEGMENTS).items():
+        tree.put(segment, hash_of(entries))
+    return tree
+
+
+def _entries(
+    disk: Disk, partition: int, first: int, stop: int
+) -> dict[int, list[tuple[bytes, bytes]]]:
+    by_segment: dict[int, list[tuple[bytes, bytes]]] = {}
+    for disk_key, digest in disk.scan(*index_range(partition, first, stop)):
+        segment, key = segment_and_key_of_index(disk_key)
+        by_segment.setdefault(segment, []).append((key, digest))
+    return by_segment
+
+
+def _violation(node: Node, partition: int) -> Violation:
+    text = f"{node.name} had a tree of partition {partition} that is not that of its index"
+    return Violation("wrong tree", "", text)
