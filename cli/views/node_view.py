@@ -22,6 +22,8 @@ SKEW_S = 1.0
 """A node's clock that differs by more than this from this machine's gets a warning."""
 FEW_INODES = 10_000
 """With fewer free inodes, a warning about space names them too."""
+UNCOMPARED_S = 3600.0
+"""Replicas that were not compared for longer get a warning, as from `ReplicasNotCompared`."""
 
 CELLS: show.Cells = {
     "state": lambda status: _state(status),
@@ -336,6 +338,8 @@ def warnings(found: Mapping[str, Any]) -> Iterator[str]:
             "lost, see `dynamo give-up --partitions`"
         )
     yield from _down_lines(statuses)
+    for name, status in statuses.items():
+        yield from _uncompared_lines(name, status)
     for change in sorted({status["ring"].get("change", "") for status in statuses.values()} - {""}):
         yield f"membership change in progress ({change}); see `dynamo transfers`"
     for status in statuses.values():
@@ -346,6 +350,16 @@ def warnings(found: Mapping[str, Any]) -> Iterator[str]:
             yield f"{name}: {skew}; values expire by the nodes' clocks, so synchronize them (NTP)"
     yield from _differing("the nodes have different ring epochs", "ring", "epoch", statuses)
     yield from _differing("the nodes run different versions", "process", "version", statuses)
+
+
+def _uncompared_lines(name: str, status: Mapping[str, Any]) -> Iterator[str]:
+    for peer, exchange in status.get("anti_entropy", {}).get("peers", {}).items():
+        uncompared_s = exchange.get("uncompared_s", exchange["age_s"] or 0.0)  # 0.4.0 has only age
+        if uncompared_s > UNCOMPARED_S:
+            yield (
+                f"{name} has not compared its data with {peer} for {show.duration(uncompared_s)}, "
+                "so missed writes may stay missing; see docs/operating/sizing.md#many-keys"
+            )
 
 
 def unknown_partitions(statuses: Statuses) -> dict[int, list[str]]:

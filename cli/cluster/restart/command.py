@@ -10,6 +10,7 @@ import click
 import msgspec
 
 from dynamo.cli.cluster.restart import hosts
+from dynamo.cli.cluster.restart.patience import STALLED_S
 from dynamo.cli.cluster.restart.plan import Step
 from dynamo.cli.cluster.restart.rolling import RollingRestart
 from dynamo.cli.cluster.up_down import this_host
@@ -51,10 +52,9 @@ from mapreduce.terminal import safe_text
     "--timeout",
     "timeout_s",
     type=click.FloatRange(0),
-    default=600,
-    show_default=True,
     metavar="SECONDS",
-    help="How long the servers of one step may take to catch up.",
+    help="How long the servers of one step may take to catch up. By default, until repair has "
+    f"made no progress for {STALLED_S:g} s.",
 )
 @json_option
 @click.option("--inventory", is_flag=True, hidden=True, help="See `hosts.inventory_here`.")
@@ -66,7 +66,7 @@ def restart(
     check: bool,
     allow_pause: bool,
     drain_s: float,
-    timeout_s: float,
+    timeout_s: float | None,
     as_json: bool,
     inventory: bool,
     only: tuple[str, ...],

@@ -12,6 +12,7 @@ from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch.cluster_processes import Server
 
 Status = Mapping[str, Any]
+TREES_EXPIRE_IN = ("0.2.", "0.3.", "0.4.")
 
 
 class Health(NamedTuple):
@@ -31,6 +32,19 @@ class Health(NamedTuple):
     def problems(self, servers: Collection[Server]) -> list[str]:
         """Why not all of `servers` serve and have caught up; empty if they do."""
         return [f"{server} {what}" for server in servers for what in self._problems_of(server)]
+
+    def backlogs(self) -> dict[str, int]:
+        """The amounts of repair that `problems` waits for, by unique names."""
+        nodes = self.of_kind("node").items()
+        return {f"{name}: {what}": left for name, one in nodes for what, left in _backlogs(one)}
+
+    @property
+    def awaits_earlier_release(self) -> bool:
+        """True if a node has not compared its data with one whose hash trees expire."""
+        nodes = self.of_kind("node")
+        awaited = {peer for status in nodes.values() for peer in _uncompared(status)}
+        versions = (nodes[peer]["process"]["version"] for peer in awaited & nodes.keys())
+        return any(version.startswith(TREES_EXPIRE_IN) for version in versions)
 
     def outdated(self, servers: Collection[Server], version: str) -> list[str]:
         """A problem for each of `servers` that reports another release than `version`."""
@@ -94,8 +108,28 @@ def _problems_of_node(status: Status) -> Iterator[str]:
     if status["hints"]:
         yield f"has hints for {', '.join(status['hints'])}"
     # Where no fallback node has stored hints, only anti-entropy brings the missed writes.
-    if peers := [name for name, peer in repair["peers"].items() if peer["age_s"] is None]:
-        yield f"has not compared its data with {', '.join(peers)} since it started"
+    if peers := _uncompared(status):
+        exchange, left = repair.get("exchange"), ""
+        if exchange and exchange["peer"] in peers:
+            left = f" (partitions left with {exchange['peer']}: {exchange['partitions_left']})"
+        yield f"has not compared its data with {', '.join(peers)} since it started{left}"
+
+
+def _uncompared(status: Status) -> list[str]:
+    return [name for name, peer in status["anti_entropy"]["peers"].items() if peer["age_s"] is None]
+
+
+def _backlogs(status: Status) -> Iterator[tuple[str, int]]:
+    repair, uncompared = status["anti_entropy"], _uncompared(status)
+    yield "peers to compare with", len(uncompared)
+    if repair["filling"]:
+        yield f"partitions to copy in epoch {status['ring']['epoch']}", len(repair["filling"])
+    for owner, hints in status["hints"].items():
+        yield f"hints for {owner}", hints["copies"]
+    exchange = repair["exchange"]
+    if exchange and (exchange["peer"] in uncompared or repair["filling"]):
+        unit = "segments_left" if "segments_left" in exchange else "partitions_left"  # 0.4.0
+        yield f"{unit} with {exchange['peer']}", exchange[unit]
 
 
 def _problems_of_master(status: Status, leader: str) -> Iterator[str]:

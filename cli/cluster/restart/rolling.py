@@ -8,6 +8,7 @@ from dynamo.cli.cluster import remote_hosts
 from dynamo.cli.cluster.restart import health, plan
 from dynamo.cli.cluster.restart.health import Health
 from dynamo.cli.cluster.restart.hosts import Host, Inventory
+from dynamo.cli.cluster.restart.patience import Patience
 from dynamo.cli.cluster.restart.plan import Step
 from dynamo.cli.cluster.restart.upgrade import MANUAL, Change, check_protocols
 from dynamo.cli.errors import CommandError
@@ -24,11 +25,16 @@ from mapreduce.engine.scheduling.events import JobState
 POLL_S = 0.5
 PROGRESS_S = 5.0
 """How often a wait says what it waits for."""
+NOT_COMPARED = (
+    "\nWith very many keys, nodes of 0.4.0 or earlier may never finish a comparison. Their upgrade "
+    f"then needs a stop: see {MANUAL}"
+)
 
 
 class RollingRestart:
-    """Restarts the servers of `hosts`. Each wait for the cluster takes at most `timeout_s`, each
-    wait for running tasks `drain_s`. The methods raise `CommandError` or `DynamoError`."""
+    """Restarts the servers of `hosts`. `timeout_s` is for the `Patience` of each wait for the
+    cluster, `drain_s` limits each wait for running tasks. The methods raise `CommandError` or
+    `DynamoError`."""
 
     def __init__(
         self,
@@ -37,7 +43,7 @@ class RollingRestart:
         store: Store,
         masters: Connection | None,
         *,
-        timeout_s: float,
+        timeout_s: float | None,
         drain_s: float,
         say: Say,
     ) -> None:
@@ -228,12 +234,15 @@ class RollingRestart:
 
     def _await(self, problems_in: Callable[[Health], list[str]], failure: str) -> Health:
         """The first state of the cluster without problems."""
-        began_at = told_at = time.monotonic()
+        told_at = time.monotonic()
+        patience = Patience(self._timeout_s, told_at)
         while problems := problems_in(found := self._observe()):
             now = time.monotonic()
-            if now - began_at >= self._timeout_s:
+            patience.note(found.backlogs(), now)
+            if limit := patience.exhausted(now):
                 lines = "".join(f"\n  {problem}" for problem in problems)
-                raise CommandError(f"{failure} after {self._timeout_s:g} s (--timeout):{lines}")
+                advice = NOT_COMPARED if found.awaits_earlier_release else ""
+                raise CommandError(f"{failure} after {limit}:{lines}{advice}")
             if now - told_at >= PROGRESS_S:
                 told_at = now
                 more = f", and {len(problems) - 1} more" if problems[1:] else ""

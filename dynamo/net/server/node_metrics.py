@@ -159,8 +159,9 @@ METRICS = (
     ),
     _gauge(
         "dynamo_anti_entropy_age_seconds",
-        "Time since this node last finished comparing its data with the member's.",
-        lambda s: {name: peer["age_s"] for name, peer in s["anti_entropy"]["peers"].items()},
+        "Time since this node last finished comparing its data with the member's; if it has not "
+        "yet, since its start or their first shared partition.",
+        lambda s: {name: peer["uncompared_s"] for name, peer in s["anti_entropy"]["peers"].items()},
         "member",
     ),
     Metric(

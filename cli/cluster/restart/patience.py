@@ -1,0 +1,34 @@
+"""How long a restart waits for the cluster. Repair takes longer the more keys a store has, so no
+fixed time suits every store."""
+
+from collections.abc import Mapping
+
+STALLED_S = 600.0
+"""Without a timeout, a wait ends when repair has made no progress for so long."""
+
+
+class Patience:
+    """For one wait that begins at `now`. `timeout_s` is the user's, or None.
+
+    *Progress* means that some backlog is smaller than ever before in this wait. So work that fails
+    and begins again is no progress, and every wait ends.
+    """
+
+    def __init__(self, timeout_s: float | None, now: float) -> None:
+        self._timeout_s = timeout_s
+        self._began_at = self._progress_at = now
+        self._smallest: dict[str, int] = {}
+
+    def note(self, backlogs: Mapping[str, int], now: float) -> None:
+        """Take the present amounts of work, by any names."""
+        for name, left in backlogs.items():
+            if left < self._smallest.setdefault(name, left):
+                self._smallest[name], self._progress_at = left, now
+
+    def exhausted(self, now: float) -> str:
+        """The limit that the wait has reached, for an error message; "" if it may go on."""
+        if self._timeout_s is None:
+            is_stalled = now - self._progress_at >= STALLED_S
+            return f"{STALLED_S:g} s without progress" if is_stalled else ""
+        is_over = now - self._began_at >= self._timeout_s
+        return f"{self._timeout_s:g} s (--timeout)" if is_over else ""

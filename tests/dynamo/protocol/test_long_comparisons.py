@@ -1,0 +1,98 @@
+"""Comparisons that take long, or never end: what nodes do, and what operators see of it."""
+
+from dataclasses import replace
+
+import pytest
+
+from dynamo.cli.cluster.restart import patience
+from dynamo.cli.cluster.restart.health import Health
+from dynamo.cli.views import node_view
+from dynamo.net.server.node_metrics import METRICS
+from dynamo.protocol.messages import GetTreeRoots, ListSegments
+from dynamo.values.hashtree import SEGMENTS
+from tests.dynamo.protocol.benches import COMPARING, Benches, version
+
+pytestmark = pytest.mark.slow
+
+
+def status_of(benches, name="n1"):
+    return benches[name].node.status(benches.now, benches.now)
+
+
+def ages(benches):
+    return [peer["age_s"] for peer in status_of(benches)["anti_entropy"]["peers"].values()]
+
+
+@pytest.fixture
+def mixed(monkeypatch):
+    """As beside 0.4.0, all segments of a partition of n1 seem to differ. Their lists take 13 s, and
+    a turn lasts for 1 s."""
+    monkeypatch.setattr("dynamo.protocol.repair.exchange.SEGMENTS_LIMIT", 4)
+    monkeypatch.setattr(patience, "STALLED_S", 10.0)
+    benches = Benches(settings=replace(COMPARING, timeout_s=1.0))
+    benches.drops = lambda e: isinstance(e.message, GetTreeRoots) and e.sender != "n1"
+    trees = benches["n1"].node.trees
+    while (tree := trees.tree(0)) is None:
+        benches.run(0.1)
+    for segment in range(SEGMENTS):
+        tree.toggle(segment, [(b"another", b"hash")])
+    return benches
+
+
+def wait_as_restart(benches, timeout_s=None):
+    """Why `mapreduce restart` gives up on n1; "" if it waits until n1 has compared."""
+    waiting = patience.Patience(timeout_s, benches.now)
+    while None in ages(benches) and not waiting.exhausted(benches.now):
+        assert benches.now < 300
+        benches.run(0.5)
+        waiting.note(Health({("node", "n1"): status_of(benches)}).backlogs(), benches.now)
+    return waiting.exhausted(benches.now)
+
+
+def test_a_partition_that_takes_many_turns_is_repaired_and_a_restart_waits_for_it(mixed):
+    for number in range(300):
+        mixed.hold(f"key {number}", version("v"), "n2")
+    assert wait_as_restart(mixed) == ""
+    assert mixed.now > 2 * patience.STALLED_S
+    assert mixed.copies("n1") == mixed.copies("n2")
+
+
+def test_a_timeout_ends_the_wait_despite_progress(mixed):
+    assert wait_as_restart(mixed, timeout_s=15) == "15 s (--timeout)"
+
+
+def test_a_comparison_that_always_fails_halfway_is_no_progress(mixed):
+    mixed.drops = lambda e: isinstance(e.message, ListSegments) and 100 in e.message.segments
+    assert wait_as_restart(mixed) == "10 s without progress"
+
+
+def test_a_bootstrap_counts_on_nothing_that_was_listed_before_it_began(mixed):
+    mixed.run(20.0)
+    mixed["n1"].node.antientropy.start_bootstrap([0])
+    mixed.seen.clear()
+    mixed.run(40.0)
+    assert mixed["n1"].node.bootstrap.is_complete(0)
+    for peer in "n2", "n3":
+        lists = [e for e in mixed.seen if type(e.message) is ListSegments and e.receiver == peer]
+        assert [e.message.segments[0] for e in lists].index(0) <= 1  # one may have been in flight
+
+
+def test_a_peer_that_was_never_compared_is_reported_after_an_hour():
+    benches = Benches(settings=replace(COMPARING, anti_entropy_s=300.0))
+    benches.drops = lambda e: isinstance(e.message, GetTreeRoots) and e.receiver == "n3"
+    [metric] = [one for one in METRICS if one.name == "dynamo_anti_entropy_age_seconds"]
+
+    def reported():
+        status = {**status_of(benches), "disk": {}, "process": {"version": ""}, "down_s": {}}
+        warnings = [line for line in node_view.warnings({"n1": status}) if "compared" in line]
+        alerts = [peer for peer, age_s in metric.read(status).items() if age_s > 3600]
+        return alerts, [line.partition(" for ")[0] for line in warnings]
+
+    benches.run(3590.0)
+    assert reported() == ([], [])
+    benches.run(20.0)
+    assert reported() == (["n3"], ["n1 has not compared its data with n3"])
+    assert ages(benches)[1] is None
+    benches.drops = lambda e: False
+    benches.run(400.0)
+    assert reported() == ([], [])
