@@ -433,10 +433,14 @@ class Job:
             inputs=files,
             output=output,
             code=code,
-            steps=steps,
+            steps=tuple(map(self._completed, self.steps, steps)),
             python=loading.PYTHON,
             **{**values, "output_format": output_format},
         )
+
+    def _completed(self, step: Step, spec: StepSpec) -> StepSpec:
+        """Add to the specification of a step what none of its options says."""
+        return spec
 
 
 def _is_on(given: object, rule: str) -> bool:

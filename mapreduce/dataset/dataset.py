@@ -28,6 +28,7 @@ from mapreduce.dataset.base.arguments import (
     check_count,
     check_reducers,
     checked_needs,
+    checked_per_task,
 )
 from mapreduce.dataset.base.fields import function_of, names_in
 from mapreduce.dataset.base.operations import Call, Operation, label_of
@@ -36,6 +37,7 @@ from mapreduce.dataset.plan import layout, row_joins, sources
 from mapreduce.dataset.plan.nodes import Apply, Join, Node, Placed, Shuffle, Source, Union
 from mapreduce.dataset.running import actions, frames
 from mapreduce.dataset.shuffles import aggregation, directions, joins, positions
+from mapreduce.dataset.shuffles.portions import GroupsAsItems
 from mapreduce.dataset.shuffles.whole_groups import MapWholeGroups
 from mapreduce.dataset.verbs import (
     batches,
@@ -84,6 +86,9 @@ class Dataset(Computable[T_co]):
       hashable and can't be NaN: see docs/reference/keys.md.
     - `reducers` is the number of reduce tasks; by default it follows from the size of the input. If
       `write` comes next, it is also the number of files.
+    - `per_task` spreads a slow function over all cores: each of its tasks gets at most so many
+      items. Choose about ten seconds of work. The items and the results are stored, so they must
+      pickle: see docs/reference/dataset-methods.md#items-per-task.
     - `needs` are `cpus`, `memory` and `gpus`, which are reserved for each task of the operation, as
       for `Step`. If the function is `async def`, each task runs up to `concurrency` calls at a
       time, by default 16, and the results stay in order.
@@ -204,31 +209,42 @@ class Dataset(Computable[T_co]):
 
     @overload
     def map(
-        self, function: Callable[[T_co], Coroutine[Any, Any, U]], **needs: Any
+        self,
+        function: Callable[[T_co], Coroutine[Any, Any, U]],
+        *,
+        per_task: int | None = ...,
+        **needs: Any,
     ) -> Dataset[U]: ...
 
     @overload
-    def map(self, function: Callable[[T_co], U], **needs: Any) -> Dataset[U]: ...
+    def map(
+        self, function: Callable[[T_co], U], *, per_task: int | None = ..., **needs: Any
+    ) -> Dataset[U]: ...
 
-    def map(self, function: Callable[[T_co], Any], **needs: Any) -> Dataset[Any]:
+    def map(
+        self, function: Callable[[T_co], Any], *, per_task: int | None = None, **needs: Any
+    ) -> Dataset[Any]:
         """The result of `function` for each item.
 
-        `needs` are `cpus`, `memory`, `gpus` and `concurrency`: see `Dataset`.
+        For `per_task`, and the `needs` `cpus`, `memory`, `gpus` and `concurrency`, see `Dataset`.
         """
-        return self._call(functions.Map, function, needs)
+        return self._call(functions.Map, function, per_task, needs)
 
-    def flat_map(self, function: Callable[[T_co], Many[U]], **needs: Any) -> Dataset[U]:
+    def flat_map(
+        self, function: Callable[[T_co], Many[U]], *, per_task: int | None = None, **needs: Any
+    ) -> Dataset[U]:
         """All items that `function` returns or yields for each item.
 
-        `needs` are `cpus`, `memory`, `gpus` and `concurrency`: see `Dataset`.
+        For `per_task`, and the `needs` `cpus`, `memory`, `gpus` and `concurrency`, see `Dataset`.
         """
-        return self._call(functions.FlatMap, function, needs)
+        return self._call(functions.FlatMap, function, per_task, needs)
 
     def filter(
         self,
         function: Callable[[T_co], object] | str | conditions.Expression,
         *,
         values: Mapping[str, Any] | None = None,
+        per_task: int | None = None,
         **needs: Any,
     ) -> Dataset[T_co]:
         """The items for which a function returns a true value, or a condition in SQL is true.
@@ -241,32 +257,44 @@ class Dataset(Computable[T_co]):
         [{'price': 8}]
 
         A `pyarrow.compute.Expression` still works, but is inexact with decimals and divisions.
-        `needs` are `cpus`, `memory`, `gpus` and `concurrency`: see `Dataset`.
+        For `per_task`, and the `needs` `cpus`, `memory`, `gpus` and `concurrency`, see `Dataset`.
         """
         if isinstance(function, str):
-            return self._apply(sql_verbs.filtering(function, values), needs=needs)
+            return self._apply(
+                sql_verbs.filtering(function, values), per_task=per_task, needs=needs
+            )
         if values is not None:
             raise JobError('values is for a condition in SQL, such as "town = $town"')
         if conditions.is_expression(function):
-            return self._apply(conditions.Where(function), needs=needs)
-        return self._call(functions.Filter, function, needs)
+            return self._apply(conditions.Where(function), per_task=per_task, needs=needs)
+        return self._call(functions.Filter, function, per_task, needs)
 
     @overload
     def map_values(
-        self: Dataset[tuple[K, V]], function: Callable[[V], Coroutine[Any, Any, U]], **needs: Any
+        self: Dataset[tuple[K, V]],
+        function: Callable[[V], Coroutine[Any, Any, U]],
+        *,
+        per_task: int | None = ...,
+        **needs: Any,
     ) -> Dataset[tuple[K, U]]: ...
 
     @overload
     def map_values(
-        self: Dataset[tuple[K, V]], function: Callable[[V], U], **needs: Any
+        self: Dataset[tuple[K, V]],
+        function: Callable[[V], U],
+        *,
+        per_task: int | None = ...,
+        **needs: Any,
     ) -> Dataset[tuple[K, U]]: ...
 
-    def map_values(self, function: Callable[[Any], Any], **needs: Any) -> Dataset[Any]:
+    def map_values(
+        self, function: Callable[[Any], Any], *, per_task: int | None = None, **needs: Any
+    ) -> Dataset[Any]:
         """For a dataset of pairs: each key with the result of `function` for its value.
 
-        `needs` are `cpus`, `memory`, `gpus` and `concurrency`: see `Dataset`.
+        For `per_task`, and the `needs` `cpus`, `memory`, `gpus` and `concurrency`, see `Dataset`.
         """
-        return self._call(functions.MapValues, function, needs)
+        return self._call(functions.MapValues, function, per_task, needs)
 
     @overload
     def map_batches(
@@ -275,6 +303,7 @@ class Dataset(Computable[T_co]):
         *,
         size: int | None = ...,
         format: Literal["list"] = ...,
+        per_task: int | None = ...,
         **needs: Any,
     ) -> Dataset[U]: ...
 
@@ -285,6 +314,7 @@ class Dataset(Computable[T_co]):
         *,
         size: int | None = ...,
         format: batch_formats.TableFormat,
+        per_task: int | None = ...,
         **needs: Any,
     ) -> Dataset[dict[str, Any]]: ...
 
@@ -294,6 +324,7 @@ class Dataset(Computable[T_co]):
         *,
         size: int | None = None,
         format: str = "list",
+        per_task: int | None = None,
         **needs: Any,
     ) -> Dataset[Any]:
         """All items that `function` returns for batches of items. If it returns a table, the rows
@@ -305,6 +336,7 @@ class Dataset(Computable[T_co]):
           batch has items of only one task.
         - `format` is the type of a batch: "list", "arrow" (a `pyarrow.Table`), "pandas" (a
           DataFrame) or "numpy" (a dict of arrays).
+        - `per_task` counts items, and must be at least `size` if you give both.
         - `needs` are `cpus`, `memory`, `gpus` and `concurrency`: see `Dataset`.
 
         >>> numbers = Dataset.range(5, per_task=5)
@@ -312,14 +344,20 @@ class Dataset(Computable[T_co]):
         [1, 5, 4]
         """
         function = instances.function_of(function)
+        if size is not None:
+            check_count("size", size, 1)
+            if 0 < checked_per_task(per_task) < size:
+                raise JobError(
+                    f"per_task={per_task} is less than size={size}, but a batch has the items of "
+                    "only one task: per_task counts items, so make it a multiple of size"
+                )
         size, budget_bytes = batches.limits(size)
-        check_count("size", size, 1)
         batch_formats.check("map_batches", format)
         if format == "list":
-            return self._call(batches.MapLists, function, needs, size, budget_bytes)
+            return self._call(batches.MapLists, function, per_task, needs, size, budget_bytes)
         on_tables = batches.MapTables(function, size, format)
         to_tables = batches.ToTables(size, budget_bytes)
-        return self._apply(to_tables, on_tables, batches.ToRows(), needs=needs)
+        return self._apply(to_tables, on_tables, batches.ToRows(), per_task=per_task, needs=needs)
 
     def with_columns(
         self, columns: Mapping[str, str], *, values: Mapping[str, Any] | None = None
@@ -449,6 +487,7 @@ class Dataset(Computable[T_co]):
         sort: str | Sequence[str] = ...,
         format: Literal["list"] | batch_formats.TableFormat = ...,
         reducers: Reducers = ...,
+        per_task: int | None = ...,
         **needs: Any,
     ) -> Dataset[Any]: ...
 
@@ -460,6 +499,7 @@ class Dataset(Computable[T_co]):
         sort: Any = False,
         format: str = "list",
         reducers: Reducers = "auto",
+        per_task: int | None = None,
         **needs: Any,
     ) -> Dataset[Any]:
         """All items that `function(key, group)` returns or yields, called once for each group.
@@ -471,7 +511,9 @@ class Dataset(Computable[T_co]):
         - `format` is the type of a group, and `function` may be a class, as for `map_batches`.
         - The function returns a table or items as for `map_batches`, a dict of single values for
           one row, or None. The key is not added.
-        - `needs` are `cpus`, `memory` and `gpus`. The map tasks of the shuffle reserve them too.
+        - `per_task` is the most groups for each task: see `Dataset`.
+        - `needs` are `cpus`, `memory` and `gpus`. Without `per_task`, the map tasks of the shuffle
+          reserve them too.
 
         >>> sales = Dataset.from_items([{"shop": "a", "day": 9}, {"shop": "a", "day": 2}])
         >>> firsts = sales.map_groups(lambda shop, rows: rows[:1], by="shop", sort="day")
@@ -483,9 +525,9 @@ class Dataset(Computable[T_co]):
         or a function of the value.
         """
         if by is not None:
-            return self._map_whole_groups(function, by, sort, format, reducers, needs)
-        if needs or format != "list":
-            option = next(iter(needs), "format")
+            return self._map_whole_groups(function, by, sort, format, reducers, per_task, needs)
+        if needs or per_task is not None or format != "list":
+            option = next(iter(needs), "format" if per_task is None else "per_task")
             raise JobError(f'map_groups takes no {option} for pairs: group rows, as with by="shop"')
         before, after = ExpectPairs("map_groups()"), groups.MapGroups(function)
         order = sort if isinstance(sort, bool) else function_of(sort)
@@ -498,6 +540,7 @@ class Dataset(Computable[T_co]):
         sort: Any,
         format: str,
         reducers: Reducers,
+        per_task: int | None,
         needs: dict[str, Any],
     ) -> Dataset[Any]:
         batch_formats.check("map_groups", format)
@@ -505,9 +548,10 @@ class Dataset(Computable[T_co]):
         rows.checked_names("by", [by])
         order = function_of(rows.checked_names("sort", [sort])) if sort else None
         call = MapWholeGroups(instances.function_of(function), order, format)
-        around = keying.KeyBy("by", function_of(by)), keying.Unchanged()
+        after = GroupsAsItems() if per_task else keying.Unchanged()
+        around = keying.KeyBy("by", function_of(by)), after
         grouped = Shuffle((self._node,), *around, {"reducers": reducers}, keeps_tasks=bool(needs))
-        return Dataset(grouped)._apply(call, needs=needs)
+        return Dataset(grouped)._apply(call, per_task=per_task, needs=needs)
 
     @overload
     def reduce_by_key(
@@ -763,17 +807,26 @@ class Dataset(Computable[T_co]):
                 return Dataset(Join((mine, theirs), how, broadcast, options))
 
     def _call(
-        self, kind: type[Call], function: Any, needs: dict[str, Any], *size: int
+        self,
+        kind: type[Call],
+        function: Any,
+        per_task: int | None,
+        needs: dict[str, Any],
+        *size: int,
     ) -> Dataset[Any]:
         if not is_async(function):
-            return self._apply(kind(function, *size), needs=needs)
+            return self._apply(kind(function, *size), per_task=per_task, needs=needs)
         concurrency = needs.setdefault("concurrency", CONCURRENCY)
         check_count("concurrency", concurrency, 1)
         awaited = Awaited(kind.method, function, concurrency, *size)
-        return Dataset(Apply((self._node,), (awaited,), checked_needs(needs, "concurrency")))
+        needs = checked_needs(needs, "concurrency")
+        return Dataset(Apply((self._node,), (awaited,), needs, checked_per_task(per_task)))
 
-    def _apply(self, *chain: Operation, needs: dict[str, Any] | None = None) -> Dataset[Any]:
-        return Dataset(Apply((self._node,), chain, checked_needs(needs or {})))
+    def _apply(
+        self, *chain: Operation, per_task: int | None = None, needs: dict[str, Any] | None = None
+    ) -> Dataset[Any]:
+        needs = checked_needs(needs or {})
+        return Dataset(Apply((self._node,), chain, needs, checked_per_task(per_task)))
 
     def _shuffle(self, before: Operation, after: Operation, **options: Any) -> Dataset[Any]:
         check_reducers(options["reducers"])

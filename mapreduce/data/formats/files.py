@@ -24,7 +24,8 @@ class TaskPath(PosixPath):
     def __reduce__(self) -> NoReturn:
         raise JobError(
             f"the file {self.name!r} exists only in the task that reads it: pass on its name or "
-            "path.read_bytes(), or str(path) to a process of the same task"
+            "path.read_bytes(), or str(path) to a process of the same task. For more tasks, give "
+            "the action task_per_file=True"
         )
 
     def __copy__(self) -> Self:

@@ -119,6 +119,26 @@ def cut_stably(
         start = stop
 
 
+def combine_stably(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Sizes) -> list[range]:
+    """Like `combine`, but a border depends only on what comes before it, so splits grow as in
+    `cut_stably`. One that is large enough ends at the next low rank, as in content-defined
+    chunking: after an added slice, the borders soon are the old ones again.
+
+    >>> combine_stably([SMALL_BYTES // 2] * 5, [0.1, 0.1, 0.9, 0.1, 0.1], Sizes(MOST_BYTES))
+    [range(0, 3), range(3, 5)]
+    """
+    starts, offset, held_bytes = [0], 0, 0
+    for border, last_bytes in enumerate(size_bytes[:-1], 1):
+        held_bytes += last_bytes
+        split_bytes = most_bytes(offset) if sizes.is_growing else sizes.split_bytes
+        enough_bytes = max(SMALL_BYTES, offset // 8)
+        is_low = ranks[border] < last_bytes / enough_bytes
+        if held_bytes >= split_bytes or (held_bytes >= enough_bytes and is_low):
+            starts.append(border)
+            offset, held_bytes = offset + held_bytes, 0
+    return [range(start, stop) for start, stop in pairwise([*starts, len(size_bytes)])]
+
+
 def combine(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Sizes) -> list[range]:
     """Group adjacent slices into splits. `ranks` are those of the places where the slices begin.
 

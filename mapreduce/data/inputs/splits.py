@@ -25,12 +25,14 @@ from mapreduce.data.inputs.split_sizes import (
     SMALL_BYTES,
     Sizes,
     combine,
+    combine_stably,
     cut,
     cut_stably,
     most_bytes,
     rank_of,
 )
 from mapreduce.data.locations import Files, file_name, source_for
+from mapreduce.data.outputs.parts import portion_id
 from mapreduce.data.slices import InputSpec, Slice, Source, Split
 from mapreduce.errors import InputMissing, JobError
 
@@ -71,6 +73,7 @@ def plan(
     least_numbers: int = 0,
     prefers_small: bool = False,
     stable_inputs: Collection[int] = (),
+    whole_inputs: Collection[int] = (),
 ) -> list[Split]:
     """The splits of all `inputs`, at least one. Raises `InputMissing` before anything is read.
 
@@ -83,7 +86,8 @@ def plan(
     too many otherwise.
 
     The inputs with the indexes `stable_inputs` may end anywhere without a change to the splits
-    before that place: their files are not combined, and their sizes don't count.
+    before that place: their sizes don't count, and of their files only portions are combined. Each
+    file of the `whole_inputs` is one split.
 
     `listed` has the result of `find` for some paths, which are not listed again.
     """
@@ -113,13 +117,18 @@ def plan(
             (found.name, _make_slice(found, start, stop, inputs[found.input].format))
             for found in files
             for start, stop in _cut_file(
-                found, None if task_per_file else sizes, keeps_apart, found.input in stable_inputs
+                found,
+                None if task_per_file or found.input in whole_inputs else sizes,
+                keeps_apart,
+                found.input in stable_inputs,
             )
         ]
         slices = hive.with_columns(marked((part for _, part in named), sources), inputs, left_out)
         groups = itertools.groupby(
             zip((name for name, _ in named), slices, strict=True),
-            lambda entry: entry[0] if keeps_apart else entry[1].input,
+            lambda entry: (
+                entry[0] if keeps_apart or entry[1].input in whole_inputs else entry[1].input
+            ),
         )
         splits = [
             split
@@ -231,7 +240,7 @@ def _choose_files(
             seen.add(identity)
             # Namesakes are counted, as the number of an input changes when another is added.
             plain = file_name(file.path)
-            name = file.name or plain.rpartition("/")[2]
+            name = portion_id(file.name) or file.name or plain.rpartition("/")[2]
             names[name] += 1
             name = f"{name} {names[name]}"
             in_ranges = file.in_ranges and not (
@@ -291,14 +300,16 @@ def _combine_slices(
 ) -> Iterator[Split]:
     """The splits of adjacent slices, each with its file's name."""
     names, slices = zip(*named, strict=True)
+    is_stable = slices[0].input in stable_inputs
     if slices[0].source == "range":
         count = max(1, -(-least_numbers // max(1, slices[0].stop - slices[0].start)))
         groups = [range(at, at + count) for at in range(0, len(slices), count)]
-    elif slices[0].input in stable_inputs:
+    elif is_stable and not portion_id(slices[0].path):
         groups = [range(at, at + 1) for at in range(len(slices))]
     else:
         ranks = [rank_of(name, part.start) for name, part in zip(names, slices)]
-        groups = combine([part.size_bytes for part in slices], ranks, sizes)
+        choose = combine_stably if is_stable else combine
+        groups = choose([part.size_bytes for part in slices], ranks, sizes)
     for group in groups:
         name = names[group.start] and f"{names[group.start]} {slices[group.start].start}"
         yield Split(slices[group.start : group.stop], name=name)

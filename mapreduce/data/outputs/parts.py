@@ -4,6 +4,7 @@
     part-00003.0002.csv     its third file, if it writes several
     y=2024/part-00003.csv   the same for one folder of an output with `partition_by`
     part-00003.TAG.csv      the same from an update of a table; TAG is u and 16 hexadecimal digits
+    part-00003.pID.000002   its third portion, between steps; ID is a digest of the task's split
     errors-m-00003.jsonl    output of map task 3 to the named output "errors"; r for a reduce task
     errors-2-m-00003.jsonl  the same in the job's second step
     merged.csv              replaces all parts of the main output: their concatenation
@@ -31,6 +32,7 @@ _CODEC = r"(\.(gz|bz2|xz|zst|lz4))?"
 _ENDING = r"(\.u[0-9a-f]{16})?(\.\d{4,})?(?P<format>\.(csv|tsv|jsonl|parquet))?" + _CODEC
 """Only what our formats write: merged.png and mouse-m-00012.tif are somebody else's."""
 _MAIN = re.compile(r"([^/=]+=[^/]*/)*part-\d{5,}" + _ENDING)
+_PORTION = re.compile(r"part-\d{5,}\.(p[0-9a-f]{16}\.\d{6})")
 _NAMED = re.compile(r"(_?[A-Za-z0-9][A-Za-z0-9_]*)(-\d+)?-[mr]-\d{5,}" + _ENDING)
 _MERGED = re.compile("merged" + _ENDING)
 _MERGED_BY_JOB = re.compile(r"merged(\.(csv|tsv|jsonl))?" + _CODEC)
@@ -67,6 +69,22 @@ def part_name(index: int, extension: str = "") -> str:
     'part-00003.csv'
     """
     return f"part-{index:05d}{extension}"
+
+
+def portion_name(index: int, split: str, number: int) -> str:
+    """The name of one of a task's portions. `split` is the task's `Context.split`."""
+    digest = hashlib.sha256(split.encode(errors="surrogatepass")).hexdigest()
+    return part_name(index, f".p{digest[:16]}.{number:06d}")
+
+
+def portion_id(path: str) -> str:
+    """What identifies a portion even if its task gets another number; "" for other files.
+
+    >>> portion_id(portion_name(3, "a.txt", 2)) == portion_id(portion_name(4, "a.txt", 2)) != ""
+    True
+    """
+    match = _PORTION.fullmatch(path.rpartition("/")[2])
+    return match[1] if match else ""
 
 
 def named_part_name(
@@ -123,7 +141,7 @@ def is_main(name: str) -> bool:
     >>> is_main("part-00003.csv"), is_main("errors-m-00003.csv"), is_main("merged.csv")
     (True, False, False)
     """
-    return name.startswith(USER_NAMED) or _MAIN.fullmatch(name) is not None
+    return name.startswith(USER_NAMED) or bool(_MAIN.fullmatch(name) or _PORTION.fullmatch(name))
 
 
 def final_name(name: str) -> str:

@@ -18,10 +18,19 @@ def checked_needs(needs: dict[str, Any], *also: str) -> dict[str, Any]:
         )
     if unknown := sorted(needs.keys() - {"cpus", "memory", "gpus", *also}):
         raise JobError(
-            "an operation takes cpus, memory, gpus, and with an async function concurrency, but "
-            f"not {unknown[0]}: bind arguments of the function with functools.partial"
+            "an operation takes cpus, memory, gpus, per_task, and with an async function "
+            f"concurrency, but not {unknown[0]}: bind arguments of the function with "
+            "functools.partial"
         )
     return {name: value for name, value in needs.items() if value}
+
+
+def checked_per_task(per_task: int | None) -> int:
+    """0 for None."""
+    if per_task is None:
+        return 0
+    check_count("per_task", per_task, 1)
+    return int(per_task)
 
 
 def check_reducers(reducers: Any) -> None:

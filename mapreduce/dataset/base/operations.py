@@ -17,6 +17,7 @@ from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.wanted import ALL, ONLY_NAMES, Wanted
 from mapreduce.data.locations import ITEMS, RANGE
+from mapreduce.data.outputs.parts import portion_id
 from mapreduce.dataset.base.fields import Field
 from mapreduce.engine.usercode.awaiting import is_async
 from mapreduce.errors import JobError, place_of, raised_by
@@ -208,7 +209,7 @@ def fail(
 ) -> NoReturn:
     """Raise the error of a user's function, with a note that names it and its argument."""
     is_file = context.input and not context.input.startswith((ITEMS, RANGE))
-    source = f" from {context.input!r}" if is_file else ""
+    source = f" from {context.input!r}" if is_file and not portion_id(context.input) else ""
     raise raised_by(function, error, f", at the {noun} {shown_as_read(item, context)}{source}")
 
 

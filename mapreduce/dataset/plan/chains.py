@@ -2,8 +2,9 @@
 
 import functools
 from collections.abc import Sequence
+from typing import cast
 
-from mapreduce.api import Context, TaskObject
+from mapreduce.api import Context, Step, TaskObject, inputs_in
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base.fields import names_in
@@ -16,6 +17,7 @@ from mapreduce.dataset.base.operations import (
 from mapreduce.dataset.base.records import Values
 from mapreduce.dataset.plan import column_flow, table_path
 from mapreduce.dataset.shuffles.joins import LookupJoin
+from mapreduce.dataset.shuffles.portions import ToPortions
 from mapreduce.dataset.verbs.batches import ToRows
 from mapreduce.dataset.verbs.field_types import Typed
 from mapreduce.dataset.verbs.groups import AllValues
@@ -104,6 +106,19 @@ class _Method(OwnMethod):
         context.input_types.on_growth = lambda: types.text
         context.input_types.on_growth()
         return items
+
+
+def chains_of(step: Step) -> tuple[list[Chain], Chain | None]:
+    """The mappers of a dataset's step, one for each input, and its reducer."""
+    mappers = [given.mapper or step.mapper for given in inputs_in(step.inputs)]
+    return cast("list[Chain]", mappers), cast("Chain | None", step.reducer)
+
+
+def portion_records(step: Step) -> int:
+    """The `per_task` for which a step writes portions; 0 if it writes none."""
+    mappers, reducer = chains_of(step)
+    operations = (one for chain in ([reducer] if reducer else mappers) for one in chain.operations)
+    return next((one.per_task for one in operations if isinstance(one, ToPortions)), 0)
 
 
 def _run(

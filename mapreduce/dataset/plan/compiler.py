@@ -2,7 +2,8 @@
 
 Each node becomes some *streams*: where items come from, and the operations that they have gone
 through since. Operations are only appended to streams, so neighbours run in one task. A step is
-made when a shuffle needs the streams as its inputs, or when several nodes read the same one.
+made when a shuffle needs the streams as its inputs, when several nodes read the same one, and
+around an operation with `per_task`.
 
 Equal graphs give equal steps, and each chain holds only the functions that it calls.
 """
@@ -14,21 +15,22 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from mapreduce.api import Input, Step
+from mapreduce.data.formats import FILES
 from mapreduce.dataset.base import records
-from mapreduce.dataset.base.operations import (
-    Operation,
-)
+from mapreduce.dataset.base.operations import KeepsRows, Operation
 from mapreduce.dataset.plan import sizes, sources, time_forms
 from mapreduce.dataset.plan.chains import Chain
 from mapreduce.dataset.plan.nodes import Apply, Join, Node, Placed, Shuffle, Source, Union, in_order
 from mapreduce.dataset.shuffles import positions
 from mapreduce.dataset.shuffles.joins import LookupJoin, MergeJoin, SmallSide, Tag, UsesSmallSide
+from mapreduce.dataset.shuffles.portions import ToPortions
 from mapreduce.dataset.verbs.batches import FromFile, TablesToParquet, ToRows, ToTables
 from mapreduce.dataset.verbs.functions import Filter
 from mapreduce.dataset.verbs.groups import OwnValues
 from mapreduce.dataset.verbs.keying import KeyBy, OwnKeys
 from mapreduce.dataset.verbs.sql_verbs import UsesSql
 from mapreduce.dataset.verbs.writers import Rows
+from mapreduce.errors import JobError
 
 
 @dataclass(frozen=True)
@@ -74,14 +76,17 @@ def steps_of(
     times: str,
     *,
     makes_files: bool,
+    takes_paths: bool = False,
 ) -> list[Step]:
     """The steps that compute `last`, and pass its items through `writer`. `makes_files` is True if
-    the user will see the files of the output."""
+    the user will see the files of the output. With `takes_paths`, the items of the output may be
+    paths that are valid only in the task that has made them."""
     compiler = _Compiler(
         input_format, dict(zip(sizes.joins_of(last), small_sides, strict=True)), times
     )
     nodes = in_order(last)
     readers = Counter(parent for node in nodes for parent in node.parents)
+    unstored = _last_per_task(last) if takes_paths else set()
     streams: dict[Node, list[_Stream]] = {}
     for node in nodes:
         given = [streams[one] if readers[one] > 1 else streams.pop(one) for one in node.parents]
@@ -93,9 +98,21 @@ def steps_of(
         # Each reader of a source reads it again, unless that would reject its bad records again.
         is_read_again = isinstance(node, Source) and not node.rejects_invalid
         is_shared = readers[node] > 1 and not is_read_again
-        streams[node] = [compiler.store(own)] if is_shared else own
+        ends_portions = isinstance(node, Apply) and node.per_task and node not in unstored
+        streams[node] = [compiler.store(own)] if is_shared or ends_portions else own
     compiler.write(streams[last], writer, makes_files=makes_files)
     return compiler.steps
+
+
+def _last_per_task(last: Node) -> set[Node]:
+    """The operations with `per_task` whose tasks can go on to the output."""
+    reached, found = {last}, set[Node]()
+    for node in filter(reached.__contains__, reversed(in_order(last))):
+        if isinstance(node, Apply) and node.per_task:
+            found.add(node)
+        elif isinstance(node, Apply | Union | Join):
+            reached.update(node.parents)
+    return found
 
 
 class _Compiler:
@@ -122,8 +139,10 @@ class _Compiler:
                     )
                     for given, reader in inputs
                 ]
-            case Apply(operations=operations, needs=needs):
+            case Apply(operations=operations, needs=needs, per_task=per_task):
                 operations = tuple(map(self._adapt, operations))
+                if per_task:
+                    return [self._in_portions(parents[0], per_task, needs).then(*operations)]
                 return [one.then(*operations) for one in self._reserve(parents[0], needs)]
             case Shuffle(before=before, after=after, options=options):
                 if before == KeyBy("sort", None) and all(map(_is_as_read, parents[0])):
@@ -158,6 +177,17 @@ class _Compiler:
         lookup = LookupJoin(join.how, small_is_left=small == 0, may_spill=not join.broadcast)
         large = (stream.then(lookup) for stream in sides[1 - small])
         return [replace(one, small_sides=(*one.small_sides, step)) for one in large]
+
+    def _in_portions(
+        self, streams: Sequence[_Stream], per_task: int, needs: Mapping[str, Any]
+    ) -> _Stream:
+        """Make a step that writes the items in portions. Returns the stream that reads them."""
+        if any(map(_has_paths, streams)):
+            raise JobError(
+                "per_task passes items to other tasks, but a path of the format files exists only "
+                "in the task that reads it: give the action task_per_file=True instead"
+            )
+        return _Stream(Input(self.write(streams, ToPortions(per_task))), (records.Unpack(),), needs)
 
     def _reserve(self, streams: Sequence[_Stream], needs: Mapping[str, Any]) -> Sequence[_Stream]:
         """The streams in tasks that have these needs."""
@@ -219,6 +249,12 @@ def _is_as_read(stream: _Stream) -> bool:
     """True if a format has made the items, so that none is of a user's class."""
     reader, *others = stream.operations
     return type(reader) is records.Values and all(type(one) is Filter for one in others)
+
+
+def _has_paths(stream: _Stream) -> bool:
+    """True if its items are as the format files has made them."""
+    reads_paths = isinstance(stream.origin, Input) and stream.origin.format == FILES
+    return reads_paths and all(isinstance(one, KeepsRows) for one in stream.operations[1:])
 
 
 def _tasks_of(stream: _Stream) -> tuple[bool, Mapping[str, Any]]:

@@ -6,7 +6,7 @@ from typing import Any
 from mapreduce.api import JOB_INPUTS, Input, Items, Result, Step, inputs_in
 from mapreduce.data.columnar.stream import has_kernels
 from mapreduce.dataset.plan import table_path
-from mapreduce.dataset.plan.chains import Chain
+from mapreduce.dataset.plan.chains import Chain, portion_records
 from mapreduce.dataset.plan.sources import EncodedTables
 from mapreduce.dataset.shuffles.joins import LookupJoin
 from mapreduce.dataset.verbs.batches import FromFile, MapTables, ToTables
@@ -21,6 +21,8 @@ def explain(job: Job, has_tables: Callable[[Input], bool] = lambda given: False)
     writes_tables: dict[int, bool] = {}
     for number, step in enumerate(job.steps, 1):
         needs = [f"{name}={value}" for name in NEEDS if (value := getattr(step, name, 0))]
+        earlier = (given.path for given in inputs_in(step.inputs) if isinstance(given.path, Step))
+        needs += [f"per_task={count}" for count in map(portion_records, earlier) if count]
         lines.append(f"step {number}" + (f" ({', '.join(needs)})" if needs else ""))
         small_sides = [writes_tables[id(side)] for side in step.broadcast]
         are_tables = True

@@ -53,6 +53,8 @@ class Apply(Node):
     operations: tuple[Operation, ...]
     needs: Mapping[str, Any] = field(default_factory=dict)
     """Options for the step that runs them, such as `gpus`."""
+    per_task: int = 0
+    """If not 0, they have tasks of their own, with at most so many items."""
 
 
 class Union(Node):

@@ -91,7 +91,10 @@ def job_of(
 
     def steps_to(node: Node, end: Operation, makes_files: bool) -> list[Step]:
         name = options["input_format"]
-        steps = compiler.steps_of(node, end, name, small_sides, times, makes_files=makes_files)
+        takes_paths = end is writer and written == FILES
+        steps = compiler.steps_of(
+            node, end, name, small_sides, times, makes_files=makes_files, takes_paths=takes_paths
+        )
         # With reuse, a change to a late operation must not change the tasks before it.
         if not any(map(options.get, _OF_REUSE)):
             pruning.prune(steps)

@@ -9,12 +9,12 @@ from msgspec.structs import replace
 
 from mapreduce.api import Given, Step, inputs_in
 from mapreduce.data import formats
-from mapreduce.dataset.plan.chains import Chain
+from mapreduce.dataset.plan.chains import Chain, portion_records
 from mapreduce.dataset.plan.table_path import keeps_tables
 from mapreduce.dataset.running import frames
 from mapreduce.dataset.shuffles.whole_groups import MapWholeGroups
 from mapreduce.dataset.verbs.batches import MapTables
-from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.plan.specs import JobSpec, StepSpec
 from mapreduce.engine.usercode.shipping import pickling
 from mapreduce.job import Job
 from mapreduce.runners.result import RunResult, import_pandas
@@ -50,6 +50,9 @@ class PipelineJob(Job):
     def own_modules(self) -> tuple[str, ...]:
         """The program's modules of which the items may have classes, if these travel by value."""
         return pickling.own_modules_in(self._of_objects()._pickle((), {}, imports_all=False)[1])
+
+    def _completed(self, step: Step, spec: StepSpec) -> StepSpec:
+        return replace(spec, portion_records=portion_records(step))
 
     def _of_objects(self) -> "PipelineJob":
         if self._for_objects is None:

@@ -84,6 +84,9 @@ class StepSpec(StepOptions, frozen=True, kw_only=True):
     """None: the step before; for the first step, all inputs of the job."""
     broadcast: tuple[int, ...] = ()
     """The indexes of the steps whose whole output each of its tasks can read."""
+    portion_records: int = 0
+    """If not 0, each task writes *portions*: files of so many records, and a shorter last one. A
+    step that reads them has a task for each."""
 
     @property
     def request(self) -> Resources:
@@ -169,6 +172,10 @@ class JobSpec(JobOptions, frozen=True, kw_only=True):
     accepts_inline_output: bool = False
     """True if that program needs no folder: see `mapreduce.cluster.inline_output`."""
     caller: Caller | None = None
+
+    def writes_portions(self, step: int | None) -> bool:
+        """`step` is the writer of an input: an index, or None for the user's files."""
+        return step is not None and self.steps[step].portion_records > 0
 
     def has_backups(self, step: StepSpec) -> bool:
         """True if slow tasks of a step get a second attempt. Async mappers usually call other

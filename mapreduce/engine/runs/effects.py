@@ -66,6 +66,7 @@ def _split_inputs(store: Store, run: Run, subjob: Subjob) -> list[inputs.Split]:
         least_numbers=step.concurrency if spec.combine_files else 0,
         prefers_small=spec.limits_tasks,
         stable_inputs=of_steps if step.stable_splits else (),
+        whole_inputs={index for index in of_steps if spec.writes_portions(writers[index])},
     )
     run.check_sizes(subjob.step, splits)
     return splits

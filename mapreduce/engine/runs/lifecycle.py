@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from mapreduce.data.locations import KEYS
 from mapreduce.engine.plan.specs import TaskResult
-from mapreduce.engine.runs import journal_entries, requests
+from mapreduce.engine.runs import journal_entries, portion_limit, requests
 from mapreduce.engine.runs.commit import Committer
 from mapreduce.engine.runs.hooks import Hooks, Reporter, as_won
 from mapreduce.engine.runs.journal_entries import Entry, JournalState
@@ -161,6 +161,7 @@ class Lifecycle:
                 # This is in time, because a stage gets no backups before its first result.
                 if result.is_async and self.run.spec.backups is None:
                     self._emit(events.BackupsForbidden(attempt.task.job))
+                self._count_parts(subjobs[attempt.task.job], len(result.parts))
             case events.OutputLost():
                 self._emit(action)
                 self.hooks.task_changed(action)
@@ -177,6 +178,13 @@ class Lifecycle:
                 self._procedures.start(self._commit(subjobs[job]))
             case events.JobEnded(job=job, state=state, error=error):
                 self._on_subjob_ended(subjobs[job], End(state, error))
+
+    def _count_parts(self, subjob: Subjob, count: int) -> None:
+        subjob.parts_won += count
+        # After the last task it is the commit that fails, because that can't be killed.
+        reason = portion_limit.refusal(self.run, subjob)
+        if reason and not subjob.status().committing:
+            self._end(End(JobState.FAILED, reason))
 
     def _emit(self, action: Action) -> None:
         self._actions.append(action)
@@ -237,6 +245,7 @@ class Lifecycle:
 
     def _schedule(self, subjob: Subjob, started: events.JobStarted) -> None:
         subjob.is_scheduled = True
+        subjob.parts_won = sum(len(won.result.parts) for won in started.done)
         self._emit(started)
 
     def _take_over(self, workers: tuple[str, ...]) -> Procedure:
@@ -297,6 +306,9 @@ class Lifecycle:
 
     def _commit(self, subjob: Subjob) -> Procedure:
         """Commit a subjob whose tasks are done, and tell the scheduler how that has ended."""
+        if reason := portion_limit.refusal(self.run, subjob):
+            self._emit(events.CommitFailed(subjob.name, reason))
+            return
         try:
             yield from self.hooks.subjob_is_done(subjob)
             yield from self._committer.commit(subjob)

@@ -112,6 +112,8 @@ class Subjob:
         """False once this leader has begun to delete its pieces, or its files for later steps."""
         self.digests: dict[str, bytes] = {}
         """The digests of the pickled files that this leader has published, by name."""
+        self.parts_won = 0
+        """At least as many as its `parts`, which take longer to count."""
         self.hook_notes: Callable[[Subjob], Iterable[Note]] = lambda subjob: ()
         """What the run's hooks have to tell the user about it."""
         self.updates = MapOutputUpdates()

@@ -17,9 +17,10 @@ from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.digests import Hasher
 from mapreduce.data.formats.pickled import StepEncoder, TypedEncoder, WritePickle
+from mapreduce.data.inputs.sources import SPLITS_LIMIT
 from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs import Output, Part, PartWriter, listed, partitions
-from mapreduce.data.outputs.parts import USER_NAMED
+from mapreduce.data.outputs.parts import USER_NAMED, portion_name
 from mapreduce.engine.plan.specs import SubjobSpec
 from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.engine.shuffle.columns import Copies, Files, Results, TextLines
@@ -38,7 +39,7 @@ class AttemptOutput:
     """The parts of one attempt. As a context manager it deletes them after an error.
 
     `folder` is the output of the attempt's step, `named` that of the job, which takes the named
-    outputs. In the last step they are the same.
+    outputs. In the last step they are the same. `split` is the task's `Context.split`.
     """
 
     def __init__(
@@ -48,6 +49,7 @@ class AttemptOutput:
         folder: Output,
         named: Output,
         scratch: Path | None = None,
+        split: str = "",
     ) -> None:
         self._subjob = subjob
         self._attempt = attempt
@@ -55,6 +57,7 @@ class AttemptOutput:
         self._named = named
         self._streams: dict[str, _PartStream] = {}
         self._scratch = scratch
+        self._split = split
         self._closed: list[Part] = []
         """The finished parts of the main output, if the attempt writes several."""
 
@@ -65,6 +68,10 @@ class AttemptOutput:
         name = outputs.part_name(self._attempt.task.index, written.extension)
         if not self._subjob.is_last_step:
             make_encoder = make_encoder or StepEncoder
+            steps = self._subjob.step, *self._subjob.input_steps
+            if any(map(self._subjob.spec.writes_portions, steps)):
+                self._write_portions(pairs, make_encoder)
+                return
         elif self._subjob.output.startswith(KEYS):
             from mapreduce.data.outputs import keys
 
@@ -99,6 +106,20 @@ class AttemptOutput:
             self._close_part()
         if index == 0 and not self._closed:  # an empty output has one file too
             self._write_part(outputs.part_name(index, extension), (), make_encoder)
+
+    def _write_portions(self, pairs: Iterable[Pair], make_encoder: _MakeEncoder) -> None:
+        """The results for a portion are one portion again, so that they too keep their name."""
+        records = self._subjob.step_spec.portion_records
+        try:
+            for number, portion in enumerate(_cut(pairs, records) if records else [pairs]):
+                if number:  # only now: the last portion gets the types of empty files after it
+                    self._close_part()
+                name = portion_name(self._attempt.task.index, self._split, number)
+                self._write_part(name, portion, make_encoder)
+        except BadPair as error:
+            if not error.output:
+                error.args = (f"{error}\n  per_task stores a function's items and its results",)
+            raise
 
     def _close_part(self) -> None:
         self._closed.append(self._streams[""].close())
@@ -178,6 +199,20 @@ class AttemptOutput:
         stream = _PartStream(key, folder, str(self._attempt), writer, make_encoder)
         self._streams[key] = stream
         return stream
+
+
+def _cut(pairs: Iterable[Pair], records: int) -> Iterator[Iterable[Pair]]:
+    """Portions of so many records; at least one, for the column types. Beyond the limit, one has
+    all the rest: the run then fails, and can say how many records there are.
+
+    >>> [len(list(portion)) for portion in _cut(enumerate("abcde"), 2)]
+    [2, 2, 1]
+    """
+    rest = iter(pairs)
+    yield itertools.islice(rest, records)
+    for number, first in enumerate(rest, 1):
+        others = itertools.islice(rest, records - 1) if number < SPLITS_LIMIT else rest
+        yield itertools.chain([first], others)
 
 
 def _check_first(pairs: Iterator[Pair]) -> Iterator[Pair]:

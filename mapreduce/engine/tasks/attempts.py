@@ -71,7 +71,9 @@ def open_attempt(
         folder = named = outputs.open_output(files, paths[0], store, run, **of_run)
         if subjob.spec.outputs and paths[1] != paths[0]:
             named = outputs.open_output(files, paths[1], store, run, **of_run)
-        with AttemptOutput(subjob, task_spec.attempt, folder, named, environment.scratch) as output:
+        with AttemptOutput(
+            subjob, task_spec.attempt, folder, named, environment.scratch, task_spec.share_name
+        ) as output:
             yield make_context(subjob, task_spec, program, environment, output, selection)
 
 

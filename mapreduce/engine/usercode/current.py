@@ -42,13 +42,14 @@ class FunctionContext:
         copy in the store.
 
         It is known in the plain functions that follow `Dataset.read`, up to the first batch, async
-        function, join, shuffle or dataset that is used twice. Elsewhere this raises `JobError`.
+        function, `per_task`, join, shuffle or dataset that is used twice. Elsewhere this raises
+        `JobError`.
         """
         if (path := self._known_input) is None:
             raise JobError(
                 "the item's file is not known here. It is known in the plain functions that follow "
-                "Dataset.read, up to the first batch, async function, join, shuffle or dataset "
-                "that is used twice: put context().input into the item there"
+                "Dataset.read, up to the first batch, async function, per_task, join, shuffle or "
+                "dataset that is used twice: put context().input into the item there"
             )
         return path
 

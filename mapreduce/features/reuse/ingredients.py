@@ -20,6 +20,7 @@ from msgspec.structs import asdict, astuple, replace
 from mapreduce.data.formats.by_ending import format_of
 from mapreduce.data.inputs import InputSpec, Slice, Split
 from mapreduce.data.locations import KEYS
+from mapreduce.data.outputs.parts import portion_id
 from mapreduce.engine.plan import options
 from mapreduce.engine.runs.run import Run
 from mapreduce.engine.runs.subjob import Layout, Subjob
@@ -256,7 +257,7 @@ class TaskPrints:
         if (writer := self._writers[part.input]) is not None:
             name = part.path.rpartition("/")[2]
             version = self._between[writer].get(name, "")
-            return version and f"{writer} {name} {version}"
+            return version and f"{writer} {portion_id(name) or name} {version}"
         file = self._files.get(part.path)
         if file is None or file.planned != part.version:
             return ""

@@ -57,10 +57,18 @@ def rounds(lines: Dataset[str], options: dict[str, Any]) -> Dataset[Any]:
     return numbers.union(Dataset.range(2)).sort()
 
 
+def portions(lines: Dataset[str], _: Any) -> Dataset[Any]:
+    words = lines.flat_map(lambda line: [{"word": word} for word in line.split()], per_task=40)
+    return words.map_groups(
+        lambda word, rows: [(word, len(rows))], by="word", reducers=2, per_task=15
+    ).sort(reducers=1)
+
+
 _TOP = sorted(sorted(COUNTS.items(), key=lambda pair: pair[::-1])[-25:])
 PIPELINES = [
     Pipeline("commonest", commonest, [f"{word}\t{count}" for word, count in _TOP]),
     Pipeline("joins", joins, [f"{word}\t{COUNTS[word] * n or None}" for word, n in PRICES.items()]),
+    Pipeline("portions", portions, [f"{word}\t{count}" for word, count in sorted(COUNTS.items())]),
     Pipeline("rounds", rounds, list(map(str, [0, 1, *sorted({len(line) // 4 for line in LINES})]))),
 ]
 
@@ -79,6 +87,8 @@ def check_actions(path: str, **options: Any) -> None:
     assert batches.take(6, **options) == batches.collect(**options)[:6]
     sample = Dataset.range(100, per_task=50).sample(0.2)
     assert sample.collect(**options) == sample.collect(runner="inline")
+    drawn = Dataset.range(6, per_task=3).map(lambda _: random.random(), per_task=2)
+    assert drawn.collect(**options) == drawn.collect(runner="inline")
     check_columns(**options)
 
 

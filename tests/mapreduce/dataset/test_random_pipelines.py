@@ -76,15 +76,19 @@ def item_by_item(draw: random.Random, one: Both, _: Both) -> Both:
     def doubled(table):
         return {"value": [2 * n for n in table["value"].to_pylist()]}
 
-    in_tables = dataset.map_batches(doubled, size=k, format="arrow")
+    how = {"per_task": draw.choice([None, None, k, 11])}
+    in_tables = dataset.map_batches(doubled, size=k, format="arrow", **how)
     dataset, numbers = draw.choice(
         [
-            (dataset.map(lambda n: n // k), [n // k for n in numbers]),
-            (dataset.filter(lambda n: n % k), [n for n in numbers if n % k]),
-            (dataset.flat_map(repeated), [m for n in numbers for m in repeated(n)]),
-            (dataset.map_batches(lambda ns: [-n for n in ns], size=k), [-n for n in numbers]),
+            (dataset.map(lambda n: n // k, **how), [n // k for n in numbers]),
+            (dataset.filter(lambda n: n % k, **how), [n for n in numbers if n % k]),
+            (dataset.flat_map(repeated, **how), [m for n in numbers for m in repeated(n)]),
+            (
+                dataset.map_batches(lambda ns: [-n for n in ns], size=k, **how),
+                [-n for n in numbers],
+            ),
             (in_tables.map(operator.itemgetter("value")), [2 * n for n in numbers]),
-            (dataset.map(abs, cpus=1), list(map(abs, numbers))),
+            (dataset.map(abs, cpus=1, **how), list(map(abs, numbers))),
             (dataset.sample(1), numbers),
         ]
     )
@@ -103,9 +107,12 @@ def group(draw: random.Random, one: Both, _: Both) -> Both:
     by_function = one.dataset.group_by(lambda n: n % keys, reducers=tasks)
     by_key = dataset.group_by_key(reducers=tasks)
     streamed = dataset.map_groups(lambda k, ns: [(k, list(ns))], sort=True, reducers=tasks)
+    in_portions = dataset.map_groups(
+        lambda k, pairs: [(k, [n for _, n in pairs])], by="key", reducers=tasks, per_task=2
+    )
     dataset, arranged = draw.choice(
         [
-            *((own.map_values(arranged), arranged) for own in (by_function, by_key)),
+            *((own.map_values(arranged), arranged) for own in (by_function, by_key, in_portions)),
             (streamed, sorted),
         ]
     )
@@ -232,7 +239,7 @@ def by_borders(draw: random.Random, one: Both, _: Both) -> Both:
     def summed(numbers):
         return [number + sum(numbers) for number in numbers]
 
-    batches = one.dataset.map_batches(summed, size=size, **needs)
+    batches = one.dataset.map_batches(summed, size=size, per_task=draw.choice([None, 10]), **needs)
     return one._replace(dataset=draw.choice([batches, batches, one.dataset.sample(0.7)]))
 
 
