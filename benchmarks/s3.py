@@ -24,7 +24,7 @@ from benchmarks.cluster import Running, cluster
 from benchmarks.s3_clients import REGION, start_gateway
 from dynamo import files
 from dynamo.files.catalog.calls import in_batches
-from dynamo.net.transport.rpc import allow_connections
+from dynamo.open_files import allow_many_files
 from mapreduce.cluster.launch.cluster_keys import SETTING
 
 MB = 10**6
@@ -112,7 +112,7 @@ def _waiting(gateway: Gateway, count: int) -> Iterator[tuple[str, float]]:
     head, download = endpoint.signed("HEAD", "/large/a"), endpoint.signed("GET", "/large/a")
     upload = endpoint.signed("PUT", "/large/unfinished", os.urandom(MB // 4))
     upload.headers["Content-Length"] = str(100 * MB)
-    allow_connections()
+    allow_many_files()
     with ExitStack() as stack:
         connections = [HTTPConnection(endpoint.address) for _ in range(count)]
         for connection, request in zip(connections, cycle([download, upload])):

@@ -16,8 +16,9 @@ import gevent
 from dynamo.config import load
 from dynamo.net import wire
 from dynamo.net.transport.probe import statuses_of
-from dynamo.net.transport.rpc import Server, allow_connections
+from dynamo.net.transport.rpc import Server
 from dynamo.net.transport.sockets import shared
+from dynamo.open_files import allow_many_files
 from dynamo.protocol.messages import (
     ClusterReply,
     Envelope,
@@ -86,7 +87,7 @@ def main(config_path: str, real_node: str) -> None:
     known = {name: Member(address) for name, address in addresses.items()}
     cluster = simulated.world.cluster._replace(members=known)
     metrics = statuses_of([real_node], 10.0, shared())[real_node]
-    allow_connections()
+    allow_many_files()
     servers = []
     for machine in simulated.members:
         server = Server(ModelNode(machine, cluster, metrics), CALL_BYTES)

@@ -16,7 +16,7 @@ from dynamo.errors import ConfigError, NodeFailed
 from dynamo.keyfiles import KeyFile
 from dynamo.net.client import Client
 from dynamo.net.server import exporter
-from dynamo.net.transport.rpc import allow_connections
+from dynamo.open_files import allow_many_files
 from dynamo.s3 import connections, messages
 from dynamo.s3.application import Application
 from dynamo.s3.callers import Callers
@@ -34,7 +34,7 @@ def serve(config: ClusterConfig, me: GatewayConfig, ready: Callable[[], None]) -
         nodes = config.node_addresses.values()
         return Client(nodes, silence_s=config.timeout_s, key=key, cluster=config.required_name)
 
-    allow_connections()
+    allow_many_files()
     callers = Callers(config.keys and config.keys / keyfiles.SERVER_KEY, connect)
     with contextlib.closing(callers), _listener(me) as listener:
         is_local = config.keys is None and not config.trusted_network

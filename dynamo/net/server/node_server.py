@@ -33,8 +33,9 @@ from dynamo.net.server.loop import NodeLoop
 from dynamo.net.server.permissions import refusal_for
 from dynamo.net.server.witness import Witness
 from dynamo.net.transport.access import access_control, caller, connection
-from dynamo.net.transport.rpc import Server, allow_connections
+from dynamo.net.transport.rpc import Server
 from dynamo.net.transport.sockets import shared
+from dynamo.open_files import allow_many_files
 from dynamo.options import PutOptions
 from dynamo.protocol.messages import (
     Get,
@@ -174,7 +175,7 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     a copy from other addresses.
     """
     logging.getLogger("zerorpc").setLevel(logging.CRITICAL)  # it logs every error it returns
-    allow_connections()
+    allow_many_files()
     node = next(node for node in config.nodes if node.name == name)
     metrics = _with_retries(lambda: exporter.Exporter(f"node {name}", node.metrics))
     disk = _with_retries(

@@ -5,7 +5,6 @@ and some messages stop it. Its heartbeats end the calls of busy callers; without
 not answer those of other clients either, which then abandon every call that takes longer than 15 s.
 """
 
-import resource
 import sys
 import time
 from collections.abc import Sequence
@@ -34,18 +33,6 @@ WAITING = 16
 """Calls of one connection that a server queues; further ones wait at the caller."""
 SPARE = 16
 """Greenlets of a server that wait for calls; further ones end with their call."""
-
-FILES = 1 << 16
-"""Maximum number of open files of a server, if the system allows it; often the default is 1,024."""
-
-
-def allow_connections() -> None:
-    """Raise the limit for open files, so that a server can have thousands of links; a link needs
-    four."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = FILES if hard == resource.RLIM_INFINITY else min(hard, FILES)
-    if soft != resource.RLIM_INFINITY and soft < wanted:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 
 
 class Server(zerorpc.Server):  # type: ignore[misc]

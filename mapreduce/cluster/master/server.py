@@ -24,8 +24,9 @@ from dynamo.keyfiles import Role
 from dynamo.net.identity import Identity
 from dynamo.net.server import exporter
 from dynamo.net.transport.access import Caller, access_control, caller
-from dynamo.net.transport.rpc import Server, allow_connections
+from dynamo.net.transport.rpc import Server
 from dynamo.net.transport.sockets import shared
+from dynamo.open_files import allow_many_files
 from dynamo.store import Store
 from mapreduce.cluster import messages
 from mapreduce.cluster.description import Description
@@ -226,7 +227,7 @@ def serve(
     folder.
     """
     logging.getLogger("zerorpc").setLevel(logging.CRITICAL)  # it logs each error that it returns
-    allow_connections()
+    allow_many_files()
     context = shared()
     context.cluster = Identity(cluster)
     listen = me.listen or me.address

@@ -30,8 +30,8 @@ from dynamo.errors import DynamoError
 from dynamo.net.identity import Identity
 from dynamo.net.server import exporter
 from dynamo.net.transport.connection import Connection, ConnectionLost
-from dynamo.net.transport.rpc import allow_connections
 from dynamo.net.transport.sockets import shared
+from dynamo.open_files import allow_many_files
 from dynamo.store import Store
 from mapreduce.cluster import serverlog
 from mapreduce.cluster.messages import Report, ReportReply, decode_reply, encode, for_one_report
@@ -42,6 +42,7 @@ from mapreduce.cluster.worker.log_aggregation import LogAggregator
 from mapreduce.engine.processes.worker_limits import UNLIMITED, WorkerLimits
 from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.executor.executor import Executor
+from mapreduce.executor.file_limit import slots_that_fit
 from mapreduce.executor.process import OpenEndpoint
 from mapreduce.features.environments import library_versions
 from mapreduce.features.outcomes import Outcome
@@ -96,7 +97,8 @@ def serve(
     `TaskServer.run`.
     """
     logging.getLogger("zerorpc").setLevel(logging.CRITICAL)  # it logs errors of calls we repeat
-    allow_connections()
+    allow_many_files()
+    slots = slots_that_fit(slots)
     shared().cluster = Identity(cluster)
     exported = exporter.Exporter(f"worker {name}", metrics)
 
@@ -170,6 +172,8 @@ class TaskServer:
         """They stay in all later reports: a master may get the reports themselves much later."""
         self._in_flight = 0
         """How many reports have no reply yet."""
+        self._results_in_flight: dict[int, tuple[Outcome, ...]] = {}
+        """The results in these reports, by number. A paused leader may hold them."""
         self._is_gathering = False
         """While True, attempts that end need not wake the hub: `_collect` follows anyway."""
         self._stopping = False
@@ -293,6 +297,7 @@ class TaskServer:
         """Send a report and carry out the reply. What no master accepted is sent again."""
         report, address = self._next_report(), self._masters[0]
         answered_before = list(self._unconfirmed)
+        self._results_in_flight[report.number] = report.finished
         relayed = self._is_relayed or self._tries_standby
         try:
             timeout_s = SILENT_TIMEOUT_S if address in self._silent else ANSWER_TIMEOUT_S
@@ -328,14 +333,15 @@ class TaskServer:
         """Keep the results of a report until they are `journaled`. `answered_before` are the
         numbers of the reports that had a reply when this one was sent: `journaled` covers only
         these."""
+        self._results_in_flight.pop(report.number, None)
         if reply.term > self._term:
             self._term = reply.term
             self._log_to_all(f"following the master of term {reply.term}")
             self._missed_updates.update(self._executor.early)
-            self._unsent[:0] = [
-                outcome for outcomes in self._unconfirmed.values() for outcome in outcomes
-            ]
-            self._unconfirmed.clear()
+            # The new leader takes the next report for all that this worker has.
+            for sent in (self._results_in_flight, self._unconfirmed):
+                self._unsent[:0] = [outcome for outcomes in sent.values() for outcome in outcomes]
+                sent.clear()
         for number in answered_before:
             if number <= reply.journaled:
                 self._unconfirmed.pop(number, None)
@@ -347,7 +353,8 @@ class TaskServer:
 
     def _not_accepted(self, report: Report, address: str, reason: str) -> None:
         """Keep the contents of a report for the next one, and try the next master."""
-        self._unsent[:0], self._returned[:0] = report.finished, report.returned
+        self._unsent[:0] = self._results_in_flight.pop(report.number, ())
+        self._returned[:0] = report.returned
         self._unanswered.append(report.number)
         self._missed_updates.update(self._executor.early)
         self._log_once(reason)

@@ -21,6 +21,7 @@ from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.engine.scheduling.usage import in_words
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.executor.executor import Executor
+from mapreduce.executor.file_limit import slots_that_fit
 from mapreduce.executor.templates.stock import end_templates
 from mapreduce.executor.warm.spares import Spares
 from mapreduce.features.checks import check_requests, request_warnings
@@ -68,7 +69,7 @@ def run(
         open_store = functools.partial(PackStore, pieces)
         store = PackStore(pieces)
         with Driver(spec, code, store, Path(folder), scheduler(), progress=progress) as driver:
-            slots = _useful(processes or here.cpus, driver.run)
+            slots = slots_that_fit(_useful(processes or here.cpus, driver.run))
             with (
                 driver.keep_work_on_error(),
                 Executor(

@@ -21,12 +21,13 @@ from mapreduce.cluster.master.server import CALL_LIMIT_BYTES
 from mapreduce.cluster.messages import ReportReply
 from mapreduce.cluster.worker.server import TaskServer
 from mapreduce.engine.plan import specs
-from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.scheduling.events import AttemptId, JobState, TaskId
 from mapreduce.engine.scheduling.policy import Policy
+from mapreduce.features.outcomes import Outcome
 from mapreduce.runners.local.folderstore import FolderStore
 from tests.mapreduce.cluster.serving import OneNode
 from tests.mapreduce.specs import job_spec
-from tests.waiting import FOREVER_S, yield_until
+from tests.waiting import DEADLINE_S, FOREVER_S, yield_until
 
 SOURCE = b"""
 from mapreduce import Mapper, Reducer
@@ -115,6 +116,36 @@ def test_a_worker_obeys_a_reply_that_is_larger_than_any_call(tmp_path, monkeypat
     master = Wordy(ReportReply(term=1, drain=True, ended=("x" * (2 * CALL_LIMIT_BYTES + 1),)))
     with served(master) as address, working(tmp_path, address):
         yield_until(lambda: any(one.draining for one in master.heard), "the reply to be obeyed")
+
+
+class Paused(Played):
+    """A leader that holds the first report with results until it is `resumed`."""
+
+    def __init__(self, orders: ReportReply) -> None:
+        super().__init__(orders)
+        self.resumed = gevent.event.Event()
+
+    def report(self, data: bytes) -> bytes:
+        if self.leads and messages.decode_report(data).finished:
+            self.leads = False
+            self.resumed.wait(DEADLINE_S)
+        return super().report(data)
+
+
+@pytest.mark.slow
+def test_a_new_leader_gets_the_results_that_a_paused_one_still_holds(tmp_path, monkeypatch):
+    monkeypatch.setattr("mapreduce.cluster.worker.server.ANSWER_TIMEOUT_S", FOREVER_S)
+    old, new = Paused(ReportReply(term=1)), Played(ReportReply(term=2))
+    held, later = (Outcome(attempt=AttemptId(TaskId("wc.1", "map", n), 1)) for n in (0, 1))
+    with served(old) as first, served(new) as second, working(tmp_path, first, second) as worker:
+        yield_until(lambda: len(old.heard) > 1, "the first term")
+        worker._on_done(held)
+        yield_until(lambda: not old.leads, "the pause")
+        worker._on_done(later)
+        yield_until(lambda: new.heard and new.heard[-1].term == 2, "a report in the new term")
+        old.resumed.set()
+    complete = next(report for report in new.heard if report.term == 2)
+    assert held.attempt in [outcome.attempt for outcome in complete.finished]
 
 
 class Lossy:
