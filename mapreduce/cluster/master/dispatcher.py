@@ -34,9 +34,10 @@ from mapreduce.cluster.master.errands import Errands
 from mapreduce.cluster.master.masterlog import MasterLog
 from mapreduce.cluster.master.outages import is_outage, retry
 from mapreduce.cluster.master.run_driver import RunDriver
-from mapreduce.cluster.master.stored import runs, takeover
+from mapreduce.cluster.master.stored import runs
 from mapreduce.cluster.master.stored.decisions import RETRY_S, Decisions, is_undecided
 from mapreduce.cluster.master.stored.journal import Journal
+from mapreduce.cluster.master.stored.roster import Roster
 from mapreduce.cluster.master.table_turns import TableTurns
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.cluster.master.vault import Vault
@@ -96,6 +97,7 @@ class Dispatcher:
         self.threads = Threads(THREADS)
         self.journal = Journal(store, term, self.threads, election.resign, self.handle)
         self.decisions = Decisions(election, term, self.threads)
+        self.roster = Roster(self.store, self.threads)
         self.table_turns = TableTurns()
         self.vault = Vault(self.decisions)
         self.master_log = MasterLog(name, term, self.scheduler, store, self.threads)
@@ -119,8 +121,6 @@ class Dispatcher:
         """Keys that are deleted soon."""
         self._handled_at = time.monotonic()
         """When the scheduler handled its last event; there is one every tick at least."""
-        self._last_workers: tuple[str, ...] = ()
-        """The workers of the last leader."""
         self.run_ended = Signal()
         """Set for a moment when a run ends."""
         self._saving = Semaphore()
@@ -147,7 +147,7 @@ class Dispatcher:
                 self.spawn(self._finish_replacement, record)
         running = [r for r in self.records.values() if r.state is JobState.RUNNING]
         if running:
-            self._last_workers = self.threads.call(takeover.last_workers, self.store)
+            self.roster.load()
         for record in sorted(running, key=lambda record: record.started_at or 0.0):
             self._take_over(record)
         self.table_turns.open()
@@ -158,7 +158,8 @@ class Dispatcher:
             self._repeat_deletions,
             self.master_log.run,
             self.cache_keeper.run,
-            lambda: takeover.save_workers(self.store, self.threads, self.scheduler.workers),
+            self.roster.save_changes,
+            lambda: self.roster.drop_lost(self.scheduler.workers),
         ):
             self.spawn(_restarting, loop)
 
@@ -293,7 +294,7 @@ class Dispatcher:
             spec, code = self.threads.call(records.read_spec, self.store, record.name)
             spec = records.with_reuse(spec, record.reuse_options)
             run = runs.new_run(record.run, spec, code, self.scheduler)
-            self._add(run, lifecycle.TakeOver(age_s, self._last_workers))
+            self._add(run, lifecycle.TakeOver(age_s, self.roster.inherited))
         except Exception as error:
             self.tracker.drop(record.run)
             if isinstance(error, TermOver) or is_outage(error):

@@ -29,7 +29,7 @@
     job:SUBJOB:log:KIND-INDEX.ATTEMPT
                                      the output that an attempt printed
     job:.workers                     the names of the live workers: see
-                                     `mapreduce.cluster.master.stored.takeover`
+                                     `mapreduce.cluster.master.stored.roster`
     job:RUN.servers:SERVER:INCARNATION:SEQ
                                      a server's log of the run: see `mapreduce.cluster.serverlog`
     piece:{SUBJOB:REDUCER}:MAP.ATTEMPT.RUN:BLOCK

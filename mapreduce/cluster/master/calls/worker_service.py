@@ -75,6 +75,7 @@ class WorkerService:
             draining = mailbox.is_draining(report.draining) or bool(report.trouble)
             heartbeat = _as_heartbeat(report, draining)
             self._handle(msgspec.structs.replace(heartbeat, complete=report.term == term))
+        self._dispatcher.roster.add(report.worker, HOLD_S)
         reply = mailbox.collect(report.number, hold_s)
         journaled = mailbox.journaled(self._dispatcher.journal.kept)
         ended = tuple(filter(self._has_ended, report.kept_for))

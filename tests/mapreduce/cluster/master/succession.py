@@ -101,9 +101,9 @@ def succession(store: Store, folder: Path) -> Iterator[Succession]:
 class TaskServer:
     """A worker as masters see it; `slots` is what it says it has."""
 
-    def __init__(self, slots: int = 2) -> None:
-        self.slots = slots
-        self.number = 0
+    def __init__(self, slots: int = 2, name: str = "w1") -> None:
+        self.slots, self.name = slots, name
+        self.number = self.term = 0
         self.running: list[AttemptId] = []
 
     def report(self, term: Term, *finished: Outcome) -> ReportReply:
@@ -112,10 +112,12 @@ class TaskServer:
         self.running = [attempt for attempt in self.running if attempt not in done]
         orders = term.reports.report(
             Report(
-                worker="w1", node="", slots=self.slots, session="s", number=self.number,
+                worker=self.name, node="", slots=self.slots, session="s", number=self.number,
                 running=tuple(self.running), finished=finished,
+                term=min(self.term, term.dispatcher.term),  # a former leader must not notice
             )
         )  # fmt: skip
+        self.term = orders.term
         self.running += [order.attempt for order in orders.run]
         return orders
 

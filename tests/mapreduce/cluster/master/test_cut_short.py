@@ -204,7 +204,7 @@ def test_a_job_can_be_removed_again(masters: Succession) -> None:
     for term, store in cut(masters, complete, remove):
         if term.requests.jobs():
             remove(term)
-        assert [key for key in store.list("job:") if ".servers:" not in key] == []
+        assert [key for key in store.list("job:") if ".servers:" not in key] == ["job:.workers"]
         assert parts(store) == []
 
 

@@ -140,7 +140,7 @@ class GatedJob:
             for path in found
         }
 
-    def check_end(self, is_taken_over: bool = True, late_maps: int = 0) -> None:
+    def check_end(self, is_taken_over: bool = True) -> None:
         """It succeeds, its output is that of a job that nothing has happened to, each task counts
         once, and none that was done has begun again. (One that was running may have, where its
         worker was late to tell the new leader of it.)"""
@@ -150,8 +150,8 @@ class GatedJob:
         ran, done = self.lines("ran"), self.lines("done")
         assert set(ran) == set(done)
         assert len(set(ran)) == MAPS + REDUCES
-        repeated = {task for task in self._done_before or done if ran.count(task) > 1}
-        assert len(repeated) <= late_maps, repeated
+        for task in self._done_before or done:
+            assert ran.count(task) == 1, task
         assert record["counters"]["lines"] == 3 * MAPS
         assert bool(record["takeovers"]) == is_taken_over  # an overloaded leader is replaced too
         assert self._parts() == self._expected()
@@ -257,7 +257,7 @@ def test_workers_finish_what_they_have_while_no_master_lives(cluster, tmp_path):
     for name in cluster.places:
         cluster.start_master(name)
     cluster.wait_for_leader()
-    job.check_end(late_maps=MAPS // 2)  # the first worker to report may get those of the second
+    job.check_end()
 
 
 @pytest.mark.slow
