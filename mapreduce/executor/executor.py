@@ -10,6 +10,7 @@ import functools
 import os
 import pickle
 import time
+import traceback
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from pathlib import Path
@@ -31,6 +32,7 @@ from mapreduce.executor.prefetch import STUCK_S, PrefetchWindow
 from mapreduce.executor.process import OpenEndpoint, TaskProcess
 from mapreduce.executor.resource_monitor import ResourceMonitor
 from mapreduce.executor.slots import Setup, Slot, Slots
+from mapreduce.executor.templates.stock import TemplateBusy
 from mapreduce.executor.warm.spares import Spares
 from mapreduce.features.environments import installations, masking
 from mapreduce.features.environments.requirements import InstallTask
@@ -276,7 +278,7 @@ class Executor:
             self._inboxes[slot] = SimpleQueue()
         try:
             while not self._closed:
-                with contextlib.suppress(OSError):  # the next attempt will report it
+                with contextlib.suppress(Exception):  # the next attempt will report it
                     slot.prepare()
                 if task := self._next(slot):
                     outcome = self._outcome(slot, task)
@@ -328,6 +330,10 @@ class Executor:
             room = task_limits.room(self._config.place, Path(os.environ.get("TMPDIR") or "/tmp"))
             message = f"no process could be started for it: {error}\n{room}"
             return Outcome(attempt=task_spec.attempt, error=message)
+        except Exception:  # if this thread ended, the job would wait for ever
+            task.kill()
+            message = f"{self._config.place} could not run it:\n{traceback.format_exc()}"
+            return Outcome(attempt=task_spec.attempt, error=message)
 
     def _provide_requirements(self, slot: Slot, task: _Attempt) -> str:
         """Processes without a sandbox install them themselves. Returns an error, or ""."""
@@ -355,7 +361,7 @@ class Executor:
 
     def _attempt(self, slot: Slot, subjob: SubjobSpec, task_spec: Task) -> Outcome:
         """Run a task in the slot's process, or in a new one if that has exited."""
-        process = slot.process_for(subjob)  # without the lock, as it may wait for others to end
+        process = self._await_process(slot, subjob, task_spec.attempt)
         with self._lock:
             running = self._running.get(task_spec.attempt)
             if running is None:
@@ -371,6 +377,13 @@ class Executor:
             self._spares.notes += outcome.advice
         has_begun = bool(outcome.result or outcome.error or outcome.is_returned)
         return outcome if has_begun or not outcome.spent else self._attempt(slot, subjob, task_spec)
+
+    def _await_process(self, slot: Slot, subjob: SubjobSpec, id: AttemptId) -> TaskProcess:
+        """Call it without the lock: it may wait for the template, or for other processes to end."""
+        while id in self._running:
+            with contextlib.suppress(TemplateBusy):
+                return slot.process_for(subjob)
+        raise _Killed
 
     def _save_progress(self, progress: AttemptProgress) -> None:
         with self._lock:

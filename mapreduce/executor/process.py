@@ -108,8 +108,9 @@ class TaskProcess:
                 self._process = stock.fork(origin, fds, self.scratch)
             else:
                 self._process = launching.spawned(fds, self.scratch, config.allowance, origin)
-        except OSError:
+        except Exception:
             self._remove_folders()
+            self._connection.close()
             os.close(self._parent_pipe)
             raise
         finally:

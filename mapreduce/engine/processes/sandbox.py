@@ -24,6 +24,7 @@ import sys
 import tempfile
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
+from typing import BinaryIO
 
 from mapreduce.engine.processes import scratch, syscalls
 from mapreduce.engine.processes.worker_limits import WorkerLimits
@@ -141,13 +142,19 @@ def environment(own: Mapping[str, str]) -> dict[str, str]:
 def only_inside(variables: Mapping[str, str]) -> Iterator[int]:
     """A file descriptor with the options that set a job's variables in the sandbox. In bubblewrap's
     own environment, LD_PRELOAD would run code outside; its command line is for all to read."""
-    if sys.platform != "linux":
-        raise SandboxFailed("a sandbox needs Linux")
     words = (word for name, value in variables.items() for word in ("--setenv", name, value))
-    with os.fdopen(os.memfd_create("variables"), "w+b", buffering=0) as file:
+    with _file_in_memory() as file:
         file.write(b"".join(os.fsencode(word) + b"\0" for word in words))
         file.seek(0)
         yield file.fileno()
+
+
+def _file_in_memory() -> BinaryIO:
+    """A file without a name, for secrets. Builds of Python for an old C library, such as those of
+    conda-forge, lack `memfd_create`."""
+    if hasattr(os, "memfd_create"):
+        return os.fdopen(os.memfd_create("variables"), "w+b", buffering=0)
+    return tempfile.TemporaryFile(buffering=0, dir="/dev/shm")
 
 
 def check(allowance: WorkerLimits) -> None:

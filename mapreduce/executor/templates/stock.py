@@ -11,6 +11,7 @@ import contextlib
 import dataclasses
 import os
 import secrets
+import select
 import signal
 import socket
 import threading
@@ -27,6 +28,11 @@ from mapreduce.executor.templates.messages import Request
 
 MOST = 4
 """More templates end, the one that was unused for longest first."""
+_BUSY_WAIT_MS = 50
+
+
+class TemplateBusy(OSError):
+    """The template's socket has no room for a request now: it reads none while it imports."""
 
 
 class _Template:
@@ -55,8 +61,12 @@ class _Template:
         return is_alike and self.origin.libraries <= origin.libraries
 
     def fork(self, origin: Origin, fds: Sequence[int], scratch: str) -> Fork:
-        self.origin = origin
         self.resume()
+        room = select.poll()
+        room.register(self._requests.fileno(), select.POLLOUT)
+        if not room.poll(_BUSY_WAIT_MS):
+            raise TemplateBusy
+        self.origin = origin
         with contextlib.ExitStack() as unless_sent, contextlib.ExitStack() as sent:
             status, their_status = _socket_pair()
             unless_sent.callback(status.close)

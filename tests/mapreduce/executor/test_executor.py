@@ -280,3 +280,11 @@ def test_a_running_attempt_tells_how_far_it_is(bench: Bench) -> None:
 def test_short_tasks_share_a_warm_child(bench: Bench) -> None:
     pids = {int(bench.run("print(os.getpid())", number=number).output) for number in range(1, 21)}
     assert len(pids) == 1
+
+
+@pytest.mark.parametrize("broken", ["slots.Slot._origin", "process.TaskProcess.run"])
+def test_any_error_in_the_thread_of_a_slot_fails_only_its_task(bench: Bench, broken: str) -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(f"mapreduce.executor.{broken}", lambda *arguments: 1 / 0)
+        assert "ZeroDivisionError" in bench.run("pass").error
+    assert bench.run("print('next')", number=2).output == "next\n"

@@ -3,6 +3,7 @@
 import os
 import resource
 import signal
+import socket
 import subprocess
 import sys
 import textwrap
@@ -334,3 +335,26 @@ def test_a_word_count_imports_nothing_of_the_engine_in_its_fork(tmp_path: Path) 
         """,
     )
     assert printed == "[]\n"
+
+
+@pytest.mark.slow
+def test_many_slots_wait_for_a_template_that_still_imports(notebook: Notebook) -> None:
+    gate, fork = notebook.home / "gate", stock.fork
+    with_import(notebook, f"while not os.path.exists({str(gate)!r}): time.sleep(0.01)")
+
+    def open_gate_when_full(*arguments):
+        try:
+            return fork(*arguments)
+        except OSError:
+            gate.touch()
+            raise
+
+    def small_pair(pair=stock._socket_pair):
+        ours, theirs = pair()
+        ours.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1)
+        return ours, theirs
+
+    notebook.patch.setattr(stock, "fork", open_gate_when_full)
+    notebook.patch.setattr(stock, "_socket_pair", small_pair)
+    numbers = Dataset.range(12, per_task=1).map(abs)
+    assert numbers.collect(processes=12, max_attempts=1) == [*range(12)]

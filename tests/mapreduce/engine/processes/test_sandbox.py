@@ -433,3 +433,10 @@ def test_user_code_that_speaks_for_others_is_ended_and_heard_by_nobody(
     outcome = boxed.run(OUTCOME + statements.format(number=1), number=1)
     assert said in outcome.error
     assert boxed.run("pass", number=2).error == ""
+
+
+def test_variables_reach_bubblewrap_from_a_python_without_memfd_create(monkeypatch) -> None:
+    monkeypatch.delattr(os, "memfd_create", raising=False)
+    with sandbox.only_inside({"TOKEN": SECRET}) as fd:
+        assert os.read(fd, 999).decode() == f"--setenv\0TOKEN\0{SECRET}\0"
+        assert os.fstat(fd).st_nlink == 0

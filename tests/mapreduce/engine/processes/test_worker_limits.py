@@ -94,7 +94,8 @@ TOO_MUCH = {
         "of disk for its files; worker w1 allows a task 20 MiB (disk_mb = 20",
     ),
     "files in memory": (
-        "held = [os.memfd_create('x') for _ in range(10)]\n"
+        "import ctypes\n"
+        "held = [ctypes.CDLL(None).memfd_create(b'x', 0) for _ in range(10)]\n"
         "for fd in held: os.write(fd, bytes(5 << 20))\n"
         "time.sleep(600)",
         "of disk for its files; worker w1 allows a task 20 MiB (disk_mb = 20",

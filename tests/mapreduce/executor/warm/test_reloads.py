@@ -11,7 +11,9 @@ from mapreduce.runners import result
 from tests.mapreduce.executor.warm.notebook import Notebook
 
 pytestmark = pytest.mark.slow
-ONLY_OLD_PYTHON = pytest.mark.skipif(sys.version_info >= (3, 12), reason="later ones may keep it")
+ONLY_OLD_PYTHON = pytest.mark.skipif(
+    sys.version_info >= (3, 12), reason="does not apply: later ones may keep it"
+)
 
 
 @pytest.fixture
