@@ -86,6 +86,17 @@ class _Started(itertools.chain[Any]):
         return not any(isinstance(item, Iterator) for item in gc.get_referents(self))
 
 
+# For Python's own errors. A `__len__` that raises a better one would slow down each `list(values)`.
+_TYPE_NAME = Once.__name__ = _Started.__name__ = "iterator of values"
+
+
+def remedy(error: Exception) -> str:
+    """Advice if `error` comes from using the values as a list, as `len(values)` does; else ""."""
+    if isinstance(error, TypeError | AttributeError) and _TYPE_NAME in str(error):
+        return f"the values arrive one by one, as they may not fit into memory: {_REMEDY}"
+    return ""
+
+
 def _warn(caller: FrameType) -> None:
     counters = _counters.get(Counter())
     counters[_COUNTER] += 1

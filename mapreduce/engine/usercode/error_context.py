@@ -8,6 +8,7 @@ from dynamo.errors import DynamoError
 from mapreduce.api import (
     Context,
 )
+from mapreduce.data import once
 from mapreduce.data.formats import Batch, TableBatch
 from mapreduce.errors import (
     NO_MODULE,
@@ -65,7 +66,7 @@ def with_error_context(
         if is_users:
             from mapreduce.engine.usercode import package_data  # only errors need it
 
-            if remedy := package_data.remedy(error):
+            if remedy := once.remedy(error) or package_data.remedy(error):
                 error.add_note(remedy)
         raise error
 

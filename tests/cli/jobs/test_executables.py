@@ -1,5 +1,6 @@
 """Jobs of programs on the command line: on a cluster and here, and what is said to mistakes."""
 
+import sys
 from collections import Counter
 from pathlib import Path
 
@@ -152,3 +153,23 @@ def test_mistakes_are_told_before_anything_is_done(
 def test_new_job_takes_inputs_by_their_option(mapreduce: Call, here: Path) -> None:
     result = mapreduce("new_job", "wrong", "book.txt", "--mapper", "cat", "--output", "/out/wrong")
     failed(result, 2, "name the input of programs with --input")
+
+
+FUNCTIONS = (
+    '"""Words."""\nimport re\nWORD = re.compile("a")\ndef mapper(key, line): yield line, 1\n'
+)
+
+
+@pytest.mark.parametrize("options", ["--mapper words.py", "--mapper cat --reducer ./words.py"])
+def test_a_file_of_functions_is_told_from_a_script(here: Path, options: str) -> None:
+    Path("words.py").write_text(FUNCTIONS)
+    failed(run(*options.split(), "book.txt"), 2, "only defines mapper. Give one file")
+    Path("words.py").write_text(f"{FUNCTIONS}print(*mapper(0, input()))\n")
+    failed(run(*options.split(), "book.txt"), 2, "chmod +x")
+
+
+@pytest.mark.slow
+def test_python_on_a_file_of_functions_gets_the_same_advice(here: Path) -> None:
+    Path("words.py").write_text(FUNCTIONS)
+    result = run("--mapper", f"{sys.executable} words.py", "book.txt")
+    assert result.stderr.count("`mapreduce run words.py INPUT") == 1

@@ -580,3 +580,15 @@ def test_a_class_that_a_source_file_lacks_is_named_with_those_it_has() -> None:
     source = b"from mapreduce import Mapper, Reducer\nclass MyMaper(Mapper): ...\n"
     with pytest.raises(JobError, match=r"wc.py has no class MyMapper; .* Mapper, Reducer, MyMaper"):
         source_check.check_source(source, loading.Code(filename="wc.py"), [loading.StepSpec()])
+
+
+@pytest.mark.parametrize(
+    "use", [len, reversed, lambda v: sum(v) / len(v), lambda v: v[0], lambda v: v.sort()]
+)
+def test_values_that_are_used_as_a_list_name_the_remedy(text: Path, use) -> None:
+    def function(key, values):
+        yield key, use(values)
+
+    with pytest.raises((TypeError, AttributeError), match="'iterator of values'") as caught:
+        Job("wrong", mapper=Words, reducer=function).run(text, runner="inline")
+    assert "values = list(values)" in caught.value.__notes__[-1]

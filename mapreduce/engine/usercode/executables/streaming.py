@@ -12,6 +12,7 @@ import contextlib
 import os
 import shlex
 import shutil
+import sys
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,6 +22,7 @@ from mapreduce.api import Step
 from mapreduce.engine.plan.options import LineOptions, StepOptions, names
 from mapreduce.engine.plan.specs import SideFile, StepSpec
 from mapreduce.engine.shuffle.pieces import LineForm
+from mapreduce.engine.usercode.executables import definitions
 from mapreduce.engine.usercode.executables.fields import FirstFields
 from mapreduce.errors import JobError
 
@@ -120,6 +122,9 @@ class Executable:
         local = [word for word in arguments if _is_local_file(word)]
         if "/" in program or not shutil.which(program):
             local[:0] = _local_program(program)
+        script = arguments[0] if arguments and Path(program).name.startswith("python") else program
+        if advice := definitions.advice(script):  # no error, as an import may do the work
+            print(f"warning: {advice}", file=sys.stderr)
         for word in local:
             if ".." in Path(word).parts:
                 raise JobError(
@@ -160,7 +165,8 @@ def _local_program(program: str) -> list[str]:
             return []
         raise JobError(f"there is no program {program!r}")
     if not os.access(program, os.X_OK):
-        raise JobError(f"{program!r} is not executable: run `chmod +x {program}`")
+        advice = definitions.advice(program)
+        raise JobError(advice or f"{program!r} is not executable: run `chmod +x {program}`")
     return [] if Path(program).is_absolute() else [program]
 
 

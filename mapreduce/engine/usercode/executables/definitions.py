@@ -1,0 +1,29 @@
+"""Recognises a file of Python functions or classes that was given as a program."""
+
+import ast
+from pathlib import Path
+
+from mapreduce.engine.usercode.shipping.source_check import parsed
+
+_DEFINITIONS = ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef
+_PREPARATIONS = ast.Import, ast.ImportFrom, ast.Assign, ast.AnnAssign
+
+
+def advice(script: str) -> str:
+    """How to run what `script` defines; "" unless it is a Python file that does nothing else."""
+    if not script.endswith(".py"):
+        return ""
+    try:
+        module = parsed(Path(script).read_bytes())
+    except (OSError, SyntaxError, ValueError):
+        return ""
+    body = module.body if ast.get_docstring(module) is None else module.body[1:]
+    names = [one.name for one in body if isinstance(one, _DEFINITIONS)]
+    if not names or not all(isinstance(one, _DEFINITIONS + _PREPARATIONS) for one in body):
+        return ""
+    return (
+        f"{script!r} is no program that reads stdin: it only defines {', '.join(names)}. Give one "
+        f"file with the mapper and the reducer as the job's SOURCE, as in `mapreduce run {script} "
+        "INPUT -o OUTPUT`; there --mapper and --reducer name its functions or classes, and "
+        "`mapreduce examples wordcount` prints such a file"
+    )
