@@ -2,6 +2,7 @@
 
 import doctest
 import re
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -11,6 +12,8 @@ from dynamo.cli import dynamo, mapreduce
 from dynamo.config import load
 from examples.demo import Shell
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+from mapreduce.cluster.launch.ports import free_ports
+from tests.checkout import copy_sources
 from tests.cli.pages import blocks
 from tests.examples.running import EXAMPLES, on_a_cluster
 from tests.waiting import wait_until
@@ -43,36 +46,66 @@ def is_as_shown(printed: str, shown: str) -> bool:
 
 
 @pytest.fixture
-def checkout(tmp_path: Path) -> Iterator[Path]:
-    for name in ("README.md", "LICENSE", "docs"):
-        (tmp_path / name).symlink_to(ROOT / name)
+def folder(tmp_path: Path) -> Iterator[Path]:
     yield tmp_path
     for path in [*tmp_path.glob("cluster.ini"), *tmp_path.glob("var/*/cluster.ini")]:
         ClusterProcesses(load(path)).down(lambda line: None)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("page", ["README.md", "docs/guides/getting-started.md"])
-def test_the_commands_of_a_page_run_one_after_the_other(page: str, checkout: Path) -> None:
-    (checkout / "examples").symlink_to(EXAMPLES)
-    (checkout / "book.txt").write_text("to be or not to be\n")
+@pytest.fixture
+def checkout(folder: Path) -> Path:
+    """All files of the repository. Its cluster.ini has free ports."""
+    copy_sources(folder)
+    ini = folder / "cluster.ini"
+    ini.write_text(re.sub(r"(?m):7\d{3}$", lambda _: f":{free_ports(1)[0]}", ini.read_text()))
+    return folder
+
+
+def without_a_checkout(parent: Path) -> Shell:
+    """A new folder with a text of the reader."""
+    folder = Path(tempfile.mkdtemp(dir=parent))
+    (folder / "book.txt").write_text("to be or not to be\n")
+    return Shell(folder)
+
+
+def type_in(page: str, checkout: Path) -> None:
     shell, preamble = Shell(checkout), "exec 2>&1\n"
     for command, shown in steps((ROOT / page).read_text()):
         if command.startswith(("export ", "unset ")):
             preamble += f"{command}\n"
+        elif command.startswith("pip install ") and page == "README.md":
+            shell = without_a_checkout(checkout / "var")
         elif command.startswith(ONLY_LOOKS):
             script = f"{preamble}{command}\ntrue"  # grep may find nothing yet
             wait_until(lambda: is_as_shown(shell.run(script), shown), command)  # noqa: B023
         elif not command.startswith(SETS_UP):
             printed = shell.run(preamble + command)
             assert is_as_shown(printed, shown), f"$ {command}\n{printed}"
-    assert list(checkout.glob("*/part-*"))
+    assert list(shell.folder.glob("*/part-*"))
+
+
+@pytest.mark.slow
+def test_the_readme_works_from_top_to_bottom_and_once_more(checkout: Path) -> None:
+    type_in("README.md", checkout)
+    type_in("README.md", checkout)
+
+
+@pytest.mark.slow
+def test_getting_started_works_from_top_to_bottom(checkout: Path) -> None:
+    type_in("docs/guides/getting-started.md", checkout)
+
+
+def test_the_readme_shows_the_classes_that_it_runs() -> None:
+    [shown] = [text for _, text in blocks((ROOT / "README.md").read_text()) if "MyMapper" in text]
+    assert re.sub(r"  # .*", "", shown) in (EXAMPLES / "wordcount.py").read_text()
 
 
 @pytest.mark.slow
 @pytest.mark.long
-def test_the_examples_of_the_first_help_work_in_a_checkout(checkout: Path) -> None:
+def test_the_examples_of_the_first_help_work_in_a_checkout(folder: Path) -> None:
+    for name in ("README.md", "LICENSE", "docs"):
+        (folder / name).symlink_to(ROOT / name)
     helps = f"{dynamo.main.help}\n{mapreduce.main.help}"
-    printed = on_a_cluster(re.findall(r"(?m)^ +((?:dynamo|mapreduce) .*)$", helps), checkout)
+    printed = on_a_cluster(re.findall(r"(?m)^ +((?:dynamo|mapreduce) .*)$", helps), folder)
     assert any("succeeded" in line for line in printed)
-    assert list(checkout.glob("out/part-*"))
+    assert list(folder.glob("out/part-*"))

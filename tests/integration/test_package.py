@@ -19,6 +19,7 @@ import pytest
 from packaging.requirements import Requirement
 
 from tests import lengths
+from tests.checkout import copy_sources
 
 ROOT = Path(__file__).parents[2]
 CONSTRAINTS = ROOT / "constraints.txt"
@@ -61,14 +62,8 @@ def new_python(folder: Path, base: str | Path = sys.executable) -> Path:
 @pytest.fixture(scope="module")
 def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A git repository with the files of this checkout, as they are now."""
-    if not (ROOT / ".git").exists():
-        pytest.skip("needs a git checkout")
     folder = tmp_path_factory.mktemp("package") / "repository"
-    names = run(ROOT, "git", "ls-files", "--cached", "--others", "--exclude-standard")
-    for name in names.splitlines():
-        if os.path.lexists(ROOT / name):  # not deleted since the last commit
-            (folder / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy2(ROOT / name, folder / name, follow_symlinks=False)
+    copy_sources(folder)
     run(folder, "git", "init", "--quiet")
     run(folder, "git", "add", "--all")
     author = ("-c", "user.name=test", "-c", "user.email=test@localhost")
