@@ -72,6 +72,7 @@ class Drawing:
     `is_awkward` or `limits_batches`, nothing in it needs rows."""
 
     most_rows = 99
+    condition = pc.field("k").is_valid() | pc.field("v").is_null()
     has_batches = limits_batches = False
 
     def __init__(self, seed: int, folder: Path) -> None:
@@ -156,7 +157,7 @@ class Drawing:
             limited := data.limit(self.pick(0, 3, 11)),
             self.groups(data, options),
             data.top(self.pick(0, 1, 6, 99), self.key()),
-            data.filter(pc.field("k").is_valid() | pc.field("v").is_null()),
+            data.filter(self.condition),
         )
         self.limits_batches |= chosen is limited and self.has_batches
         return chosen
@@ -233,6 +234,13 @@ def outcome(drawn: Drawing, output: str):
         return "JobError" if isinstance(error, BadPair) else type(error).__name__, [str(error)]
 
 
+def outcome_by_rows(drawn: Drawing, output: str):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(table_path, "gains_from_tables", lambda operations: False)
+        patch.setattr(Wanted, "includes", lambda wanted, name: True)
+        return outcome(drawn, output)
+
+
 def make_memory_tiny(patch: pytest.MonkeyPatch) -> None:
     """A few rows fill each buffer. The buffers keep their ratios: a task that goes back to rows
     has tables in its later buffers."""
@@ -248,10 +256,7 @@ def make_memory_tiny(patch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize("seed", lengths.first(range(1000), quick=10, in_ci=70))
 def test_tables_give_what_rows_give(seed, tmp_path, monkeypatch):
     monkeypatch.setattr(joins, "BLOCK_VALUES", 3)
-    with monkeypatch.context() as patch:
-        patch.setattr(table_path, "gains_from_tables", lambda operations: False)
-        patch.setattr(Wanted, "includes", lambda wanted, name: True)
-        expected, failed = outcome(drawn := drawing(seed, tmp_path), "by rows")
+    expected, failed = outcome_by_rows(drawn := drawing(seed, tmp_path), "by rows")
     if seed % 2:
         make_memory_tiny(monkeypatch)
     stays_in_tables = not (failed or drawn.is_awkward or drawn.limits_batches)
@@ -259,8 +264,12 @@ def test_tables_give_what_rows_give(seed, tmp_path, monkeypatch):
         monkeypatch.setattr(key_ranges.KeyRange, "fits_into_memory", lambda keys: True)
         monkeypatch.delattr(ParquetEncoder, "add")
     found, notes = outcome(drawing(seed, tmp_path), "by tables")
-    # A batch of rows may mix the types of two files, which stay apart as tables.
-    assert found == expected or any("take the batches as lists" in error for error in failed)
+    if found != expected and any("take the batches as lists" in error for error in failed):
+        # A batch of rows has mixed the types of two files. A function needs no batches.
+        drawn = drawing(seed, tmp_path)
+        drawn.condition = lambda row: row["k"] is not None or row["v"] is None
+        expected, _ = outcome_by_rows(drawn, "by a function")
+    assert found == expected
     assert not (stays_in_tables and notes)
 
 
