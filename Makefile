@@ -9,8 +9,7 @@ SHORT :=
 TESTS :=
 EXAMPLES ?= $(if $(SHORT),25,20000)
 MINUTES ?= 60
-# Test processes. Three suit two cores, because many tests wait.
-PROCESSES ?= 3
+PROCESSES ?= $$($(BIN)/python -m tests.processes)
 VENV := .venv
 BIN := $(VENV)/bin
 READY := $(VENV)/installed
@@ -35,7 +34,7 @@ libraries = $(BIN)/python -c 'import sys, tomllib; \
 	$(1) <pyproject.toml >$@.txt && $(PIP) --requirement $@.txt && \
 	{ $(BIN)/python -m compileall -qq -j 0 -x /tests/ $(VENV)/lib || true; }
 
-.PHONY: help install install-large core demo docs test test-python test-lowest test-rest test-all test-more test-long check lint types simulate simulate-jobs faults fuzz fuzz-core soak systems bench picture clean
+.PHONY: help install install-large core demo docs test test-python test-lowest test-newest test-rest test-all test-more test-long check lint types simulate simulate-jobs faults fuzz fuzz-core soak systems bench picture clean
 
 help:  ## What can be made
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -44,7 +43,7 @@ help:  ## What can be made
 $(READY): pyproject.toml constraints.txt
 	@$(PYTHON) -c 'import sys; sys.exit("Python 3.11 or newer is needed, this is %s; try: make PYTHON=python3.11" % sys.version.split()[0] if sys.version_info < (3, 11) else 0)'
 	@if [ -e $(VENV)/unfinished ]; then rm -rf $(VENV); fi
-	@if [ ! -e $(VENV) ]; then mkdir $(VENV) && touch $(VENV)/unfinished; fi
+	@if [ ! -e $(VENV) ]; then mkdir -p $(VENV) && touch $(VENV)/unfinished; fi
 	@$(call step,Creating $(VENV) with the libraries,$(PYTHON) -m venv $(VENV) && $(call libraries,ui))
 	@rm -f $(VENV)/unfinished
 	@touch $@
@@ -102,6 +101,14 @@ test-lowest: $(DEVELOPERS)  ## The quick tests with the lowest versions that pyp
 	$(BIN)/uv pip install --quiet --python build/lowest/bin/python --resolution lowest-direct \
 		--config-settings editable_mode=compat --editable '.[dev,ui]'
 	PYTEST_ADDOPTS= $(subst $(BIN),build/lowest/bin,$(PYTEST)) -m '$(QUICK)'
+
+# Like many newcomers' machines. Python 3.13 and later get no LevelDB.
+NEWEST = python$(shell grep -o ':: 3\.[0-9]*' pyproject.toml | tail -n 1 | cut -c 4-)
+IN_NEWEST = --no-print-directory VENV=build/newest PYTHON=$(NEWEST)
+test-newest:  ## The quick tests on the newest Python, without a compiler, with 16 pretended cores
+	CC=false $(MAKE) $(IN_NEWEST) install
+	cp tests/many_cores.py build/newest/lib/$(NEWEST)/site-packages/sitecustomize.py
+	PRETEND_CORES=16 PYTEST_ADDOPTS="$$PYTEST_ADDOPTS --may-lack-compiled" $(MAKE) $(IN_NEWEST) test
 
 test-rest: $(LARGE)  ## The tests that CI runs and `make test` leaves out (TESTS=folder)
 	$(PYTEST) -m '(slow or faults or systems) and not long' $(TESTS)

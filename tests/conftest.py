@@ -12,11 +12,19 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from dynamo import keyfiles
 from mapreduce import end_processes
 from tests import forks, running
 from tests.waiting import wait_until
 
-pytest_plugins = ["tests.budget", "tests.common_cluster", "tests.costs", "tests.skips"]
+pytest_plugins = [
+    "tests.budget",
+    "tests.common_cluster",
+    "tests.costs",
+    "tests.order",
+    "tests.reports",
+    "tests.skips",
+]
 pytest.register_assert_rewrite("tests.mapreduce.features.reuse.rows")
 
 # The simulations make millions of small objects and hardly a circle of them: to look for circles
@@ -177,6 +185,12 @@ def no_kept_connections() -> Iterator[None]:
     while connections and connections._kept:
         _, (_, timer) = connections._kept.popitem()
         timer.cancel()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def no_chosen_key() -> None:
+    """A command chooses a key for its whole process, which tests of commands share with others."""
+    keyfiles.use(None)
 
 
 @pytest.fixture

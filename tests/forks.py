@@ -40,11 +40,17 @@ from types import ModuleType, SimpleNamespace
 
 Modules = tuple[str, ...]
 
+_NEED_THE_CORE: Modules = (
+    "mapreduce.engine.shuffle.pairs.byte_buffer",
+    "mapreduce.engine.shuffle.pairs.byte_groups",
+)
+_OPTIONAL: Modules = (*_NEED_THE_CORE, "dynamo.disk.leveldb")
+"""Modules that not every installation can import."""
+
 TASKS: Modules = (
     "mapreduce.executor.templates.template",
     "mapreduce.data.outputs.folder",
-    "mapreduce.engine.shuffle.pairs.byte_buffer",
-    "mapreduce.engine.shuffle.pairs.byte_groups",
+    *_NEED_THE_CORE,
     "mapreduce.runners.local.packstore",
 )
 PROGRAMS: Modules = (
@@ -408,7 +414,11 @@ def _run(words: list[str]) -> None:
 if __name__ == "__main__":
     gc.disable()
     for module in sys.argv[2:]:
-        importlib.import_module(module)
+        try:
+            importlib.import_module(module)
+        except ImportError:
+            if module not in _OPTIONAL:
+                raise
     if disk_watch := sys.modules.get("dynamo.protocol.cluster.disk_watch"):
         disk_watch.OVERDUE_S = _OVERDUE_S
     assert threading.active_count() == 1, "an import has started a thread"

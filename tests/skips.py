@@ -23,6 +23,8 @@ UNAVOIDABLE = (
     r"no tcp6 here",
 )
 """Patterns for the beginning of a reason."""
+COMPILED = (r"needs the compiled core", r"could not import 'plyvel'")
+"""Further ones, for the part of CI that runs without these on purpose."""
 
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 
@@ -30,6 +32,11 @@ Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--strict-skips", action="store_true", help="fail tests that lack a program or a library"
+    )
+    parser.addoption(
+        "--may-lack-compiled",
+        action="store_true",
+        help="with --strict-skips: still skip tests that need LevelDB or the compiled core",
     )
 
 
@@ -48,7 +55,8 @@ def _checked(report: Report, config: pytest.Config) -> Report:
     if config.getoption("strict_skips") and report.skipped and not hasattr(report, "wasxfail"):
         _file, _line, message = report.longrepr
         reason = message.removeprefix("Skipped: ")
-        if not any(re.match(pattern, reason) for pattern in UNAVOIDABLE):
+        allowed = UNAVOIDABLE + (COMPILED if config.getoption("may_lack_compiled") else ())
+        if not any(re.match(pattern, reason) for pattern in allowed):
             report.outcome = "failed"
             report.longrepr = (
                 f"--strict-skips forbids this skip: {reason}\n"

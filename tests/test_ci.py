@@ -38,7 +38,7 @@ def test_the_parts_of_the_workflow_are_the_whole_run_and_the_long_tests(run):
 
 def test_a_run_over_the_budget_says_so_and_passes(run):
     assert "budget" not in run().stdout
-    late = run(SECONDS="2000")  # bash's clock starts there
+    late = run(SECONDS="3001")  # bash's clock starts there
     assert late.returncode == 0 and "over the budget" in late.stdout
 
 

@@ -21,6 +21,9 @@ def test_mark(): ...
 def test_body():
     pytest.skip("needs tongs")
 
+def test_core():
+    pytest.skip("needs the compiled core: make core")
+
 def test_unavoidable():
     pytest.skip("does not apply: the iron is cold")
 
@@ -56,6 +59,11 @@ def test_skips_print_their_reasons(tmp_path):
 def test_strict_skips_fail_unless_they_are_unavoidable(tmp_path):
     done = run_pytest(tmp_path, "--strict-skips")
     assert done.returncode == 1, done.stdout
-    assert "1 failed, 1 skipped, 1 xfailed, 3 errors" in done.stdout
+    assert "2 failed, 1 skipped, 1 xfailed, 3 errors" in done.stdout
     for reason in MISSING:
         assert f"forbids this skip: {reason}" in done.stdout
+
+
+def test_only_compiled_parts_may_be_lacking_on_request(tmp_path):
+    done = run_pytest(tmp_path, "--strict-skips", "--may-lack-compiled")
+    assert "1 failed, 2 skipped, 1 xfailed, 3 errors" in done.stdout

@@ -22,7 +22,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: ${{ fromJSON(github.event_name == 'schedule' && '["long"]' || '["quick", "checks", "jobs", "system"]') }}
+        part: ${{ fromJSON(github.event_name == 'schedule' && '["long"]' || '["quick", "newest", "checks", "jobs", "system"]') }}
     steps:
       - uses: actions/checkout@v5
         with:

@@ -26,7 +26,7 @@ BOARD = msgspec.to_builtins(
 
 @pytest.fixture
 def config(tmp_path: Path) -> ClusterConfig:
-    return write_config(tmp_path)
+    return write_config(tmp_path, slots=1)
 
 
 def test_each_worker_that_is_or_should_be_there_has_a_row(config: ClusterConfig) -> None:

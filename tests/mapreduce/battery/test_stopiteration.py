@@ -108,6 +108,7 @@ def test_these_are_all_that_a_job_can_be_given() -> None:
     assert {name for name, hint in given.items() if "Callable" in str(hint)} == set(FIELDS)
     for kind, names in METHODS.items():
         public = {name for name, _ in inspect.getmembers(kind, inspect.isfunction)}
+        public.discard("__annotate_func__")  # from Python 3.14
         assert public - {"reduce_all"} <= set(names)  # the engine's own in a PartitionReducer
 
 

@@ -46,6 +46,6 @@ def test_a_stored_pipeline_gives_the_same_records(commit, action, tmp_path, monk
     for number, job in enumerate(STORED[commit]["jobs"][action]):
         spec = msgspec.msgpack.decode(b64decode(job["spec"]), type=JobSpec)
         if spec.python != loading.PYTHON:
-            pytest.skip(f"only Python {spec.python} can load its pickles")
+            pytest.skip(f"does not apply: only Python {spec.python} can load its pickles")
         spec, code = msgspec.structs.replace(spec, output=f"new-{number}"), b64decode(job["code"])
         assert list(map(repr, inline.run(records.complete(spec, code), code))) == job["records"]

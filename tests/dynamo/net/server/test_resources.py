@@ -6,7 +6,7 @@ import gevent
 import pytest
 
 from dynamo.disk.contract import MemoryDisk, Write
-from dynamo.disk.leveldb import LevelDisk
+from dynamo.disk.engines import default_engine, disk_class
 from dynamo.net.server import resources
 from dynamo.net.server.resources import Resources
 
@@ -24,7 +24,7 @@ def test_callers_during_the_first_measurement_get_all_figures():
 
 def test_a_first_measurement_that_fails_is_repeated(tmp_path):
     folder = tmp_path / "data"
-    with closing(LevelDisk(folder)) as disk:
+    with closing(disk_class(default_engine())(folder)) as disk:
         measured = Resources(disk)
         away = folder.rename(tmp_path / "away")
         with pytest.raises(FileNotFoundError):

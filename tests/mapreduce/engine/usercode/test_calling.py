@@ -162,7 +162,7 @@ WRONG = {
     "a pair too long": (lambda line: (line, 1, 2), r"\('to be', 1, 2\) is not a pair"),
     "a number": (lambda line: 5, r"5 is not a pair"),
     "a generator": (lambda line: iter([(line, 1)]), r"is not a pair .*yield from"),
-    "a list as key": (lambda line: ([line], 1), r"\['to be'\] can't be a key: unhashable"),
+    "a list as key": (lambda line: ([line], 1), r"\['to be'\] can't be a key: .*unhashable"),
 }
 
 

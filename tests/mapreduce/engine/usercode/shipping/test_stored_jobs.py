@@ -36,7 +36,7 @@ def test_a_stored_job_gives_the_same_output(version, name, tmp_path, monkeypatch
     spec = msgspec.msgpack.decode(base64.b64decode(job["spec"]), type=JobSpec)
     code = base64.b64decode(job["code"])
     if spec.code.kind == "pickle" and spec.python != loading.PYTHON:
-        pytest.skip(f"only Python {spec.python} can load its pickles")
+        pytest.skip(f"does not apply: only Python {spec.python} can load its pickles")
     # Not inline: loading sets names in `__main__`.
     runner.run(records.complete(spec, code), code, processes=1)
     assert {path.name: path.read_text() for path in Path("out").glob("[!_]*")} == job["output"]

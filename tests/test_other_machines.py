@@ -1,0 +1,44 @@
+"""The tests run in as many processes as suit the machine, and in any order."""
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests import processes
+
+ROOT = Path(__file__).parents[1]
+
+
+@pytest.mark.parametrize(
+    ("cores", "memory_gb", "count"),
+    [(1, 16, 1), (2, 16, 3), (2, 2, 2), (4, 16, 4), (64, 256, 8), (64, 5, 5), (4, 0.5, 1)],
+)
+def test_a_process_for_each_core_and_gb(cores, memory_gb, count):
+    assert processes.count(cores, int(memory_gb * 10**9)) == count
+
+
+def printed(folder, source, *options):
+    (folder / "test_it.py").write_text(source)
+    command = [sys.executable, "-m", "pytest", "-c/dev/null", f"--rootdir={folder}", folder]
+    return subprocess.run([*command, *options], cwd=ROOT, env={}, capture_output=True).stdout
+
+
+@pytest.mark.slow
+def test_a_lone_surrogate_does_not_abort_the_run(tmp_path):
+    source = (
+        "import logging\n"
+        "def test_log(): logging.error('\\udcff')\n"
+        "def test_raise(): raise OSError('\\udcff')\n"
+    )
+    assert b"1 failed, 1 passed" in printed(tmp_path, source, "-ptests.reports", "-n1")
+
+
+@pytest.mark.slow
+def test_shuffled_tests_all_run(tmp_path):
+    source = "".join(f"def test_{number}(): ...\n" for number in range(10))
+    output = printed(tmp_path, source, "-ptests.order", "--shuffle=1", "-v")
+    order = [*map(int, re.findall(rb"test_(\d) PASSED", output))]
+    assert order != sorted(order) == [*range(10)]
