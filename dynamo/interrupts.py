@@ -1,4 +1,4 @@
-"""What notebooks show after Ctrl-C."""
+"""How to recognise Ctrl-C, and what notebooks show after it."""
 
 import traceback
 from collections.abc import Generator
@@ -7,6 +7,17 @@ from contextlib import ContextDecorator
 from typing import Any, TypeVar
 
 Result = TypeVar("Result")
+
+
+def is_interrupt(error: BaseException | None) -> bool:
+    """True for Ctrl-C, and for an error that was raised while the program handled it."""
+    seen = set()
+    while error is not None and id(error) not in seen:
+        if isinstance(error, KeyboardInterrupt):
+            return True
+        seen.add(id(error))
+        error = error.__context__
+    return False
 
 
 class OneLineInterrupt(ContextDecorator):

@@ -28,7 +28,7 @@ from dynamo.interrupts import OneLineInterrupt
 from dynamo.net.identity import Identity, Incompatible
 from dynamo.net.transport import connection as rpc
 from dynamo.store import check_value
-from mapreduce.cluster.master_sockets import MasterSockets, NotListening, SocketThread
+from mapreduce.cluster.master_sockets import MasterSockets, NotListening, Replaced, SocketThread
 
 if TYPE_CHECKING:  # slow to import, for commands that only ask
     from mapreduce.engine.plan.specs import JobSpec
@@ -251,18 +251,23 @@ class Connection:
     def _call_leader(self, route: "_Route", method: str, args: tuple[object, ...]) -> Any:
         """Call a master if it leads. A call that changes something is sent only once, so with
         several masters this first checks that the master is up and leads."""
+        leader = ""
         if len(self.addresses) > 1 or route.is_forwarded:
             if method in READ_ONLY_CALLS:
                 return self._call_one(route, method, args, READ_TIMEOUT_S)
-            if not self._call_one(route, "leader", (), LEADER_TIMEOUT_S)["leads"]:
+            info = self._call_one(route, "leader", (), LEADER_TIMEOUT_S)
+            if not info["leads"]:
                 raise _NotLeading(route.address)
+            leader = info["master"]
         timeout_s = PLANNING_TIMEOUT_S if method in SLOW_CALLS else self._timeout_s
         try:
-            return self._call_one(route, method, args, timeout_s)
+            return self._call_one(route, method, args, timeout_s, leader)
         except Incompatible as error:
             raise _LeaderRefuses(str(error)) from None
         except _TimedOut:
             problem = f"did not answer {method} in {timeout_s:g} s"
+        except Replaced:
+            problem = f"did not answer {method} before another master took over from {leader}"
         except _Disconnected:
             if method in READ_ONLY_CALLS:
                 raise
@@ -273,12 +278,23 @@ class Connection:
         )
 
     def _call_one(
-        self, route: "_Route", method: str, args: tuple[object, ...], timeout_s: float
+        self,
+        route: "_Route",
+        method: str,
+        args: tuple[object, ...],
+        timeout_s: float,
+        leader: str = "",
     ) -> Any:
+        """With the name of the `leader`, raises `Replaced` instead of waiting for a frozen one."""
         address = route.address
         call = MasterSockets.forward if route.is_forwarded else MasterSockets.call
+
+        def ask(sockets: MasterSockets) -> Any:
+            with sockets.watching(leader) if leader else contextlib.nullcontext():
+                return call(sockets, address, timeout_s, method, args)
+
         try:
-            return self._hub.call(lambda sockets: call(sockets, address, timeout_s, method, args))
+            return self._hub.call(ask)
         except zerorpc.RemoteError as error:
             raise _translated(error) from None
         except rpc.KeyRefused as error:

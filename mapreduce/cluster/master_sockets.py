@@ -1,9 +1,10 @@
 """The sockets of a client of the masters (`mapreduce.cluster.connection`), and their thread."""
 
+import os
 import threading
 import time
-from collections.abc import Callable, Sequence
-from contextlib import closing, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
 from typing import Any, TypeVar
 from weakref import WeakSet
 
@@ -31,6 +32,8 @@ HANDSHAKE_ROUND_TRIPS = 3
 """From a greeting to the first answer."""
 FORWARDING_S = 1.0
 """What a standby gets for a forwarded call, besides the leader's time."""
+WATCH_S = 1.0
+"""How often the masters are asked who leads during a long call, and how long they may take."""
 CALLS_OF_ANY_RELEASE = ("leader", "await_workers", "drain_worker")
 """These name no protocol, because `status`, `up` and `restart` need them during an upgrade. Like
 all plain zerorpc calls, they keep their arguments and the fields of their results."""
@@ -42,6 +45,10 @@ class NotListening(DynamoError):
     """No process listens at an address."""
 
 
+class Replaced(DynamoError):
+    """The leader has fallen silent during a call, and another master leads."""
+
+
 class MasterSockets:
     """The sockets of a connection. Used in its hub.
 
@@ -49,9 +56,9 @@ class MasterSockets:
     each master, one that is idle is kept for the next call.
     """
 
-    def __init__(self, addresses: Sequence[str], key: KeyFile | None, cluster: Identity) -> None:
+    def __init__(self, addresses: Sequence[str], context: SocketContext) -> None:
         self._addresses = addresses
-        self._context = SocketContext(key, cluster)
+        self._context = context
         self._idle: dict[str, rpc.Connection] = {}
         self._checked: WeakSet[rpc.Connection] = WeakSet()
         """The clients whose master compares the numbers of protocols."""
@@ -106,6 +113,32 @@ class MasterSockets:
             asking.kill()
         return {address: answers[address] for address in self._addresses if address in answers}
 
+    @contextmanager
+    def watching(self, leader: str) -> Iterator[None]:
+        """Raise `Replaced` in the block when the master of this name has a successor, and is
+        silent. One that still answers ends its calls itself."""
+        caller = gevent.getcurrent()
+
+        def watch() -> None:
+            while not self._is_replaced(leader):
+                gevent.sleep(WATCH_S)
+
+        def interrupt(_: object) -> None:
+            caller.throw(Replaced(leader))
+
+        watcher = gevent.spawn_later(WATCH_S, watch)
+        watcher.rawlink(interrupt)
+        try:
+            yield
+        finally:
+            watcher.unlink(interrupt)
+            watcher.kill()
+
+    def _is_replaced(self, leader: str) -> bool:
+        infos = self.ask_all("leader", WATCH_S).values()
+        is_known = any(leader in (info["master"], info["leader"]) for info in infos)
+        return not is_known and any(info["leader"] for info in infos)
+
     def forward(self, address: str, timeout_s: float, method: str, args: tuple[object, ...]) -> Any:
         """As `call`, for the leader to which the standby at `address` forwards the call."""
         forwarded = method, args, float(timeout_s)
@@ -139,14 +172,10 @@ class MasterSockets:
                 self._keep(address, client)
                 return answer
 
-    def close(self, reason: str = "") -> None:
+    def close(self) -> None:
         """Close the idle clients."""
         while self._idle:
             self._idle.popitem()[1].close()
-
-    def destroy(self) -> None:
-        """Free the sockets, once the hub has ended."""
-        self._context.destroy(linger=0)
 
     def _client(self, address: str, timeout_s: float) -> rpc.Connection:
         if client := self._idle.pop(address, None):
@@ -169,23 +198,23 @@ class SocketThread:
         self._addresses = addresses
         self._key = key
         self._cluster = cluster
-        self._starting = threading.Lock()
+        self._starting: dict[int, threading.Lock] = {}
+        """By process. The parent's lock may be held at the fork, or predate gevent's patches."""
         self._thread: HubThread | None = None
 
     def call(self, function: Callable[[MasterSockets], Result]) -> Result:
         """Run `function` in a greenlet of the thread; returns or raises what it does."""
-        with self._starting:
+        with self._starting.setdefault(os.getpid(), threading.Lock()):
             if self._thread is None or not self._thread.is_usable:
-                thread = HubThread("master-client")  # first, as Ctrl-C may interrupt its start
-                self._sockets = MasterSockets(self._addresses, self._key, self._cluster)
-                thread.at_end = self._sockets.close
-                self._thread = thread
+                context = SocketContext(self._key, self._cluster)
+                self._sockets = MasterSockets(self._addresses, context)
+                self._thread = HubThread("master-client", context)
             thread, sockets = self._thread, self._sockets
         return thread.call(lambda: function(sockets))
 
     def close(self) -> None:
-        if self._thread is not None and self._thread.close():
-            self._sockets.destroy()
+        if self._thread is not None:
+            self._thread.close()
 
 
 def _check_release(address: str, info: dict[str, Any]) -> None:

@@ -1,10 +1,16 @@
 """Independent blocking calls, made in parallel."""
 
+import functools
+import os
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 
-_threads = ThreadPoolExecutor(32, thread_name_prefix="in-parallel")
-"""They are kept, because to start a thread takes longer than most of the calls."""
+
+@functools.cache
+def _threads(pid: int) -> ThreadPoolExecutor:
+    """They are kept, because to start a thread takes longer than most of the calls. The pool of a
+    parent process has no threads here, and may predate gevent's patches."""
+    return ThreadPoolExecutor(32, thread_name_prefix="in-parallel")
 
 
 def in_parallel(*calls: Callable[[], object]) -> None:
@@ -17,7 +23,7 @@ def in_parallel(*calls: Callable[[], object]) -> None:
     [1, 2]
     """
     *others, own = calls
-    begun = [_threads.submit(call) for call in others]
+    begun = [_threads(os.getpid()).submit(call) for call in others]
     last = _made(own)
     # What no thread has begun by now is done here. So a call may itself make calls in parallel.
     made = [_made(call) if future.cancel() else future for call, future in zip(others, begun)]

@@ -21,7 +21,6 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from time import sleep
 
 import msgspec
 
@@ -75,14 +74,18 @@ class _Process:
         self._is_beating = False
 
     def start_beating(self) -> None:
-        with self._lock, suppress(RuntimeError):  # no thread starts while Python ends
-            if not self._is_beating:
-                threading.Thread(target=self._run, name="leases", daemon=True).start()
-                self._is_beating = True
+        with self._lock:
+            if self._is_beating:
+                return
+            self._is_beating = True
+        try:  # without the lock, which may predate gevent's patches: the start switches greenlets
+            threading.Thread(target=self._run, name="leases", daemon=True).start()
+        except RuntimeError:  # no thread starts while Python ends
+            self._is_beating = False
 
     def _run(self) -> None:
         while self._is_needed():
-            sleep(BEAT_S)
+            threading.Event().wait(BEAT_S)
             beat(self.held.copy())
 
     def _is_needed(self) -> bool:

@@ -240,7 +240,8 @@ class Call(Generic[Result]):
 
     `finish` receives their outcomes, replies or errors, in the order of the operations. `future`
     has its result, or the error that it raises. The thread of a call that `is_async` does not wait
-    for it, and may make any number of further ones.
+    for it, and may make any number of further ones. The call keeps its `client` alive until it is
+    complete.
     """
 
     def __init__(
@@ -248,7 +249,9 @@ class Call(Generic[Result]):
         operations: Sequence[Operation],
         finish: Callable[[Sequence[Outcome]], Result],
         is_async: bool = False,
+        client: object = None,
     ) -> None:
+        self._client = client
         self.operations = operations
         self.is_async = is_async
         self.future: RemoteResult[Result] = RemoteResult()
@@ -286,3 +289,4 @@ class Call(Generic[Result]):
                 self.future.set_exception(error)
             else:
                 self.future.set_result(result)
+        self._client = None

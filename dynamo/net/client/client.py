@@ -95,7 +95,9 @@ class Client(Store):
       worker's proxy.
 
     Any number of threads can share a client, and so can programs that gevent has patched. After a
-    fork the client connects again in the child, as `gunicorn --preload` needs.
+    fork the client connects again in the child, as `gunicorn --preload` needs. So make one client
+    for each process. A client that nobody closes is closed when it is garbage-collected; its
+    unfinished requests, listings and open files keep it alive.
     """
 
     def __init__(
@@ -143,7 +145,13 @@ class Client(Store):
         self.close()
 
     def close(self) -> None:
-        """End the background thread. Waiting and later calls raise `Unreachable` immediately."""
+        """Wait for unfinished `put_async`s, up to their timeouts, and close the connections. If
+        some of these puts fail, a warning is logged. All other waiting calls, and later ones, raise
+        `Unreachable` immediately. A normal exit of the program does the same.
+
+        After Ctrl-C the puts fail immediately too. In a future's callback `close` returns at once,
+        and the puts finish in the background.
+        """
         self._sessions.close()
 
     def locate(
@@ -240,7 +248,7 @@ class Client(Store):
 
         The future completes within the timeout and can't be cancelled. Its callbacks run in the
         client's thread and must not block. It fails with `Overloaded` if the client has 512 MiB of
-        such calls in progress.
+        such calls in progress. `close` and a normal exit wait for unfinished puts.
         """
         check_key(key)
         check_value(value)
@@ -488,7 +496,7 @@ class Client(Store):
             Operation(name, key, request, limit_s, began_at, keeps_time, is_strict, kind)
             for key, request in requests
         ]
-        return self._dispatch(Call(operations, finish, is_async))
+        return self._dispatch(Call(operations, finish, is_async, self))
 
     def _dispatch(self, call: Call[Result]) -> RemoteResult[Result]:
         session = self._sessions.here()

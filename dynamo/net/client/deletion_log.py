@@ -5,11 +5,11 @@ import socket
 from collections.abc import Iterable
 from contextlib import suppress
 
-import gevent
 import zerorpc
 
 from dynamo.errors import DynamoError
 from dynamo.net.transport.connection import on_connection
+from dynamo.net.transport.probe import in_parallel
 from dynamo.net.transport.sockets import SocketContext
 
 TIMEOUT_S = 2.0
@@ -36,5 +36,4 @@ def tell_nodes(
             return False
         return True
 
-    calls = [gevent.spawn(tell, address) for address in addresses]
-    return True in [call.get() for call in calls]
+    return any(in_parallel(tell, addresses))

@@ -8,15 +8,14 @@ ask each node separately and change nothing. For commands and tests; programs us
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TypeVar
 
-import gevent
-
 import dynamo.keyfiles as keyfiles
 from dynamo.errors import CorruptData, DynamoError
 from dynamo.keyfiles import KeyFile
 from dynamo.net.identity import ANY_CLUSTER, Identity
+from dynamo.net.transport import probe
 from dynamo.net.transport.failures import failure
 from dynamo.net.transport.hub import HubThread
-from dynamo.net.transport.probe import ask, statuses_of
+from dynamo.net.transport.probe import statuses_of
 from dynamo.net.transport.sockets import SocketContext
 from dynamo.protocol.messages import (
     ErrorReply,
@@ -92,11 +91,7 @@ def ask_each(
 
     def ask_all(context: SocketContext) -> dict[str, Message | DynamoError]:
         context.cluster = cluster
-        asked = {
-            node: gevent.spawn(ask, address, request, timeout_s, context)
-            for node, address in addresses.items()
-        }
-        return {node: greenlet.get() for node, greenlet in asked.items()}
+        return probe.ask_each(addresses, request, timeout_s, context)
 
     return in_hub(ask_all)
 
@@ -113,12 +108,11 @@ def in_hub(work: Callable[[SocketContext], Result], key: KeyFile | None = None) 
     """Run `work` in a temporary hub with its own context, by default with the key of this process;
     return its result."""
     context = SocketContext(key or keyfiles.chosen())
-    hub = HubThread("dynamo-inspect")
+    hub = HubThread("dynamo-inspect", context)
     try:
         return hub.call(lambda: work(context))
     finally:
         hub.close()
-        context.destroy(linger=0)
 
 
 def expected(

@@ -13,7 +13,8 @@ Everything here runs in the client's hub; threads use `dynamo.net.client`.
 """
 
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
+from concurrent.futures import Future
 from itertools import count, islice
 from random import SystemRandom
 from typing import Any
@@ -149,6 +150,27 @@ class Router:
             self._open[operation.request.id] = operation
         self._arrived += call.operations
         self._work.set()
+
+    def async_puts(self) -> dict[Future[Any], str]:
+        """The future of each unfinished put that no thread waits for, with its key."""
+        puts = [op for op in self._of_callers() if op.call.is_async and type(op.request) is Put]
+        return {put.call.future: put.key for put in puts}
+
+    def has_async_calls(self) -> bool:
+        """True if some are unfinished, and will end. In a patched program, an exception from a
+        signal handler may have ended the greenlet that times them out."""
+        return self._async_bytes > 0 and all(self._greenlets)
+
+    def fail_calls(self, reason: str, but: Container[Future[Any]]) -> None:
+        for operation in [op for op in self._of_callers() if op.call.future not in but]:
+            self._settle(operation.request.id, Unreachable(reason))
+
+    def forget_calls(self) -> None:
+        """Their futures never complete, so no callback runs."""
+        self._open.clear()
+
+    def _of_callers(self) -> list[Operation]:
+        return [op for op in self._open.values() if not isinstance(op, CoalescedOperation)]
 
     def close(self, reason: str) -> None:
         """Fail all waiting and later calls with `reason`, and close the connections."""

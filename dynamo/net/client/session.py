@@ -1,19 +1,39 @@
-"""What a client has in one process: a thread with the sockets, and an id that nodes know it by."""
+"""What a client has in one process: a thread with the sockets, and an id that nodes know it by.
 
+A session ends when its client is closed or garbage-collected, or when the program exits. Before
+that it finishes the puts that no thread waits for: nobody else would notice their loss.
+"""
+
+import logging
 import os
+import sys
+import threading
+import weakref
 from collections.abc import Callable, Sequence
+from concurrent.futures import Future, wait
+from contextlib import suppress
+from typing import Any
 from uuid import uuid4
 
 import dynamo.keyfiles as keyfiles
+import dynamo.net.client.open_files as open_files
+from dynamo.errors import Unreachable
+from dynamo.interrupts import is_interrupt
 from dynamo.net.client.rounds import Rounds
 from dynamo.net.client.router import Router
 from dynamo.net.identity import Identity
-from dynamo.net.transport.hub import HubThread
+from dynamo.net.transport.hub import BLOCKED_S, CLOSED, HubThread
 from dynamo.net.transport.sockets import SocketContext
+from dynamo.protocol.settings import LONGEST_REQUEST_S
+
+log = logging.getLogger("dynamo.client")
+
+KeyByPut = dict[Future[Any], str]
 
 
 class Session:
-    """The arguments are those of `Client`."""
+    """The arguments are those of `Client`. A session refers to its client only through unfinished
+    calls, so an idle client can be garbage-collected."""
 
     def __init__(
         self,
@@ -24,44 +44,104 @@ class Session:
         cluster: str,
         next_id: Callable[[], int],
     ) -> None:
+        open_files.make_room()
         self.id = f"client-{uuid4().hex}"
-        self.context = SocketContext(key, Identity(cluster))
-        self.hub = HubThread("dynamo-client")
-        self.router = self.hub.call(  # where it starts its greenlets
-            lambda: Router(self.id, addresses, prefer, self.context, relay)
-        )
-        self.hub.at_end = self.router.close
         self.rounds = Rounds(next_id)
+        self._last_puts: KeyByPut = {}
+        self.context = SocketContext(key, Identity(cluster))
+        self.hub = HubThread("dynamo-client", self.context)
+        self.hub.call(lambda: self._start(Router(self.id, addresses, prefer, self.context, relay)))
+        _at_exit_of_multiprocessing_child(self)
 
-    def close(self) -> None:
-        if self.hub.close():
-            self.context.destroy(linger=0)
+    def await_puts(self) -> None:
+        """Wait for the puts as the end of the session does, but stay open."""
+        with suppress(Unreachable, TimeoutError):  # the hub is closed, or blocked
+            puts = self.hub.call(self.router.async_puts, BLOCKED_S)
+            wait(puts, 0.0 if is_interrupt(sys.exception()) else LONGEST_REQUEST_S)
+            _warn_of_failed(puts)
+
+    # In the hub ----------------------------------------------------------------------------------
+
+    def _start(self, router: Router) -> None:
+        self.router = router
+        self.hub.at_stop = self._stop
+        self.hub.has_work = router.has_async_calls
+        self.hub.at_end = self._end
+        self.hub.at_fork = self._forget_calls
+
+    def _stop(self, reason: str) -> None:
+        self._last_puts = self.router.async_puts()
+        self.router.fail_calls(reason, but=self._last_puts)
+
+    def _end(self, reason: str) -> None:
+        self.router.close(reason)
+        _warn_of_failed(self._last_puts)
+        self._last_puts = {}
+
+    def _forget_calls(self) -> None:
+        self._last_puts = {}
+        self.router.forget_calls()
 
 
 class Sessions:
-    """A session for each process: a forked child has neither the thread nor the sockets of its
-    parent. It takes no lock, which another thread might have held at the fork."""
+    """The sessions of one client, one for each process: a forked child has neither the thread nor
+    the sockets of its parent."""
 
     def __init__(self, connect: Callable[[], Session]) -> None:
         self._connect = connect
-        self._first = connect()
-        self._by_process = {os.getpid(): self._first}
+        self._by_process: dict[int, Session] = {}
+        self._connecting: dict[int, threading.RLock] = {}
+        """By process. The parent's lock may be held at the fork, or predate gevent's patches."""
         self._is_closed = False
+        self.here()
 
     def here(self) -> Session:
         pid = os.getpid()
         if session := self._by_process.get(pid):
             return session
-        if self._is_closed:
-            return self._first  # which refuses all calls
-        new = self._connect()
-        session = self._by_process.setdefault(pid, new)
-        if session is not new:  # another thread was faster
-            new.close()
-        return session
+        with self._connecting.setdefault(pid, threading.RLock()):
+            return self._by_process.get(pid) or self._begin(pid)
 
     def close(self) -> None:
         """Those of other processes stay open."""
         self._is_closed = True
         if session := self._by_process.get(os.getpid()):
-            session.close()
+            session.hub.close()
+
+    def _begin(self, pid: int) -> Session:
+        if self._is_closed:
+            raise Unreachable(CLOSED)
+        session = self._by_process[pid] = self._connect()
+        weakref.finalize(self, _drop, self._by_process, pid).atexit = False
+        if self._is_closed:  # meanwhile, by another thread
+            session.hub.stop()
+        return session
+
+
+def _drop(by_process: dict[int, Session], pid: int) -> None:
+    """The client is garbage. The finalizer of other garbage, such as an open file, may still use
+    it, and then gets a new session."""
+    by_process.pop(pid).hub.stop()
+
+
+def _at_exit_of_multiprocessing_child(session: Session) -> None:
+    """A child of `multiprocessing` ends without the exit handlers that it has inherited. Its own
+    finalizers run before its other threads end, so they must not close the session."""
+    multiprocessing = sys.modules.get("multiprocessing.process")
+    if multiprocessing and multiprocessing.parent_process():
+        from multiprocessing.util import Finalize
+
+        alive = weakref.WeakMethod(session.await_puts)
+        Finalize(session, lambda: (await_puts := alive()) and await_puts(), exitpriority=-1)
+
+
+def _warn_of_failed(puts: KeyByPut) -> None:
+    if failed := [put for put in puts if not put.done() or put.exception()]:
+        log.warning(
+            "%s of the last %s calls of put_async failed while the client closed, and may not be "
+            "stored; wait for their futures to handle that. The first, for %r: %s",
+            f"{len(failed):,}",
+            f"{len(puts):,}",
+            puts[failed[0]],
+            failed[0].exception() if failed[0].done() else "the process has ended",
+        )

@@ -136,6 +136,7 @@ class Connection:
         self._events.connect(monitor)
         self._ready = get_hub().loop.io(self._events.FD, 1)
         self._ready.start(self._read_events)
+        context.connections.add(self)
         self._read_events()  # ZeroMQ signals new events only after a read that found none
         if relay or ip_of(host_of(address)):
             self._connect(timeout_s)
@@ -195,11 +196,20 @@ class Connection:
 
         The monitor is closed first, because a context waits for all its sockets when it ends.
         """
-        if self._monitored.closed:
-            return
+        if not self._monitored.closed:
+            self._monitored.disable_monitor()
+            self._close_sockets()
+
+    def leave_to_parent(self) -> None:
+        """`close` in a forked child, which must not touch the monitor: ZeroMQ's thread may have
+        held its lock at the fork."""
+        self.lost = ConnectionLost, f"the connection to {self._address} is of the parent process"
+        self._close_sockets()
+
+    def _close_sockets(self) -> None:
+        self._context.connections.discard(self)
         self._ready.stop()
         self._ready.close()
-        self._monitored.disable_monitor()
         self._events.close(linger=0)
         self._rpc.close()
 

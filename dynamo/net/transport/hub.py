@@ -1,35 +1,48 @@
-"""A gevent hub in its own thread, for programs that don't use gevent."""
+"""A gevent hub in its own thread, for programs that don't use gevent.
+
+    open ── stop() ──▶ finishing ── its work is done, or Ctrl-C ──▶ ended
+
+Only the hub's own thread takes these steps and closes the sockets. Other threads ask for the end,
+and may wait for it. So any thread, callback or finalizer can stop a hub, any number of times.
+"""
 
 import atexit
 import logging
 import os
+import sys
+import threading
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
-from threading import Event, Lock, Thread, current_thread, get_native_id
 from typing import Any, TypeVar
 
 import gevent
 import gevent.event
-from gevent.hub import get_hub
+from gevent.hub import Hub, get_hub
+from gevent.monkey import get_original, is_module_patched
 
 from dynamo.errors import RequestError, Unreachable
-from dynamo.interrupts import RemoteResult
+from dynamo.interrupts import RemoteResult, is_interrupt
+from dynamo.net.transport.sockets import SocketContext
 
 log = logging.getLogger("dynamo.hub")
 
 Result = TypeVar("Result")
 
 CLOSED = "this client is closed: make a new one"
-EXIT_S = 10.0
-"""How long a program that exits waits for a hub: a callback of the program may block it."""
+FORKED = "this client was made before a fork; make a new one in this process"
+BLOCKED_S = 10.0
+"""Nobody waits longer for a hub that does not move: a callback of the program may block it."""
+POLL_S = 0.002
+"""How often a hub that is finishing asks whether its work is done."""
 
 _running: set["HubThread"] = set()
 
 
 class HubThread:
-    """Runs functions in its hub, in the order in which threads posted them.
+    """Runs functions in its hub, in the order in which threads posted them. At its end it closes
+    `context`.
 
     A posted function must not block; for long work it spawns a greenlet. In a program with patched
     threads (`gevent.monkey`) this thread is a greenlet of the program's own hub.
@@ -38,26 +51,38 @@ class HubThread:
     A hub that is still open when the program exits is closed then.
     """
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, context: SocketContext | None = None) -> None:
+        self.at_stop: Callable[[str], object] = lambda reason: None
+        """Called in the hub when it begins to finish, with the message for those that wait."""
+        self.has_work: Callable[[], bool] = lambda: False
+        """Asked in the hub while it is finishing."""
+        self.at_end: Callable[[str], object] = lambda reason: None
+        """Called in the hub when it ends, with the message for those that still wait."""
+        self.at_fork: Callable[[], object] = lambda: None
+        """Called in a forked child that has inherited the hub's greenlets. Must not block."""
+        self._context = context
         self._posted: deque[Callable[[], object]] = deque()
         self._calls: dict[gevent.Greenlet, Future[Any]] = {}
         """The futures that threads wait for, by the greenlet that completes them."""
-        self._posting = Lock()
-        self._made_in = get_native_id()
+        self._posting = _native_lock()
         self._pid = os.getpid()
         self._closed = ""
         """Why it is closed, as the message of an error; "" while it is open."""
-        self._close_called = False
-        self.at_end: Callable[[str], object] = lambda reason: None
-        """Called in the hub when it ends, with the message for those that still wait."""
-        self._started = Event()
-        self._thread = Thread(target=self._main, name=name, daemon=True)
-        self._thread.start()
+        self._may_finish = True
+        self._polls = 0
+        self._started, self._ended = threading.Event(), threading.Event()
+        self._thread: threading.Thread | None = None
+        """None if threads are patched."""
+        if is_module_patched("threading"):
+            gevent.spawn(self._main)
+        else:
+            self._thread = threading.Thread(target=self._main, name=name, daemon=True)
+            self._thread.start()
         self._started.wait()
 
     @property
     def is_usable(self) -> bool:
-        """False after `close`, and in a forked child, where the thread does not run."""
+        """False after `stop`, and in a forked child, where the thread does not run."""
         return not self._closed and self._pid == os.getpid()
 
     def post(self, function: Callable[[], object]) -> None:
@@ -66,17 +91,17 @@ class HubThread:
         Raises `Unreachable` when the hub is closed, `RequestError` in a forked child.
         """
         if self._pid != os.getpid():  # check before the lock: it may have been held at the fork
-            raise RequestError("this client was made before a fork; make a new one in this process")
+            raise RequestError(FORKED)
         with self._posting:
             if self._closed:
                 raise Unreachable(self._closed)
             self._posted.append(function)
             self._wake.send()
 
-    def call(self, function: Callable[[], Result]) -> Result:
+    def call(self, function: Callable[[], Result], timeout_s: float | None = None) -> Result:
         """Run `function` in a greenlet, where it may block; return or raise its result.
 
-        Raises the errors of `post`, also if the hub is closed meanwhile.
+        Raises the errors of `post`, also if the hub is closed meanwhile, and `TimeoutError`.
         """
         answer: Future[Result] = RemoteResult()
 
@@ -93,50 +118,90 @@ class HubThread:
             self._calls[gevent.spawn(run)] = answer
 
         self.post(begin)
-        return answer.result()
+        return answer.result(timeout_s)
 
-    def close(self, timeout_s: float | None = None) -> bool:
-        """Run all posted functions, then end the thread; wait at most `timeout_s` for that. False
-        in a forked child and after the first call; True tells the caller to free its sockets."""
-        if self._close_called or self._pid != os.getpid():
-            return False
-        with self._posting:
-            if self._close_called:
-                return False
-            self._close_called = True
-            if not self._closed:  # else the thread has failed, and ends by itself
-                self._closed = CLOSED
-                self._posted.append(self._stop.set)
-                self._wake.send()
-        if current_thread() is not self._thread:  # the garbage collector may close from any thread
-            self._thread.join(timeout_s)
-        return True
+    def stop(self) -> None:
+        """Refuse further functions; returns immediately. The hub runs those that it has, finishes
+        its work, and ends. No effect in a forked child."""
+        if self._pid == os.getpid():
+            with self._posting:
+                if not self._closed:
+                    self._closed = CLOSED
+                    self._wake.send()
+
+    def close(self) -> None:
+        """`stop`, and wait for the end, unless the caller is `in_a_hub`. The hub does not finish
+        its work if the caller is handling Ctrl-C, or gets one meanwhile."""
+        _close([self], sys.exception())
+
+    def _join(self) -> None:
+        if self._pid != os.getpid() or in_a_hub():
+            return
+        polls = self._polls
+        while not self._ended.wait(BLOCKED_S):
+            if polls == self._polls:
+                log.warning("a callback blocks a client that is closing; its puts may be lost")
+                return
+            polls = self._polls
+        if self._thread:
+            self._thread.join()
+
+    def _leave_to_parent(self) -> None:
+        """In a forked child. Unlike a thread, greenlets survive a fork: they would repeat the
+        parent's requests, on the parent's sockets."""
+        if self._thread is None:
+            self._posting, self._closed, self._may_finish = _native_lock(), FORKED, False
+            self._posted.clear()
+            self.at_fork()
+            if self._context:
+                self._context.leave_to_parent()
+            self._work.set()
+
+    # In the hub ----------------------------------------------------------------------------------
 
     def _main(self) -> None:
         hub = get_hub()
-        self._stop = gevent.event.Event()
+        gevent.getcurrent().spawn_tree_locals = {HubThread: True}  # see `in_a_hub`
         self._work = gevent.event.Event()
         self._wake = hub.loop.async_()
         self._wake.start(self._work.set)
         _running.add(self)
         self._started.set()
         try:
-            while not self._stop.is_set():
-                self._work.wait()
-                self._work.clear()
-                while self._posted:
-                    self._posted[0]()
-                    self._posted.popleft()
+            self._serve()
+            self._finish()
         except BaseException as error:
             log.exception("the thread of a client has failed")
             with self._posting:
                 self._closed = f"this client has failed, make a new one: {error!r}"
-        _running.discard(self)
-        self._end()
-        self._wake.stop()
-        self._wake.close()
-        if get_native_id() != self._made_in:
-            hub.destroy(destroy_loop=True)
+        try:
+            self._end()
+            if self._thread:
+                hub.destroy(destroy_loop=True)
+        finally:
+            _running.discard(self)
+            self._ended.set()
+
+    def _serve(self) -> None:
+        while not self._closed:
+            self._work.wait()
+            self._work.clear()
+            self._run_posted()
+        with self._posting:  # after this, no thread posts, or wakes the hub
+            pass
+        self._run_posted()
+
+    def _run_posted(self) -> None:
+        while self._posted:
+            self._posted[0]()
+            self._posted.popleft()
+
+    def _finish(self) -> None:
+        self.at_stop(self._closed)
+        self._fail_calls()
+        while self._may_finish and self.has_work():
+            self._polls += 1
+            gevent.sleep(POLL_S)
 
     def _end(self) -> None:
         """Fail all calls that still wait. After an error, that includes the one that caused it."""
@@ -144,10 +209,47 @@ class HubThread:
         while self._posted:
             with suppress(Exception):
                 self._posted.popleft()()
+        self._fail_calls()
+        if self._context:
+            self._context.close()
+        gevent.sleep(0)  # killed greenlets end now; a suspended one is never freed
+        self._wake.stop()
+        self._wake.close()
+
+    def _fail_calls(self) -> None:
         for greenlet, answer in list(self._calls.items()):
             greenlet.kill()
             if not answer.done():  # the greenlet had not started
                 answer.set_exception(Unreachable(self._closed))
+
+
+def in_a_hub() -> bool:
+    """True where nothing may wait for a client: in gevent's event loop, in a `HubThread`, and in
+    the greenlets that it has spawned. Callbacks and finalizers may run there."""
+    current = gevent.getcurrent()
+    inherited = getattr(current, "spawn_tree_locals", None) or ()
+    return isinstance(current, Hub) or HubThread in inherited
+
+
+def _native_lock() -> Any:
+    """For short sections in which no greenlet switches. It is reentrant, because a finalizer or a
+    signal handler may interrupt its holder."""
+    return get_original("_thread", "RLock")()
+
+
+def _close(hubs: Sequence[HubThread], cause: BaseException | None) -> None:
+    """The hubs finish side by side."""
+    for hub in hubs:
+        if is_interrupt(cause):
+            hub._may_finish = False
+        hub.stop()
+    try:
+        for hub in hubs:
+            hub._join()
+    except KeyboardInterrupt as interrupt:
+        if not is_interrupt(cause):
+            _close(hubs, interrupt)
+        raise
 
 
 class _ClosesHubs:
@@ -159,8 +261,15 @@ class _ClosesHubs:
     """
 
     def __del__(self) -> None:
-        for hub in list(_running):
-            hub.close(EXIT_S)
+        is_interactive = hasattr(sys, "ps1")  # then the last error has not ended the program
+        with suppress(KeyboardInterrupt):
+            _close(list(_running), None if is_interactive else getattr(sys, "last_value", None))
+
+
+def _leave_hubs_to_parent() -> None:
+    for hub in list(_running):
+        hub._leave_to_parent()
 
 
 atexit.register(lambda closes: None, _ClosesHubs())
+os.register_at_fork(after_in_child=_leave_hubs_to_parent)

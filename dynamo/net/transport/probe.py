@@ -1,12 +1,11 @@
 """Asks nodes without a link: for inspection, and before the ring is known."""
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 from uuid import uuid4
 
-import gevent
 import zerorpc
 from gevent.pool import Group
 
@@ -18,6 +17,7 @@ from dynamo.net.transport.connection import Connection, ConnectionLost, Unresolv
 from dynamo.net.transport.sockets import SocketContext
 from dynamo.protocol.messages import Envelope, Message, Progress, Request
 
+Answer = TypeVar("Answer")
 StatusByAddress = dict[str, dict[str, Any] | str]
 LoadByAddress = dict[str, list[list[float]] | str]
 
@@ -63,15 +63,19 @@ def ask_each(
     addresses: Mapping[str, str], request: Request, timeout_s: float, context: SocketContext
 ) -> dict[str, Message | DynamoError]:
     """`ask` several nodes in parallel. Addresses and replies are by the nodes' names."""
+    replies = in_parallel(lambda at: ask(at, request, timeout_s, context), addresses.values())
+    return dict(zip(addresses, replies))
+
+
+def in_parallel(ask_at: Callable[[str], Answer], addresses: Iterable[str]) -> list[Answer]:
+    """The answer for each address, from a greenlet each. None of them outlives the caller, which is
+    killed when its client closes."""
     asking = Group()
     try:
-        replies = {
-            name: asking.spawn(ask, address, request, timeout_s, context)
-            for name, address in addresses.items()
-        }
-        return {name: reply.get() for name, reply in replies.items()}
+        greenlets = [asking.spawn(ask_at, address) for address in addresses]
+        return [greenlet.get() for greenlet in greenlets]
     finally:
-        asking.kill()  # if the client is closed meanwhile
+        asking.kill()
 
 
 def _reply_of(
@@ -105,11 +109,8 @@ def statuses_of(
     """What each node answers to `call`, or a string with the reason if it does not answer.
 
     Asks all nodes in parallel, in the hub of this greenlet."""
-    asked = {
-        address: gevent.spawn(_answer_of, address, timeout_s, context, call)
-        for address in addresses
-    }
-    return {address: greenlet.get() for address, greenlet in asked.items()}
+    answers = in_parallel(lambda at: _answer_of(at, timeout_s, context, call), addresses)
+    return dict(zip(addresses, answers))
 
 
 def note_other_versions(statuses: StatusByAddress) -> None:

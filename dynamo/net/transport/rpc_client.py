@@ -22,6 +22,7 @@ from dynamo.net.identity import ANY_CLUSTER
 from dynamo.net.transport import events, parts
 from dynamo.net.transport.events import Event
 from dynamo.net.transport.sockets import SocketContext, shared
+from dynamo.net.transport.zero_copy import needs_copy
 
 ROUND_TRIPS = 5
 """A handshake takes about so many. A call gets this time in addition to its timeout: TCP needs it
@@ -124,11 +125,11 @@ class Client:
 
     def _send(self, id: msgspec.Raw, message: bytes, part_bytes: int) -> None:
         if not parts.needs_parts(message, part_bytes):
-            self.socket.send_multipart([b"", message], copy=False)
+            self.socket.send_multipart([b"", message], copy=needs_copy(message))
             return
         for part in parts.cut(message, part_bytes):
             encoded = events.encode({"message_id": id, "v": 3}, events.PART, part)
-            self.socket.send_multipart([b"", encoded], copy=False)
+            self.socket.send_multipart([b"", encoded], copy=needs_copy(encoded))
 
     def _read(self) -> None:
         with events.until_closed(self.socket):

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from itertools import count
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 import zerorpc
 from msgspec.structs import replace
@@ -89,6 +89,14 @@ def secure_server(socket: Any, key: KeyFile) -> None:
     socket.zap_enforce_domain = True
 
 
+class OpenConnection(Protocol):
+    """See `dynamo.net.transport.connection.Connection`."""
+
+    def close(self) -> None: ...
+
+    def leave_to_parent(self) -> None: ...
+
+
 class SocketContext(zerorpc.Context):  # type: ignore[misc]
     """A context whose connections use `key`. When the key file changes, new connections use its new
     contents."""
@@ -101,6 +109,7 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
     """By address, since the last call that had an answer."""
     handshake_s: dict[str, float]
     """By address, how long the last one took."""
+    connections: set[OpenConnection]
     _next_key: Counter[str]
     _read_at: int
     _listened: int
@@ -114,6 +123,7 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
         self.cluster = cluster
         self.handshakes_failed = Counter()
         self.handshake_s = {}
+        self.connections = set()
         self._next_key = Counter()
         self._listened = 0
         self._id_prefix = secrets.token_hex(8).encode()
@@ -122,6 +132,18 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
 
     def socket(self, kind: int) -> GreenSocket:
         return GreenSocket(self, kind)
+
+    def close(self) -> None:
+        """End the context, in its hub. ZeroMQ would wait for ever for a connection that is open."""
+        for connection in list(self.connections):
+            connection.close()
+        self.term()
+
+    def leave_to_parent(self) -> None:
+        """`close` in a forked child, where pyzmq only marks a socket or a context as closed."""
+        for connection in list(self.connections):
+            connection.leave_to_parent()
+        self.term()
 
     def new_msgid(self) -> bytes:
         """The id of a message of zerorpc; every message needs one."""

@@ -8,17 +8,14 @@ import threading
 import weakref
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 from dynamo import keyfiles, people
 from dynamo.config import ENVIRONMENT, ClusterConfig
 from dynamo.config.from_key import load_for_client
 from dynamo.errors import ConfigError, DynamoError
 from dynamo.finalizers import in_a_thread
-from dynamo.interrupts import RemoteResult
 from dynamo.net.client import Client
-from dynamo.net.transport.hub import HubThread
-from dynamo.net.transport.sockets import SocketContext
+from dynamo.net.transport.hub import in_a_hub
 from mapreduce.cluster.connection import Connection
 
 LocalPath = str | os.PathLike[str]
@@ -118,9 +115,7 @@ class Connections:
         name = self.config.required_name
         self.master = Connection(self.config.master_addresses.values(), key=key, cluster=name)
         addresses = list(self.config.node_addresses.values())
-        self.store: Client = _SelfClosingClient(
-            addresses, silence_s=self.config.timeout_s, key=key, cluster=name
-        )
+        self.store = Client(addresses, silence_s=self.config.timeout_s, key=key, cluster=name)
         self._close = weakref.finalize(self, in_a_thread, self.master.close)
 
     @property
@@ -148,28 +143,13 @@ class Connections:
         self._busy.difference_update([one for one in list(self._busy) if not one.is_alive()])
 
     def close(self) -> None:
-        in_a_thread(self._close_store)
+        if in_a_hub():
+            in_a_thread(self._close_store)
+        else:
+            self._close_store()
         self._close()
 
     def _close_store(self) -> None:
-        for thread in list(self._busy):
+        for thread in self._busy - {threading.current_thread()}:
             thread.join()
         self.store.close()
-
-
-class _SelfClosingClient(Client):
-    """A client that is closed when it is garbage-collected."""
-
-    def __init__(self, addresses: list[str], **options: Any) -> None:
-        super().__init__(addresses, **options)
-        weakref.finalize(self, in_a_thread, _close, self._hub, self._context)
-
-    def _begin(self, *args: Any, **options: Any) -> RemoteResult[Any]:
-        future = super()._begin(*args, **options)
-        future.add_done_callback(lambda _: self)  # a request in flight keeps the client alive
-        return future
-
-
-def _close(hub: HubThread, context: SocketContext) -> None:
-    if hub.close():
-        context.destroy(linger=0)

@@ -299,7 +299,7 @@ def test_a_pause_of_the_client_does_not_count_towards_its_timeouts(own_cluster, 
 def test_closing_ends_the_calls_that_wait() -> None:
     (port,) = free_ports(1)
     client = Client([f"127.0.0.1:{port}"])
-    waiting = client.put_async("k", b"v")
+    waiting = client.get_async("k", timeout_s=3600)
     client.close()
     with pytest.raises(Unreachable, match="closed"):
         waiting.result(timeout=DEADLINE_S)
