@@ -40,6 +40,7 @@ from mapreduce.engine.plan.specs import (
     Dependency,
     JobSpec,
     Read,
+    StageHints,
     StepSpec,
 )
 from mapreduce.engine.processes import inheritance
@@ -221,6 +222,7 @@ class Job:
         }
         self.name = name
         self.steps = _steps(steps, one_step)
+        self._has_reducers = isinstance(reducers, int)
         self.inputs = inputs_in(inputs)
         _check_classes(self.steps, self.inputs, skip_bad_records)
         self.input_format = input_format
@@ -285,7 +287,9 @@ class Job:
           Under `mapreduce cluster` it is that command's cluster (docs/guides/slurm.md).
         - `processes` is the number of processes for "local".
         - `cluster` is a `Cluster` or the path of a cluster.ini; the default is that of `Cluster()`.
-        - `progress` is True for progress bars, or a function that is called with each `JobStatus`.
+        - `progress` is True for progress bars, or in a log a line each minute; False for silence;
+          or a function that is called with each `JobStatus`. By default a terminal gets the bars
+          after three seconds: see docs/guides/running-jobs.md#progress.
         - `reuse` replaces the job's own option for this run.
 
         Unless `cluster` is a `Cluster`, the program keeps its connections for ten minutes, and its
@@ -440,7 +444,7 @@ class Job:
 
     def _completed(self, step: Step, spec: StepSpec) -> StepSpec:
         """Add to the specification of a step what none of its options says."""
-        return spec
+        return msgspec.structs.replace(spec, reduce_hints=StageHints(is_chosen=self._has_reducers))
 
 
 def _is_on(given: object, rule: str) -> bool:

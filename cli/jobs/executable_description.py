@@ -12,7 +12,7 @@ from dynamo.cli.jobs.job_options import flag_of
 from dynamo.errors import RequestError
 from mapreduce.data.inputs import InputSpec
 from mapreduce.engine.plan.options import LineOptions, StepOptions, names
-from mapreduce.engine.plan.specs import Code, JobSpec, StepSpec
+from mapreduce.engine.plan.specs import Code, JobSpec, StageHints, StepSpec
 from mapreduce.engine.usercode.executables import streaming
 from mapreduce.engine.usercode.executables.streaming import Executable
 from mapreduce.engine.usercode.shipping import sidefiles
@@ -71,6 +71,7 @@ def executables(inputs: Sequence[str], output: str, given: Mapping[str, Any]) ->
     step = StepSpec(
         mapper=given.get("mapper", "cat"),
         combiner=given.get("combiner"),
+        reduce_hints=StageHints(is_chosen=isinstance(given.get("reducers"), int)),
         **plain | _reducing(given),
     )
     programs = streaming.step(lines, step)

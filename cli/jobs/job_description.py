@@ -24,7 +24,7 @@ from mapreduce.data import formats
 from mapreduce.data.formats.pickled import WritePickle
 from mapreduce.data.inputs import InputSpec
 from mapreduce.engine.plan.options import JobOptions, StepOptions, names
-from mapreduce.engine.plan.specs import Code, JobSpec, StepSpec
+from mapreduce.engine.plan.specs import Code, JobSpec, StageHints, StepSpec
 from mapreduce.engine.usercode.shipping import loading, modules, sidefiles, source_check
 from mapreduce.engine.usercode.shipping.modules import importable_here, with_beside
 from mapreduce.errors import NO_MODULE, SourceError
@@ -203,7 +203,8 @@ def _one_step(
     options = {option: given[option] for option in names(StepOptions) if option in given}
     if mappers and not inputs:
         options.setdefault("mapper", mappers[0])
-    steps = source_check.check_source(source, code, [StepSpec(**options)])
+    hints = StageHints(is_chosen=isinstance(options.get("reducers"), int))
+    steps = source_check.check_source(source, code, [StepSpec(**options, reduce_hints=hints)])
     return JobSpec(name="job", inputs=tuple(read), output=output, code=code, steps=steps)
 
 

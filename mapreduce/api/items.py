@@ -43,6 +43,8 @@ class Items:
         self.count = len(listed)
         """The number of items."""
         self.per_task = per_task or max(1, -(-self.count // TASKS))
+        self.has_chosen_tasks = per_task is not None
+        """Internal: True if the user has given `per_task`."""
         self.names: set[tuple[str, str]] = set()
         """Internal: the classes and functions that the items need, as (module, name)."""
         starts = range(0, self.count, self.per_task)

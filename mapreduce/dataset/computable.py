@@ -66,9 +66,9 @@ class Computable(Generic[T_co]):
         - `times="pandas"` gives the timestamps and durations of files and batches the types of
           pandas: see docs/reference/dataset-methods.md#column-types.
 
-        An action prints warnings, skipped and rejected items and a profile to stderr. A notebook
-        shows a progress bar, unless `progress=False`. The bar goes away if the action succeeds
-        within five seconds; otherwise a line says how it ended.
+        An action prints warnings, skipped and rejected items and a profile to stderr. A terminal
+        or notebook shows its progress, unless `progress=False`. A notebook's bar goes away if the
+        action succeeds within five seconds; otherwise a line says how it ended.
         """
         return list(self._result({"runner": runner, **options}))
 

@@ -106,7 +106,9 @@ def _report_progress(
 ) -> contextlib.AbstractContextManager[None]:
     if reporter is None:
         return contextlib.nullcontext()
-    return reporter.over(task.task_spec.attempt, task.context, task.input_records)
+    return reporter.over(
+        task.task_spec.attempt, task.context, task.input_records, task.progress.has_one_key
+    )
 
 
 def _refuse_outside(allowance: WorkerLimits, subjob: SubjobSpec, task: Task) -> None:

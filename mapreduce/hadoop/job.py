@@ -21,7 +21,7 @@ from mapreduce.engine.scheduling.status import JobStatus
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.hadoop.contexts import counter_name
 from mapreduce.hadoop.setup import DEFAULT_NAME, JobSetup
-from mapreduce.runners import bars
+from mapreduce.runners import display
 from mapreduce.runners.cluster.handle import JobHandle
 from mapreduce.runners.result import RunResult
 
@@ -213,7 +213,7 @@ class LocalRun:
         self._started = threading.Event()
         self._done: Future[RunResult] = Future()
         self._show: Any = None
-        run = partial(job.run, output=output, progress=self._update, **where)
+        run = partial(job.run, output=output, progress=display.Display(self._update), **where)
         if self._is_inline:
             self._run(run)
         else:
@@ -237,7 +237,7 @@ class LocalRun:
 
     def wait(self, progress: bool = False) -> None:
         try:
-            with bars.progress_callback(progress) as self._show:
+            with display.opened(progress) as self._show:
                 wait([self._done])
         except KeyboardInterrupt:
             self.kill()

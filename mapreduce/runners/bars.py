@@ -4,12 +4,14 @@ import os
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from time import monotonic
+from typing import TYPE_CHECKING, TextIO
 
-from mapreduce.runners import notebook_bar
 from mapreduce.terminal import safe_name
 
 if TYPE_CHECKING:  # keeps the start of commands fast, which import this module
+    import rich.progress
+
     from mapreduce.engine.scheduling.status import JobStatus
     from mapreduce.runners.result import Progress
 
@@ -27,38 +29,41 @@ def in_one_bar(status: "JobStatus") -> tuple[str, float]:
 
 
 @contextmanager
-def job_bars() -> "Iterator[Progress]":
-    """Show a bar for each stage. Yields a function that updates them from the job's status."""
-    from rich.console import Console
+def job_bars(*, transient: bool = False) -> "Iterator[Progress]":
+    """Show a bar for each stage. Yields a function that updates them from the job's status.
+    `transient` bars vanish at the end."""
     from rich.progress import (
         BarColumn,
         MofNCompleteColumn,
-        Progress,
         TaskProgressColumn,
         TextColumn,
         TimeElapsedColumn,
     )
 
     from mapreduce.features.report.stages import in_progress
+    from mapreduce.runners.time_left import TimeLeft
 
-    console = Console(stderr=True)
-    with Progress(
+    with _drawn(
         TextColumn("{task.description:<7}"),
         BarColumn(),
         TaskProgressColumn(),
         MofNCompleteColumn(),
         TimeElapsedColumn(),
-        console=console,
-        disable=not console.is_terminal,
+        TextColumn("{task.fields[left]}"),
+        transient=transient,
     ) as progress:
-        bars = {}
+        bars, time_left = {}, TimeLeft()
 
         def show(status: "JobStatus") -> None:
-            for name, stage in in_progress(status).items():
+            stages = in_progress(status)
+            for name, stage in stages.items():
                 if name not in bars:
-                    bars[name] = progress.add_task(name, total=stage.total)
-                done = stage.done + stage.underway
-                progress.update(bars[name], completed=done, total=stage.total)
+                    bars[name] = progress.add_task(name, total=stage.total, left="")
+                done, left = stage.done + stage.underway, time_left.of(name, stage, monotonic())
+                progress.update(bars[name], completed=done, total=stage.total, left=left)
+            if status.state in ("running", "succeeded"):  # a step may end between two statuses
+                for past in (one for one in progress.tasks if one.description not in stages):
+                    progress.update(past.id, completed=past.total, left="", visible=not transient)
 
         yield show
 
@@ -69,11 +74,10 @@ def copy_bar(
 ) -> Iterator[Callable[[int], None]]:
     """Show the progress of a copy, whose size may be unknown. Yields a function to call with the
     size of each copied block, from any thread."""
-    if not shown or not sys.stderr.isatty():
+    if not shown or not is_terminal(sys.stderr):
         yield lambda moved: None
         return
-    from rich.console import Console
-    from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn, TransferSpeedColumn
+    from rich.progress import BarColumn, DownloadColumn, TextColumn, TransferSpeedColumn
 
     columns = [
         TextColumn("{task.description}", markup=False),
@@ -82,28 +86,39 @@ def copy_bar(
     ]
     if total_bytes is not None:
         columns.insert(1, BarColumn())
-    with Progress(*columns, console=Console(stderr=True), transient=True) as progress:
+    with _drawn(*columns, transient=True) as progress:
         bar = progress.add_task(safe_name(title), total=total_bytes)
         yield lambda moved: progress.advance(bar, moved)
 
 
 @contextmanager
-def progress_callback(progress: "Progress | bool | None") -> "Iterator[Progress]":
-    """Yields the function to call with the job's status: `progress` itself if it is a function, or
-    for True one that updates progress bars. A notebook has its bar by default."""
-    if callable(progress):
+def _drawn(
+    *columns: "rich.progress.ProgressColumn", transient: bool
+) -> "Iterator[rich.progress.Progress]":
+    from rich.console import Console
+    from rich.progress import Progress
+
+    console = Console(stderr=True, soft_wrap=True)
+    with Progress(
+        *columns,
+        console=console,
+        transient=transient,
+        disable=not console.is_terminal,
+        # It moves the program's lines above the bars, so to stderr. A file would lose them.
+        redirect_stdout=is_terminal(sys.stdout) and is_terminal(sys.stderr),
+    ) as progress:
+        console.show_cursor()  # a program that is killed could not bring it back
         yield progress
-    elif progress is not False and notebook_bar.is_here():
-        with notebook_bar.shown() as update:
-            yield lambda status: update(*in_one_bar(status))
-    elif progress and _may_be_a_terminal():
-        with job_bars() as show:
-            yield show
-    else:
-        yield lambda status: None
 
 
-def _may_be_a_terminal() -> bool:
-    """False if rich, which is slow to import, would surely take stderr for none."""
-    is_forced = "FORCE_COLOR" in os.environ or "TTY_COMPATIBLE" in os.environ
-    return is_forced or (sys.stderr is not None and sys.stderr.isatty())
+def is_terminal(stream: TextIO | None) -> bool:
+    """False also for a closed stream, and for a program's own object that has only `write`."""
+    try:
+        return stream is not None and stream.isatty()
+    except (AttributeError, ValueError):
+        return False
+
+
+def can_be_drawn() -> bool:
+    """False if rich, which is slow to import, would surely take stderr for no terminal."""
+    return "FORCE_COLOR" in os.environ or "TTY_COMPATIBLE" in os.environ or is_terminal(sys.stderr)

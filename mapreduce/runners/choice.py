@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.processes import inheritance
 from mapreduce.engine.usercode.shipping.loading import Program
-from mapreduce.runners import bars
+from mapreduce.runners import display
 from mapreduce.runners.local import pipes
 from mapreduce.runners.result import Progress, RunResult
 
@@ -26,7 +26,7 @@ def run_with(
     "local", or without `processes` the cluster of `mapreduce cluster`, if there is one."""
     with (
         pipes.copied(spec, progress=progress is True) as spec,
-        bars.progress_callback(progress) as tell,
+        display.opened(progress, is_inline=runner == "inline") as tell,
     ):
         if not (runner or processes) and (meeting := inheritance.allocation()):
             from mapreduce.runners.cluster import allocation

@@ -37,6 +37,7 @@ from mapreduce.engine.scheduling.events import AttemptId, JobState
 from mapreduce.engine.usercode.shipping import modules, sidefiles
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.features.checks import check_spec
+from mapreduce.features.diagnostics.idle_slots import advice_in
 from mapreduce.features.outcomes import FullResult
 from mapreduce.features.report.reporter import FullReporter
 from mapreduce.features.reuse.effects import fingerprinting
@@ -178,7 +179,7 @@ class Driver:
                     answer = RunEvent(run, self._answer(request))
                     actions += self._tracker.handle(answer, time.monotonic())
         if self._progress and (status := self.run.status()):
-            self._progress(status)
+            self._progress(msgspec.structs.replace(status, advice=advice_in(self.run.driver_notes)))
 
     def result(self, late_notes: Sequence[Note] = ()) -> RunResult:
         """The result of the job, which has ended, with further notes in its summary. Raises

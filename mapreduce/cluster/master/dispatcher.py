@@ -51,6 +51,7 @@ from mapreduce.engine.scheduling.events import JobState
 from mapreduce.engine.scheduling.scheduler import Policy, Scheduler
 from mapreduce.engine.tasks.progress import AttemptProgress
 from mapreduce.errors import JobError, TermOver
+from mapreduce.features.diagnostics.idle_slots import IdleWatch
 from mapreduce.features.report.reporter import FullReporter
 from mapreduce.features.reuse.cluster.entries import Limits
 from mapreduce.features.reuse.cluster.fingerprinting import Fingerprinter
@@ -321,6 +322,7 @@ class Dispatcher:
         self.errands.observe(actions)
 
     def _tick(self) -> None:
+        idle = IdleWatch(self.scheduler)
         while True:
             gevent.sleep(TICK_S)
             self.handle(events.Tick())
@@ -328,6 +330,8 @@ class Dispatcher:
                 self.handle(
                     RunEvent(run, lifecycle.Kill(interrupted=True, reason=abandoned.REASON))
                 )
+            progress = (one for of_worker in self.notes.values() for one in of_worker)
+            idle.look(self.tracker.runs(), progress, time.monotonic())
 
     def _perform(self, action: tracker.Action) -> None:
         match action:

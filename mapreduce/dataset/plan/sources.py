@@ -60,6 +60,13 @@ def range_input(count: int, per_task: int | None) -> str:
     return f"{RANGE}{count}:each={per_task or max(1, usual, -(-count // MOST_TASKS))}"
 
 
+def has_chosen_tasks(origin: Origin) -> bool:
+    """True for items or numbers with a `per_task` of the user."""
+    if isinstance(origin, Items):
+        return origin.has_chosen_tasks
+    return _is_range(origin) and origin != range_input(parsed(str(origin)).size, None)
+
+
 def inputs_of(source: Source, input_format: str) -> list[tuple[Input, Operation]]:
     """The inputs of a source, each with the operation that makes items of its records."""
     both = (_input(origin, source, input_format) for origin in source.origins)

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from mapreduce.api import Given, Step, inputs_in
 from mapreduce.data import formats
+from mapreduce.dataset.plan import stage_hints
 from mapreduce.dataset.plan.chains import Chain, portion_records
 from mapreduce.dataset.plan.table_path import keeps_tables
 from mapreduce.dataset.running import frames
@@ -52,7 +53,12 @@ class PipelineJob(Job):
         return pickling.own_modules_in(self._of_objects()._pickle((), {}, imports_all=False)[1])
 
     def _completed(self, step: Step, spec: StepSpec) -> StepSpec:
-        return replace(spec, portion_records=portion_records(step))
+        return replace(
+            spec,
+            portion_records=portion_records(step),
+            map_hints=stage_hints.of_maps(step),
+            reduce_hints=stage_hints.of_reduces(step),
+        )
 
     def _of_objects(self) -> "PipelineJob":
         if self._for_objects is None:

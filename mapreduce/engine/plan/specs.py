@@ -77,6 +77,20 @@ class Read(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """For the output of a step, what `InputSpec.mapper` is for files."""
 
 
+class StageHints(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What only the program knows of the map or reduce tasks of a step. It changes no result: see
+    `mapreduce.features.diagnostics.idle_slots`."""
+
+    is_chosen: bool = False
+    """True if the user has chosen their number."""
+    calls: tuple[str, ...] = ()
+    """Their operations that would take `per_task`, such as "map(transcribe)"."""
+    calls_on_many: tuple[str, ...] = ()
+    """Those of them that get many items even of one record, as after `flat_map`."""
+    ungroups: bool = False
+    """True for reduce tasks in which each value is an item, and not each key."""
+
+
 class StepSpec(StepOptions, frozen=True, kw_only=True):
     """One step of a job: its options, and what it reads."""
 
@@ -87,6 +101,8 @@ class StepSpec(StepOptions, frozen=True, kw_only=True):
     portion_records: int = 0
     """If not 0, each task writes *portions*: files of so many records, and a shorter last one. A
     step that reads them has a task for each."""
+    map_hints: StageHints = StageHints()
+    reduce_hints: StageHints = StageHints()
 
     @property
     def request(self) -> Resources:

@@ -85,6 +85,8 @@ class JobStatus(msgspec.Struct, frozen=True, kw_only=True):
     """How many backup attempts were started."""
     parallel: "tuple[JobStatus, ...]" = ()
     """The later steps that have started while the current one runs."""
+    advice: str = ""
+    """Once the job has left most slots idle for a while: what it ran, and how to get more tasks."""
 
 
 class RunningAttempt(msgspec.Struct, frozen=True):

@@ -37,6 +37,10 @@ class ReduceProgress:
         reduced = self.reduced - operator.length_hint(self.values)
         return min(1.0, (READING * self._read + (1 - READING) * reduced) / max(1, self.records))
 
+    def has_one_key(self) -> bool:
+        """True once a key has turned out to have all records."""
+        return self.largest_size >= self.records > 0
+
     def reading(self, blocks: Iterable[Fetched]) -> Iterator[Fetched]:
         """Count the blocks that are read."""
         for piece, data in blocks:

@@ -33,6 +33,8 @@ class AttemptProgress(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """True while it waits for the job's requirements, which its time limit does not cover."""
     usage: Usage | None = None
     """So far. The task's process reports the records, and its parent adds the rest."""
+    has_one_key: bool = False
+    """See `ReduceProgress.has_one_key`."""
 
 
 class ProgressReporter:
@@ -41,16 +43,22 @@ class ProgressReporter:
     def __init__(self, report: Callable[[AttemptProgress], None]) -> None:
         self._report = report
         self._lock = threading.Lock()
-        self._current: tuple[AttemptId, Context, Callable[[], int]] | None = None
+        self._current: tuple[AttemptId, Context, Callable[[], int], Callable[[], bool]] | None = (
+            None
+        )
         self._last_report: AttemptProgress | None = None
         threading.Thread(target=self._poll, daemon=True).start()
 
     @contextlib.contextmanager
     def over(
-        self, attempt: AttemptId, context: Context, records: Callable[[], int]
+        self,
+        attempt: AttemptId,
+        context: Context,
+        records: Callable[[], int],
+        has_one_key: Callable[[], bool] = lambda: False,
     ) -> Iterator[None]:
         """Report the progress of one attempt inside the `with` block, and never after it."""
-        self._current = attempt, context, records
+        self._current = attempt, context, records, has_one_key
         try:
             yield
         finally:
@@ -65,14 +73,24 @@ class ProgressReporter:
                     self._report_changes(*self._current)
 
     def _report_changes(
-        self, attempt: AttemptId, context: Context, records: Callable[[], int]
+        self,
+        attempt: AttemptId,
+        context: Context,
+        records: Callable[[], int],
+        has_one_key: Callable[[], bool],
     ) -> None:
         status = str(context.status)[:STATUS_CHARACTERS]
         progress = context.progress
         if progress is None and context.measured:
             progress = context.measured()
         usage = Usage(records=records())
-        report = AttemptProgress(attempt=attempt, status=status, progress=progress, usage=usage)
+        report = AttemptProgress(
+            attempt=attempt,
+            status=status,
+            progress=progress,
+            usage=usage,
+            has_one_key=has_one_key(),
+        )
         if report != self._last_report:
             self._last_report = report
             self._report(report)

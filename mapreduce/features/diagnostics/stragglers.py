@@ -45,7 +45,7 @@ def notes(
         else:
             text = _of_reduce(tasks, index, took)
         if text:
-            yield Note(topic="slow", text=text)
+            yield Note(topic="slow", text=text, subject=kind)
 
 
 def _straggler(tasks: Sequence[FullResult], step_seconds: float) -> int | None:

@@ -15,6 +15,7 @@ from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.engine.scheduling.status import JobStatus, StageStatus
 from mapreduce.engine.scheduling.usage import Usage
+from mapreduce.features.diagnostics.idle_slots import advice_in
 from mapreduce.features.outcomes import HotLine
 from mapreduce.features.report.summary import SkippedRecord, StepSummary, Summary
 
@@ -182,7 +183,7 @@ def seconds(record: JobRecord) -> float | None:
 
 
 def as_status(record: JobRecord) -> JobStatus:
-    job = asdict(record) | {"job": record.name, "parallel": ()}
+    job = asdict(record) | {"job": record.name, "parallel": (), "advice": advice_in(record.notes)}
     # The record of a parallel step has only what differs from the job's.
     parallel = [job | asdict(step) for step in record.parallel]
     return msgspec.convert(job | {"parallel": parallel}, JobStatus)

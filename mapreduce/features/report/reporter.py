@@ -17,7 +17,7 @@ from mapreduce.engine.runs.subjob import Subjob, SubjobResult
 from mapreduce.engine.scheduling import usage
 from mapreduce.engine.scheduling.status import JobStatus, StageStatus
 from mapreduce.engine.usercode.current import REJECTED_COUNTER
-from mapreduce.features.diagnostics import isolation_cost, profiles, stragglers
+from mapreduce.features.diagnostics import idle_slots, isolation_cost, profiles, stragglers
 from mapreduce.features.environments import library_versions
 from mapreduce.features.outcomes import FullResult, HotLine
 from mapreduce.features.report.summary import (
@@ -77,6 +77,9 @@ def summarise(run: Run, seconds: float = 0.0) -> Summary:
             stages = {name: one for name, one in share.summary.stages.items() if one is not ABSENT}
             steps[subjob.step] = replace(steps[subjob.step], **stages)
     said = [*run.driver_notes, *(note for share in shares.values() for note in share.notes)]
+    # When a stage has ended, `stragglers` may know better why its slots were idle.
+    explained = {(idle_slots.TOPIC, one.step, one.subject) for one in said if one.topic == "slow"}
+    said = [one for one in said if (one.topic, one.step, one.subject) not in explained]
     return Summary(
         job=run.spec.name,
         state="succeeded",

@@ -33,7 +33,7 @@ HARMLESS = {
     *("slow_start", "backups", "profile", "cpus", "memory", "concurrency"),
     *("reuse", "reuse_despite_changes", "reuse_check", "output", "owner", "arguments"),
     *("series", "submission", "overwrite", "overwrite_partitions", "append", "labels"),
-    *("is_attached", "accepts_inline_output", "caller"),
+    *("is_attached", "accepts_inline_output", "map_hints", "reduce_hints", "caller"),
     "skip_bad_records",  # see `is_allowed`
 }
 """The fields of a job and its steps that can't change a result. All others count."""

@@ -22,7 +22,7 @@ from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.features.checks import check_python
 from mapreduce.features.report.record import JobRecord, of_reply
-from mapreduce.runners import bars
+from mapreduce.runners import display
 from mapreduce.runners.cluster import connections, job_filter, notebook, outages, unnamed
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.handle import JobHandle
@@ -170,7 +170,7 @@ class Cluster:
         """Wait for a job that has started, as `run` does."""
         running = self._handle(spec.name)
         try:
-            with bars.progress_callback(progress) as tell:
+            with display.opened(progress) as tell:
                 record = running._awaited(tell, printed=True)
                 result = running._results(record)
         except (JobFailed, RequestError):

@@ -71,8 +71,7 @@ class JobHandle:
     ) -> JobStatus:
         """Wait until the job has ended, or for `timeout_s` seconds, and return its status.
 
-        `progress` is True for progress bars, or a function that is called with each `JobStatus`.
-        Notebooks show bars by default. `printed` shows on stderr what the tasks print. Ctrl-C stops
+        `progress` is as for `Job.run`. `printed` shows on stderr what the tasks print. Ctrl-C stops
         the wait, but not the job.
 
         If no master answers, the call says so on stderr and retries for ten minutes, or until

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterator
 
 from mapreduce.features.report.record import JobRecord, as_status, of_reply
-from mapreduce.runners import bars, notebook_bar
+from mapreduce.runners import display, notebook_bar
 from mapreduce.runners.cluster import logs, notebook, outages
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.result import Progress
@@ -71,5 +71,5 @@ def _shown(
         with notebook.live(of_reply(to.master.job_status(name))) as show:
             yield show
     else:
-        with bars.progress_callback(progress) as show_status:
+        with display.opened(progress) as show_status:
             yield lambda record: show_status(as_status(record))

@@ -5,6 +5,7 @@ import functools
 import os
 import sys
 import tempfile
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from queue import Empty, SimpleQueue
@@ -25,6 +26,7 @@ from mapreduce.executor.file_limit import slots_that_fit
 from mapreduce.executor.templates.stock import end_templates
 from mapreduce.executor.warm.spares import Spares
 from mapreduce.features.checks import check_requests, request_warnings
+from mapreduce.features.diagnostics.idle_slots import IdleWatch
 from mapreduce.features.outcomes import Outcome
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.local import errands
@@ -68,7 +70,9 @@ def run(
         done: SimpleQueue[Outcome] = SimpleQueue()
         open_store = functools.partial(PackStore, pieces)
         store = PackStore(pieces)
-        with Driver(spec, code, store, Path(folder), scheduler(), progress=progress) as driver:
+        tables = scheduler()
+        idle = IdleWatch(tables, slots=processes or here.cpus)
+        with Driver(spec, code, store, Path(folder), tables, progress=progress) as driver:
             slots = slots_that_fit(_useful(processes or here.cpus, driver.run))
             with (
                 driver.keep_work_on_error(),
@@ -77,7 +81,7 @@ def run(
                 ) as executor,
             ):
                 worker = events.WorkerReported(WORKER, "", slots, capacity=here.capacity)
-                _run_tasks(driver, executor, done, worker)
+                _run_tasks(driver, executor, done, worker, idle)
         if spares is None:
             return driver.result()
         spares.keep(most=here.cpus + 1)
@@ -110,7 +114,11 @@ def _useful(processes: int, run: Run) -> int:
 
 
 def _run_tasks(
-    driver: Driver, executor: Executor, done: "SimpleQueue[Outcome]", worker: events.WorkerReported
+    driver: Driver,
+    executor: Executor,
+    done: "SimpleQueue[Outcome]",
+    worker: events.WorkerReported,
+    idle: IdleWatch,
 ) -> None:
     printed = Printed(len(driver.spec.steps), "the runner inline shows all")
 
@@ -135,6 +143,7 @@ def _run_tasks(
         except Empty:
             for attempt, output in executor.printed().items():
                 show(attempt, output, has_ended=False)
+            idle.look([driver.run], executor.progress, time.monotonic())
             known = ((r.attempt, r.progress) for r in executor.progress if r.progress is not None)
             event = msgspec.structs.replace(worker, progress=tuple(known))
         driver.handle(event)

@@ -1,0 +1,220 @@
+"""Notices that a running job has too few tasks for its slots, and says once how to get more.
+
+A job is *narrow* while none of its tasks waits, and it uses at most half of the slots that it could
+have. It gets a note when that has lasted for `LEAST_S` and for most of a stage, and if there is a
+remedy. The last tasks of a long stage are no such case.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from mapreduce.data.formats import FILES
+from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.options import MIB
+from mapreduce.engine.plan.specs import StageHints
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.runs.subjob import Subjob
+from mapreduce.engine.scheduling.events import AttemptId
+from mapreduce.engine.scheduling.resources import Claim, Resources
+from mapreduce.engine.scheduling.status import RunningAttempt, StatusViews, WorkerStatus
+from mapreduce.engine.tasks.progress import AttemptProgress
+from mapreduce.terminal import safe_name
+
+LEAST_S = 20.0
+INTERVAL_S = 1.0
+TOPIC = "idle"
+"""That of the note. Its subject is "map" or "reduce"."""
+
+
+def advice_in(notes: Iterable[Note]) -> str:
+    """The text of a run's note; "" if it has none."""
+    return next((note.text for note in notes if note.topic == TOPIC), "")
+
+
+class _Stage(NamedTuple):
+    """The map tasks of a running subjob, or after these its reduce tasks."""
+
+    subjob: Subjob
+    kind: str
+    began_at: float
+    total: int
+    waiting: int
+    request: Resources
+    busy: Sequence[RunningAttempt]
+    """One attempt for each running task."""
+    spare: Sequence[RunningAttempt]
+    """Backups, and reducers that wait for maps. More tasks could have their slots."""
+
+
+class IdleWatch:
+    """Watches the runs of a scheduler. `slots` replaces those of its worker: the local runner
+    offers no more than the job has tasks."""
+
+    def __init__(self, scheduler: StatusViews, slots: int = 0) -> None:
+        self._scheduler = scheduler
+        self._slots = slots
+        self._due_at = 0.0
+        self._narrow_since: dict[tuple[str, str], float] = {}
+        """By the subjob's name and the kind of the stage."""
+
+    def look(self, runs: Iterable[Run], progress: Iterable[AttemptProgress], now: float) -> None:
+        """Add the note to the runs for which it is due. `now` is on the scheduler's clock."""
+        if now < self._due_at:
+            return
+        self._due_at = now + INTERVAL_S
+        before, self._narrow_since = self._narrow_since, {}
+        watched = [run for run in runs if run.running() and not advice_in(run.driver_notes)]
+        workers = {one.name: one for one in self._scheduler.workers()} if watched else {}
+        reports = {one.attempt: one for one in progress}
+        for run in watched:
+            for stage, used, possible in self._narrow_stages(run, workers):
+                key = stage.subjob.name, stage.kind
+                since = self._narrow_since[key] = before.get(key, now)
+                is_due = now - since >= max(LEAST_S, since - stage.began_at)
+                if is_due and (remedy := _remedy(run, stage, reports, possible)):
+                    run.driver_notes.append(_note(run, stage, used, possible, remedy))
+                    break
+
+    def _narrow_stages(
+        self, run: Run, workers: Mapping[str, WorkerStatus]
+    ) -> Iterator[tuple[_Stage, int, int]]:
+        """Each with the slots that the run uses, and that it could use with more such tasks."""
+        running = {one: self._scheduler.running(one.name) for one in run.running()}
+        if not all(running.values()):
+            return
+        stages = [_current_stage(run, *one) for one in running.items()]
+        if any(stage.waiting for stage in stages):
+            return
+        used, free = self._used_and_free(stages, workers)
+        for stage in stages:
+            more = [
+                slots
+                for name, worker in workers.items()
+                if not worker.draining
+                for slots in _fitting(self._claim(worker, stage), free[name])
+            ]
+            if limit := run.spec.max_running:
+                del more[max(0, limit - sum(len(one.busy) for one in stages)) :]
+            if 0 < used <= sum(more):
+                yield stage, used, used + sum(more)
+
+    def _used_and_free(
+        self, stages: Sequence[_Stage], workers: Mapping[str, WorkerStatus]
+    ) -> tuple[int, dict[str, Claim]]:
+        """The slots of the busy tasks, and what these and other jobs leave of each worker."""
+        used = 0
+        free = {
+            name: one.capacity.whole(self._slots or one.slots).minus(Claim(**one.claimed))
+            for name, one in workers.items()
+        }
+        for stage in stages:
+            for one in (*stage.busy, *stage.spare):
+                worker = workers[one.worker]
+                claimed = worker.capacity.claim(stage.request, worker.slots)
+                free[one.worker] = free[one.worker].plus(claimed)
+            for one in stage.busy:
+                claim = self._claim(workers[one.worker], stage)
+                used, free[one.worker] = used + claim.slots, free[one.worker].minus(claim)
+        return used, free
+
+    def _claim(self, worker: WorkerStatus, stage: _Stage) -> Claim:
+        return worker.capacity.claim(stage.request, self._slots or worker.slots)
+
+
+def _fitting(claim: Claim, free: Claim) -> list[int]:
+    """The slots of each task with this claim that could start.
+
+    >>> _fitting(Claim(slots=4, gpus=1), Claim(slots=60, gpus=2))
+    [4, 4]
+    """
+    return [claim.slots] * min((has // need for need, has in zip(claim, free) if need), default=0)
+
+
+def _current_stage(run: Run, subjob: Subjob, attempts: Sequence[RunningAttempt]) -> _Stage:
+    status = subjob.status()
+    if status.map.done < status.map.total:
+        kind, tasks, began_at = "map", status.map, status.map.started_at
+    else:
+        kind, tasks, began_at = "reduce", status.reduce, status.map.ended_at
+    busy = {one.attempt.task: one for one in reversed(attempts) if one.attempt.task.kind == kind}
+    return _Stage(
+        subjob,
+        kind,
+        began_at or status.started_at or 0.0,
+        tasks.total,
+        tasks.waiting,
+        run.spec.steps[subjob.step].request,
+        list(busy.values()),
+        [one for one in attempts if busy.get(one.attempt.task) is not one],
+    )
+
+
+# What the user is told ---------------------------------------------------------------------------
+
+
+def _note(run: Run, stage: _Stage, used: int, possible: int, remedy: str) -> Note:
+    step, count = run.spec.steps[stage.subjob.step], len(stage.busy)
+    code = (step.mapper if stage.kind == "map" else step.reducer) or "the job"
+    tasks = f"{count:,} {stage.kind} task{'s' * (count > 1)}"
+    text = f"{code} runs in {tasks}, on {used:,} of {possible:,} slots. {remedy}"
+    return Note(topic=TOPIC, text=safe_name(text), step=stage.subjob.step + 1, subject=stage.kind)
+
+
+def _remedy(
+    run: Run, stage: _Stage, reports: Mapping[AttemptId, AttemptProgress], slots: int
+) -> str:
+    """Empty if the user has chosen the tasks, or if more tasks could not share their work."""
+    step = run.spec.steps[stage.subjob.step]
+    hints = step.map_hints if stage.kind == "map" else step.reduce_hints
+    known = (reports[one.attempt] for one in stage.busy if one.attempt in reports)
+    begun = [one for one in known if one.usage and one.usage.records]
+    if not begun or hints.is_chosen or _is_chosen_by_options(run, stage):
+        return ""
+    divisible = [one for one in begun if _has_several_items(stage, hints, one)]
+    formats = {given.format for given in run.plan.files(stage.subjob.step)}
+    if divisible and stage.kind == "map" and FILES in formats:  # per_task refuses their paths
+        return "Each file gets a task of its own with task_per_file=True (--task-per-file)"
+    if calls := hints.calls if divisible else hints.calls_on_many:
+        return (
+            f"If {' or '.join(calls)} is the slow part, give it per_task=N, where N items take "
+            'about ten seconds. If it loads a large model, also reserve that: memory="4GiB"'
+        )
+    if stage.subjob.sampling:
+        return ""
+    if stage.kind == "map":
+        return _smaller_splits(stage, divisible, slots)
+    has_keys = not all(one.has_one_key for one in divisible)
+    if has_keys and 2 * stage.total <= slots:
+        return f"More tasks can share its keys with reducers={slots} (--reducers {slots})"
+    return ""
+
+
+def _is_chosen_by_options(run: Run, stage: _Stage) -> bool:
+    spec, index = run.spec, stage.subjob.step
+    if stage.kind == "reduce":
+        return spec.steps[index].reducers not in (1, "auto")
+    writers = run.plan.input_steps(index)
+    is_by_file = spec.task_per_file and None in writers
+    is_by_items = any(map(spec.writes_portions, writers))
+    return bool(spec.split_bytes or spec.steps[index].max_splits or is_by_file or is_by_items)
+
+
+def _has_several_items(stage: _Stage, hints: StageHints, task: AttemptProgress) -> bool:
+    """A task counts records in batches, before it calls the user's code for them."""
+    has_records = task.usage is not None and task.usage.records > 1
+    if stage.kind == "reduce":
+        return has_records and (hints.ungroups or not task.has_one_key)
+    return has_records or len(stage.subjob.layout.splits[task.attempt.task.index].slices) > 1
+
+
+def _smaller_splits(stage: _Stage, tasks: Iterable[AttemptProgress], slots: int) -> str:
+    splits = (stage.subjob.layout.splits[one.attempt.task.index] for one in tasks)
+    size_bytes = sum(
+        part.size_bytes
+        for split in splits
+        for part in split.slices
+        if part.source != "range" and (part.splittable or len(split.slices) > 1)
+    )
+    split_bytes = -(-size_bytes // slots)
+    flag = f" (--split-mib {split_bytes // MIB})" if split_bytes >= MIB else ""
+    return f"More tasks can share its input with {split_bytes=}{flag}" if split_bytes else ""

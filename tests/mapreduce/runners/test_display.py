@@ -1,0 +1,101 @@
+"""What stderr gets while a program waits for a job."""
+
+import contextlib
+import io
+import re
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from mapreduce.engine.processes import inheritance
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.scheduling.status import JobStatus, StageStatus
+from mapreduce.runners import bars, display
+
+
+class Terminal(io.StringIO):
+    def isatty(self):
+        return True
+
+
+@pytest.fixture
+def shown(monkeypatch):
+    """Returns a function that waits for a job which finishes one of 600 tasks each second."""
+    for name in ("FORCE_COLOR", "TTY_COMPATIBLE", "TTY_INTERACTIVE"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.setenv("COLUMNS", "120")
+    now, job = [0], uuid.uuid4().hex
+    for module in display, bars:
+        monkeypatch.setattr(module, "monotonic", lambda: now[0])
+
+    def wait(stream, progress, seconds, advice="", **options):
+        now[0] = 0
+        with (
+            contextlib.redirect_stderr(stream()) as stderr,
+            display.opened(progress, **options) as outer,
+            display.opened(outer) as tell,  # as a runner does that hands the job to a cluster
+        ):
+            for now[0] in range(seconds + 1):
+                tell(status_of(job, now[0], advice))
+        return stderr.getvalue().replace(job, "job")
+
+    return wait
+
+
+def status_of(job: str, done: int, advice: str) -> JobStatus:
+    return JobStatus(
+        job=job,
+        state=JobState.RUNNING,
+        error="",
+        committing=False,
+        map=StageStatus(total=600, done=done, running=8),
+        reduce=StageStatus(),
+        started_at=0.0,
+        ended_at=None,
+        advice=advice,
+    )
+
+
+def test_a_terminal_gets_bars_with_the_time_left_after_three_seconds(shown):
+    assert not shown(Terminal, None, 2)
+    assert re.search("map .*60/600.*about 9 min left", shown(Terminal, None, 60))
+    assert "0/600" in shown(Terminal, True, 0)
+
+
+def test_inline_and_other_threads_get_bars_only_if_they_ask(shown):
+    assert not shown(Terminal, None, 9, is_inline=True)
+    assert shown(Terminal, True, 9, is_inline=True)
+    with ThreadPoolExecutor() as pool:
+        assert not pool.submit(shown, Terminal, None, 9).result()
+
+
+def test_a_log_gets_a_line_each_minute_if_asked_or_in_an_allocation(shown, monkeypatch):
+    lines = (
+        "job after 1 min: map 10%, 60 of 600 done, 8 running, about 9 min left\n"
+        "job after 2 min: map 20%, 120 of 600 done, 8 running, about 8 min left\n"
+    )
+    assert not shown(io.StringIO, None, 150)
+    assert shown(io.StringIO, True, 150) == lines
+    monkeypatch.setenv(inheritance.ALLOCATION, "meeting")
+    assert shown(io.StringIO, None, 150) == lines
+
+
+@pytest.mark.parametrize("stream", [Terminal, io.StringIO])
+def test_false_silences_everything(shown, stream, monkeypatch):
+    monkeypatch.setenv(inheritance.ALLOCATION, "meeting")
+    assert not shown(stream, False, 150, "use more tasks")
+
+
+def test_advice_is_given_once_even_in_several_waits(shown):
+    said = [shown(io.StringIO, None, 5, "use more tasks") for _ in range(2)]
+    assert said == ["idle: use more tasks\n", ""]
+
+
+@pytest.mark.parametrize("bar", [bars.job_bars, lambda: bars.copy_bar("copy")])
+def test_bars_leave_a_redirected_stdout_what_the_program_prints(bar, shown, capsys):
+    with contextlib.redirect_stderr(Terminal()) as stderr, bar():
+        print("a result")
+    assert capsys.readouterr().out == "a result\n"
+    assert stderr.getvalue() and "a result" not in stderr.getvalue()
