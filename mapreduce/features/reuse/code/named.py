@@ -59,8 +59,9 @@ class Files:
 
     def __init__(self, spec: JobSpec) -> None:
         self._sent = {one.path for one in spec.files}
-        self._busy = [str(Path.cwd()), tempfile.gettempdir(), files.absolute(spec.output)]
-        self._busy += [str(cache_home()), *(files.absolute(one.path) for one in spec.inputs)]
+        own = (spec.output, *(one.path for one in spec.inputs))
+        self._busy = [str(Path.cwd()), tempfile.gettempdir(), str(cache_home())]
+        self._busy += [files.absolute(path.removeprefix("file://")) for path in own]
         """A folder with one of these in it is no data, but only the start of other paths."""
         self._version = functools.cache(files.version)
 
