@@ -1,8 +1,9 @@
 """Runs a job with one of the runners for which plain paths are local: all but "cluster"."""
 
-from collections.abc import Mapping
+import contextlib
+from collections.abc import Iterator, Mapping
 
-from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.plan.specs import Compared, JobSpec
 from mapreduce.engine.processes import inheritance
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.runners import display
@@ -25,6 +26,8 @@ def run_with(
     """Import the chosen runner, and run the job with the options that this runner takes. None is
     "local", or without `processes` the cluster of `mapreduce cluster`, if there is one."""
     with (
+        _sparing_cleanup(),
+        _warning_of_edits(spec.code.compared, runner),
         pipes.copied(spec, progress=progress is True) as spec,
         display.opened(progress, is_inline=runner == "inline") as tell,
     ):
@@ -44,3 +47,28 @@ def run_with(
         from mapreduce.runners.local import runner as local
 
         return local.run(spec, code, processes=processes, progress=tell, program=program)
+
+
+def _sparing_cleanup() -> contextlib.AbstractContextManager[None]:
+    """Under `mapreduce cluster` a signal may come twice, whichever runner a job has."""
+    if not inheritance.allocation():
+        return contextlib.nullcontext()
+    from mapreduce.cluster.allocation import signals
+
+    return signals.sparing_cleanup()
+
+
+@contextlib.contextmanager
+def _warning_of_edits(used: Compared, runner: str | None) -> Iterator[None]:
+    """Also after the job, whose tasks may import a module at any time. "inline" imports nothing
+    unless modules are sent as files."""
+    if not used.modules or (runner == "inline" and not used.locations):
+        yield
+        return
+    from mapreduce.features.own_modules import edits
+
+    edits.warn(used.modules)
+    try:
+        yield
+    finally:
+        edits.warn(used.modules)

@@ -38,6 +38,8 @@ class Compared(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The places that tasks may change. They are compared only before the first task."""
     locations: dict[str, tuple[str, ...]] = {}
     """The paths in the program of those top-level modules among them that are sent as files."""
+    modules: tuple[str, ...] = ()
+    """The names of the modules that the job's code reaches."""
 
 
 class Code(msgspec.Struct, frozen=True, kw_only=True):
@@ -152,6 +154,8 @@ class Caller(msgspec.Struct, frozen=True):
     """The path of a private file with its `Inheritance`, as variables may be secrets."""
     began_ns: int
     """When it began the job."""
+    keeps_cache: bool = True
+    """False if the cache for reuse ends with the cluster."""
 
 
 class JobSpec(JobOptions, frozen=True, kw_only=True):

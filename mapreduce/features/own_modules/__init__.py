@@ -9,6 +9,7 @@ search       the variables that the job's code names
 checksums    a number for a value, the same in the program and in tasks
 of_program   the program's side: it takes the checksums
 comparison   the side of tasks: they compare theirs
+edits        files that have changed since the program imported them
 env_reads    the environment variables that a module reads when it is imported
 
 `second_import` is how the runner "inline" imports modules that the program already has.

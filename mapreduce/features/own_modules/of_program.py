@@ -37,6 +37,7 @@ def compared(
         checksums={place: sums[place] for place in places},
         assigned=tuple(place for place in places if _path_of(place)[-1] in assigned),
         locations={top: _spellings(location_of(sys.modules[top]) or "") for top in sorted(tops)},
+        modules=search.modules(),
     )
 
 

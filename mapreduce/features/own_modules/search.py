@@ -59,7 +59,7 @@ class Search:
         elif issubclass(kind, type):
             self._enter_class(value)
         elif kind in (classmethod, staticmethod, property, functools.cached_property):
-            self.enter(_function_in(value))
+            self.enter(function_in(value))
         elif "__wrapped__" in attributes_of(value):
             self.enter(value.__wrapped__)
         elif place and not issubclass(kind, _WITH_CONTENT) and self._has_attributes(kind):
@@ -88,7 +88,7 @@ class Search:
         if "<locals>" not in kind.__qualname__ and not issubclass(kind, Enum):
             self._owners[f"{kind.__module__}:{kind.__qualname__}."] = kind
         parts = list(vars(kind).values())
-        self._methods.update(one for one in map(_function_in, parts) if type(one) is FunctionType)
+        self._methods.update(one for one in map(function_in, parts) if type(one) is FunctionType)
         for part in (*parts, *kind.__bases__):
             self.enter(part)
 
@@ -110,6 +110,10 @@ class Search:
 
     # After `variables` ---------------------------------------------------------------------------
 
+    def modules(self) -> tuple[str, ...]:
+        """The user's modules that the code reaches, and that tasks import."""
+        return tuple(sorted(place[:-1] for place in self._owners if place.endswith(":")))
+
     def with_named_attributes(self) -> set[str]:
         """The places of the objects of which single attributes were found."""
         return {place.rpartition(".")[0] for place in self._found}
@@ -126,7 +130,8 @@ class Search:
         return {name for code in codes for name in _written_by(code) | _attributes_set_by(code)}
 
 
-def _function_in(method: Any) -> Any:
+def function_in(method: Any) -> Any:
+    """The function of a property, class method or static method; any other value itself."""
     inner = {property: "fget", functools.cached_property: "func"}.get(type(method), "__func__")
     is_wrapped = type(method) in (classmethod, staticmethod, property, functools.cached_property)
     return getattr(method, inner) if is_wrapped else method

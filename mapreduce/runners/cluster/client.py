@@ -21,6 +21,7 @@ from mapreduce.data.locations import is_uploaded
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.features.checks import check_python
+from mapreduce.features.own_modules import edits
 from mapreduce.features.report.record import JobRecord, of_reply
 from mapreduce.runners import display
 from mapreduce.runners.cluster import connections, job_filter, notebook, outages, unnamed
@@ -131,6 +132,7 @@ class Cluster:
         name = name or unnamed.new_name(job.name)
         folder = unnamed.folder_of(name) if output is None else str(output)
         spec, code = job.pickled(*inputs, output=folder, as_objects=output is None)
+        edits.warn(spec.code.compared.modules)
         spec = msgspec.structs.replace(spec, name=name, series=series, is_attached=is_attached)
         local = {one.path for one in spec.inputs if is_uploaded(one.path)}
         if local or spec.files or spec.modules:  # the master checks this only after the upload

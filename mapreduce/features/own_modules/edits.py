@@ -1,0 +1,105 @@
+"""Warns of modules that were edited after the program imported them: tasks import the new file.
+
+Python does not keep the source of a module. So the first job that uses a module compares its
+functions with its file, and remembers the file for later jobs.
+"""
+
+import ast
+import contextlib
+import sys
+from collections.abc import Iterable, Iterator
+from importlib.machinery import ModuleSpec, SourceFileLoader
+from pathlib import Path
+from types import CodeType, FunctionType, ModuleType
+from typing import NamedTuple
+
+from mapreduce.engine.usercode.shipping.imports import codes_in
+from mapreduce.engine.usercode.shipping.source_check import parsed
+from mapreduce.features.own_modules.checksums import attributes_of
+from mapreduce.features.own_modules.search import function_in
+
+
+class _Seen(NamedTuple):
+    """A module as the first job after its import found it."""
+
+    spec: ModuleSpec
+    """A reload makes a new one."""
+    functions: dict[FunctionType, CodeType]
+    source: bytes
+    checked: set[bytes]
+    """The versions of its file that need no further warning."""
+
+
+_seen: dict[str, _Seen] = {}
+
+
+def warn(names: Iterable[str]) -> None:
+    """Once for each edit of one of these modules."""
+    modules = (sys.modules.get(name) for name in names)
+    for module in filter(_is_newly_edited, filter(None, modules)):
+        print(
+            f"warning: the module {module.__name__} was edited after this program imported it, and "
+            f"since then tasks may run the new {module.__file__}. Reload the module if you want "
+            "that; else give modules_by_value=True, or run long programs from a copy of their code",
+            file=sys.stderr,
+        )
+
+
+def _is_newly_edited(module: ModuleType) -> bool:
+    spec = attributes_of(module).get("__spec__")
+    if spec is None or not isinstance(spec.loader, SourceFileLoader):
+        return False
+    with contextlib.suppress(OSError, SyntaxError, ValueError):  # tasks report such a file
+        source = (file := Path(spec.loader.path)).read_bytes()
+        seen = _seen.get(spec.name)
+        if seen is None or seen.spec is not spec:
+            seen = _remember(module, spec, source)
+            is_plain = type(spec.loader) is SourceFileLoader  # import hooks rewrite code
+            return is_plain and _is_newer_than_program(file) and _has_other_code(seen, file)
+        if any(function.__code__ is not code for function, code in seen.functions.items()):
+            _remember(module, spec, source)  # IPython's autoreload updates functions in place
+        elif source not in seen.checked:
+            seen.checked.add(source)
+            return _syntax(source) != _syntax(seen.source)
+    return False
+
+
+def _remember(module: ModuleType, spec: ModuleSpec, source: bytes) -> _Seen:
+    functions = {function: function.__code__ for function in _functions_of(module)}
+    _seen[spec.name] = _Seen(spec, functions, source, checked={source})
+    return _seen[spec.name]
+
+
+def _functions_of(owner: object, prefix: str = "") -> Iterator[FunctionType]:
+    """The functions and methods that a module or class has under the names of their `def`."""
+    for name, value in attributes_of(owner).items():
+        if issubclass(type(value), type) and value.__qualname__ == f"{prefix}{name}":
+            yield from _functions_of(value, f"{prefix}{name}.")
+        inner = attributes_of(outer := function_in(value)).get("__wrapped__", outer)
+        if type(inner) is FunctionType and inner.__code__.co_qualname == f"{prefix}{name}":
+            yield inner
+
+
+def _has_other_code(seen: _Seen, file: Path) -> bool:
+    """Functions that the file no longer has don't count: a reload leaves them in the module."""
+    compiled = list(codes_in(compile(seen.source, file, "exec", dont_inherit=True)))
+    names, meanings = {code.co_qualname for code in compiled}, set(map(_meaning, compiled))
+    own = (code for code in seen.functions.values() if Path(code.co_filename) == file)
+    return any(code.co_qualname in names and _meaning(code) not in meanings for code in own)
+
+
+def _meaning(code: CodeType) -> tuple[str, CodeType]:
+    """Equal for functions that differ only by their places in the file."""
+    constants = tuple(_meaning(one) if type(one) is CodeType else one for one in code.co_consts)
+    return code.co_qualname, code.replace(co_consts=constants, co_firstlineno=1, co_linetable=b"")
+
+
+def _is_newer_than_program(file: Path) -> bool:
+    import psutil  # slow to import
+
+    return bool(file.stat().st_ctime > psutil.Process().create_time())
+
+
+def _syntax(source: bytes) -> str:
+    """Without comments and layout."""
+    return ast.dump(parsed(source))
