@@ -6,21 +6,17 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable, Sequence
+from pathlib import Path
 
 from dynamo import ending
 from dynamo.config import load
 from dynamo.errors import DynamoError, RequestError
-from mapreduce.cluster.allocation import servers
+from mapreduce.cluster.allocation import servers, signals
 from mapreduce.cluster.allocation.meeting import Meeting
 from mapreduce.cluster.allocation.watch import Watch
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch.processes import Process
 from mapreduce.engine.processes import inheritance
-
-
-def leaving_ctrl_c() -> contextlib.AbstractContextManager[None]:
-    """The terminal and srun send SIGINT to the command too, which decides whether to end."""
-    return ending.handled(lambda *_: None, [signal.SIGINT])
 
 
 class Command:
@@ -60,17 +56,22 @@ class Command:
 
     def run(self, words: Sequence[str], *, is_kept: bool) -> int:
         """Returns the exit code."""
-        variables = {**os.environ, inheritance.ALLOCATION: str(self._meeting.folder)}
+        variables = os.environ | inheritance.allocation_variables(self._meeting.folder)
         start = {"variables": inheritance.digests(variables), "is_kept": is_kept}
         self._meeting.post("stages", "command", start)
         process = subprocess.Popen(words, env=variables, preexec_fn=servers.end_with_parent)
+
+        def forward(number: int, _: object) -> None:
+            """By default Slurm signals only the process that srun has started."""
+            if number != signal.SIGINT or not _is_in_foreground():
+                process.send_signal(number)
 
         def has_ended() -> bool:
             self._kill_orphans()
             return process.poll() is not None
 
         try:
-            with leaving_ctrl_c():
+            with ending.handled(forward, signals.FORWARDED):
                 self._watch.until(has_ended)
         finally:
             servers.stop(process)
@@ -85,3 +86,12 @@ class Command:
                     with contextlib.suppress(RequestError):  # it is not running
                         self._master.kill_job(job)
                     self._meeting.remove("programs", job)
+
+
+def _is_in_foreground() -> bool:
+    """True if a terminal sends Ctrl-C to our process group, and so to the command too."""
+    try:
+        with Path("/dev/tty").open("rb", buffering=0) as terminal:
+            return os.tcgetpgrp(terminal.fileno()) == os.getpgrp()
+    except OSError:
+        return False

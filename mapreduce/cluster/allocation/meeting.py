@@ -20,14 +20,16 @@ from dynamo.errors import RequestError
 
 Topic = Literal[
     "hosts",  # each member's host name
+    "shares",  # each member's `Share`
     "cards",  # each member's `Card`
     "stages",  # from the first member: "layout", "servers", "workers", "command"; from any: "end"
     "heartbeats",
     "failures",  # the members that have given up
     "left",  # the members whose servers have ended
     "questions",  # from a program: paths that all hosts must see
-    "answers",  # QUESTION-RANK: the paths that a member does not see
+    "answers",  # QUESTION-RANK: the `version_of` each path on a member's host
     "programs",  # JOB: the process that waits for it
+    "outputs",  # JOB: the local folder that its program has claimed
     "leftovers",  # JOB: the output of a job that has failed
     "inheritances",
 ]
@@ -67,6 +69,17 @@ class Meeting:
 def is_visible(path: Path) -> bool:
     """True if this host has a path, which another may just have made."""
     return os.path.lexists(path) or path.name in _listed(path.parent)
+
+
+def version_of(path: Path) -> str | None:
+    """The size and time of a file, by which tasks know their input. "" for a folder or a broken
+    link, and None unless the path `is_visible`."""
+    if not is_visible(path):
+        return None
+    with contextlib.suppress(OSError):
+        if stat.S_ISREG((status := path.stat()).st_mode):
+            return f"{status.st_size}:{status.st_mtime_ns}"
+    return ""
 
 
 def _listed(folder: Path) -> list[str]:

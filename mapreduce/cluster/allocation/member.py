@@ -3,6 +3,7 @@
 import contextlib
 import re
 import shutil
+import signal
 import socket
 import sys
 import tempfile
@@ -11,11 +12,12 @@ from pathlib import Path
 from typing import Any
 
 from dynamo import ending
+from dynamo.cpus import usable_cpus, usable_memory_bytes
 from dynamo.errors import NodeFailed, RequestError
-from mapreduce.cluster.allocation import leftovers, servers, slurm
-from mapreduce.cluster.allocation.command import Command, leaving_ctrl_c
+from mapreduce.cluster.allocation import leftovers, servers, signals, slurm
+from mapreduce.cluster.allocation.command import Command
 from mapreduce.cluster.allocation.kept import Kept
-from mapreduce.cluster.allocation.layout import MASTER, Card, Layout
+from mapreduce.cluster.allocation.layout import MASTER, Card, Layout, Share
 from mapreduce.cluster.allocation.meeting import Meeting, Topic, is_visible, make_private
 from mapreduce.cluster.allocation.servers import Server
 from mapreduce.cluster.allocation.watch import POLL_S, Ended, Watch
@@ -32,7 +34,7 @@ def run(command: Sequence[str], keep: Path | None, interface: str | None) -> int
     slurm.complete_variables()
     meeting = Meeting(Path(f".mapreduce-{step.name}").absolute())
     try:
-        with ending.handled(lambda *_: None, servers.WARNINGS), contextlib.ExitStack() as stack:
+        with ending.handled(lambda *_: None, signals.WARNINGS), contextlib.ExitStack() as stack:
             member = Member(meeting, step, Kept(keep.absolute()) if keep else None, stack)
             stack.enter_context(member.attending())
             return member.follow(interface) if step.rank else member.lead(command, interface)
@@ -61,14 +63,15 @@ class Member:
 
     def lead(self, words: Sequence[str], interface: str | None) -> int:
         meeting, kept = self._meeting, self._kept
-        hosts = self._gather("hosts", socket.gethostname())
+        shares = self._shares()
         if not shutil.which(words[0]):
             raise RequestError(f"{words[0]!r} is no program: write, for example, `python job.py`")
         if kept:
             self._stack.enter_context(kept.locked())
-        layout = Layout(hosts, kept.node_count() if kept else 0)
+        layout = Layout(shares, kept.node_count() if kept else 0)
         meeting.post("stages", "layout", len(layout.ranks))
-        cards = self._gather("cards", self._card(layout, slurm.own_ip(hosts, interface)))
+        ip = slurm.own_ip(layout.hosts, interface)
+        cards = self._gather("cards", self._card(layout, ip))
         config = layout.config([Card(*card) for card in cards], kept.cache_mb() if kept else None)
         meeting.config.write_text(config)
         cluster_keys.create(meeting.key.parent, "dynamo")
@@ -81,27 +84,31 @@ class Member:
             if kept:
                 kept.note_formed(len(layout.ranks))
             meeting.post("stages", "workers")
-            self._start_worker(layout)
-            command.await_workers(hosts)
+            self._start_worker(layout, ip)
+            command.await_workers(layout.hosts)
             return command.run(words, is_kept=bool(kept))
 
     def follow(self, interface: str | None) -> int:
-        hosts = self._gather("hosts", socket.gethostname())
-        layout = Layout(hosts, self._stage("layout"))
+        layout = Layout(self._shares(), self._stage("layout"))
         if self._kept and not is_visible(self._kept.lock):
             raise RequestError(
                 f"{socket.gethostname()} does not see {self._kept.lock.parent}: give --keep a "
                 "folder on a disk that all hosts share"
             )
-        card = self._card(layout, slurm.own_ip(hosts, interface))
-        self._meeting.post("cards", self._step.rank, card)
+        ip = slurm.own_ip(layout.hosts, interface)
+        self._meeting.post("cards", self._step.rank, self._card(layout, ip))
         self._stage("servers")
         self._start_servers(layout)
         self._stage("workers")
-        self._start_worker(layout)
-        with leaving_ctrl_c():
+        self._start_worker(layout, ip)
+        with ending.handled(lambda *_: None, [signal.SIGINT]):  # the command decides whether to end
             self._stage("end")
         return 0
+
+    def _shares(self) -> list[Share]:
+        own = Share(socket.gethostname(), usable_cpus(), usable_memory_bytes())
+        self._meeting.post("hosts", self._step.rank, own.host)
+        return [Share(*share) for share in self._gather("shares", own)]
 
     def _gather(self, topic: Topic, own: object) -> list[Any]:
         """Post a message, and return those of all members."""
@@ -133,10 +140,10 @@ class Member:
             kind = "master" if name == MASTER else "node"
             self._watch.servers.append(Server(kind, name, self._meeting.config, self._meeting.logs))
 
-    def _start_worker(self, layout: Layout) -> None:
+    def _start_worker(self, layout: Layout, ip: str) -> None:
         meeting, rank = self._meeting, self._step.rank
         config = meeting.folder / f"worker-{rank}.ini"
-        config.write_text(meeting.config.read_text() + layout.worker_section(rank))
+        config.write_text(meeting.config.read_text() + layout.worker_section(rank, ip))
         variables = {"TMPDIR": self._scratch, **slurm.gpu_variables()}
         variables |= slurm.memory_variables(layout.reserved_bytes(rank))
         worker = Server("worker", layout.worker_of(rank), config, meeting.logs, variables)
@@ -173,6 +180,7 @@ class Member:
             wait_for(lambda: len(meeting.names("left")) == self._step.size, LEAVE_S, POLL_S / 4)
         with contextlib.suppress(OSError):  # without a first member, all others come here
             leftovers.remove(meeting)
+            leftovers.remove_of_dead_programs(meeting)
             if meeting.names("failures") and any(meeting.logs.iterdir()):
                 logs = meeting.folder.with_name(f"mapreduce-logs-{self._step.name}")
                 meeting.logs.chmod(0o700)

@@ -10,13 +10,12 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from dynamo.errors import NodeFailed
+from mapreduce.cluster.allocation.signals import WARNINGS
 from mapreduce.cluster.launch.processes import wait_for
 
 RESTARTS = 3
 STOP_S = 8.0
 """From SIGTERM to SIGKILL. The command and the servers must end within Slurm's own 30 s."""
-WARNINGS = signal.SIGUSR1, signal.SIGUSR2
-"""What `sbatch --signal` usually sends before the time limit. It is meant for the command."""
 _COMMANDS = {
     "node": ("dynamo.cli.dynamo", "serve"),
     "master": ("dynamo.cli.mapreduce", "master"),

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from dynamo.errors import NodeFailed
-from mapreduce.cluster.allocation.meeting import SILENCE_S, Meeting, is_visible
+from mapreduce.cluster.allocation.meeting import SILENCE_S, Meeting, version_of
 from mapreduce.cluster.allocation.servers import Server
 from mapreduce.cluster.allocation.slurm import Step
 
@@ -59,8 +59,8 @@ class Watch:
         questions = self._meeting.names("questions")
         for name in set(questions).difference(self._answered):
             paths = self._meeting.read("questions", name) or []
-            missing = [path for path in paths if not is_visible(Path(path))]
-            self._meeting.post("answers", f"{name}-{self._step.rank}", missing)
+            versions = [version_of(Path(path)) for path in paths]
+            self._meeting.post("answers", f"{name}-{self._step.rank}", versions)
         self._answered = questions
 
     def _beat(self) -> None:

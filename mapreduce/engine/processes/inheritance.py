@@ -13,6 +13,8 @@ from mapreduce.engine.processes import killing
 
 ALLOCATION = "MAPREDUCE_ALLOCATION"
 """The variable in which `mapreduce cluster` gives its meeting folder to its command."""
+_SLURM_JOB = "MAPREDUCE_ALLOCATION_JOB"
+"""The Slurm job to which that cluster belongs."""
 _SET_BY_WORKERS = "DYNAMO_CONFIG", "DYNAMO_KEY"
 
 
@@ -49,7 +51,15 @@ def digests(variables: Mapping[str, str]) -> dict[str, str]:
     return {name: hashlib.sha256(os.fsencode(one)).hexdigest() for name, one in variables.items()}
 
 
+def allocation_variables(meeting: Path) -> dict[str, str]:
+    """What the command of `mapreduce cluster` needs to find its `allocation`."""
+    return {ALLOCATION: str(meeting), _SLURM_JOB: os.environ.get("SLURM_JOB_ID", "")}
+
+
 def allocation() -> str | None:
     """The meeting folder, in a program under `mapreduce cluster`. Not in a task, which would wait
-    for its own slot."""
-    return None if killing.MARK in os.environ else os.environ.get(ALLOCATION) or None
+    for its own slot, and not in another Slurm job, to which sbatch passes all variables."""
+    job = os.environ.get("SLURM_JOB_ID")
+    if killing.MARK in os.environ or (job and job != os.environ.get(_SLURM_JOB, job)):
+        return None
+    return os.environ.get(ALLOCATION) or None

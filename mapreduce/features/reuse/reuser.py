@@ -196,6 +196,8 @@ class Reuser(Hooks):
         for subjob, work in self._work.items():
             if work.is_published and subjob not in self._exact:
                 yield from self._record_whole(subjob)
+        if (caller := self._run.spec.caller) and not caller.keeps_cache:
+            return ""  # the work serves only a retry within this `mapreduce cluster`
         return report.kept(self._saved_s, self._run.spec.reuses) if self._saved_s else ""
 
     def _save(self, lookup: Lookup, subjob: Subjob, work: _Work) -> Procedure:

@@ -8,9 +8,7 @@ import contextlib
 import functools
 import hashlib
 import os
-import secrets
 import sys
-import tempfile
 import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -20,10 +18,9 @@ from msgspec.structs import replace
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
 from mapreduce.cluster.allocation import leftovers
-from mapreduce.cluster.allocation.meeting import SILENCE_S, Meeting
-from mapreduce.cluster.launch.processes import start_time, wait_for
+from mapreduce.cluster.allocation.meeting import Meeting
+from mapreduce.cluster.launch.processes import start_time
 from mapreduce.data import inputs, outputs
-from mapreduce.data.inputs.naming import split_glob
 from mapreduce.data.locations import KEYS, anchored, is_url, source_of
 from mapreduce.data.outputs import turns
 from mapreduce.engine.plan.specs import Caller, JobSpec
@@ -31,15 +28,14 @@ from mapreduce.engine.processes import inheritance
 from mapreduce.engine.runs import tables
 from mapreduce.errors import JobError
 from mapreduce.executor import launching
+from mapreduce.executor.slots import THREAD_COUNTS
 from mapreduce.features.checks import check_spec
-from mapreduce.runners.cluster import unnamed
+from mapreduce.runners.cluster import shared_paths, unnamed
 from mapreduce.runners.cluster.client import Cluster
 from mapreduce.runners.cluster.submission import Submission
 from mapreduce.runners.result import Progress, RunResult
 
 _FILE = "file://"
-_shared: set[Path] = set()
-"""Inputs and folders that all hosts are known to see."""
 
 
 def can_run(spec: JobSpec) -> bool:
@@ -60,12 +56,13 @@ def run(folder: str, spec: JobSpec, code: bytes, progress: Progress | None) -> R
     if spec.reuses and not start["is_kept"]:
         _warn_once("the cache for reuse ends with this cluster: give it --keep FOLDER")
     check_spec(spec)
-    sent = _for_cluster(spec, _caller(meeting, start["variables"]))
+    sent = _for_cluster(spec, _caller(meeting, start["variables"], start["is_kept"]))
     leftovers.remove(meeting)
     output = _checked_output(spec, sent.name)
-    _check_shared(meeting, sent)
+    for warning in (*shared_paths.check(meeting, sent), *_thread_warnings(spec)):
+        _warn_once(warning)
     cluster = _cluster(folder, os.getpid())
-    with output.claimed(), _waiting_for(meeting, sent.name):
+    with output.claimed(), _waiting_for(meeting, sent):
         try:
             Submission(cluster._to, sent, code, local=()).start()
             result = cluster._result_of(sent, progress or False)
@@ -86,12 +83,12 @@ def _cluster(folder: str, pid: int) -> Cluster:
     return Cluster(meeting.config, key=meeting.key)
 
 
-def _caller(meeting: Meeting, at_start: Mapping[str, str]) -> Caller:
+def _caller(meeting: Meeting, at_start: Mapping[str, str], is_kept: bool) -> Caller:
     # Jobs with the same file share the workers' templates.
     name = hashlib.sha256(ascii(launching.here()).encode()).hexdigest()
     if not (file := meeting.folder / "inheritances" / name).exists():
         meeting.post("inheritances", name, inheritance.for_other_hosts(at_start))
-    return Caller(str(Path.cwd()), str(file), time.time_ns())
+    return Caller(str(Path.cwd()), str(file), time.time_ns(), keeps_cache=is_kept)
 
 
 def _for_cluster(spec: JobSpec, caller: Caller) -> JobSpec:
@@ -126,52 +123,29 @@ def _checked_output(spec: JobSpec, name: str) -> outputs.Output:
 
 
 @contextlib.contextmanager
-def _waiting_for(meeting: Meeting, job: str) -> Iterator[None]:
-    meeting.post("programs", job, (os.getpid(), start_time(os.getpid())))
+def _waiting_for(meeting: Meeting, spec: JobSpec) -> Iterator[None]:
+    """If this program dies in the block, the first member ends its job and cleans up."""
+    meeting.post("programs", spec.name, (os.getpid(), start_time(os.getpid())))
     try:
+        if spec.output.startswith(_FILE):
+            meeting.post("outputs", spec.name, spec.output.removeprefix(_FILE))
         yield
     finally:
-        meeting.remove("programs", job)
+        meeting.remove("programs", spec.name)
+        meeting.remove("outputs", spec.name)
 
 
-def _check_shared(meeting: Meeting, spec: JobSpec) -> None:
-    """Raise `JobError` unless all hosts see the job's folders. All have a /tmp, so for the output
-    they look for a new file."""
-    if (members := len(meeting.names("hosts"))) == 1:
-        return
-    needed = {Path.cwd(): f"the current folder {Path.cwd()}"}
-    for given in (one for one in spec.inputs if one.folder):
-        root = Path(split_glob(given.path, os.path.lexists)[0]).absolute()
-        needed[root] = f"the input {given.path}"
-    with contextlib.ExitStack() as stack:
-        if spec.output.startswith(_FILE):
-            output = Path(spec.output.removeprefix(_FILE))
-            above = next(path for path in (output, *output.parents) if path.exists())
-            marker = stack.enter_context(tempfile.NamedTemporaryFile(dir=above, prefix=".marker-"))
-            needed[Path(marker.name)] = f"the output {output}"
-        unknown = [one for one in needed.keys() - _shared if meeting.folder not in one.parents]
-        for rank, missing in enumerate(_ask(meeting, members, unknown) if unknown else []):
-            if missing:
-                raise JobError(
-                    f"{meeting.read('hosts', rank)} does not see {needed[Path(missing[0])]}: use a "
-                    'disk that all hosts share, or run this job here with runner="local"'
-                )
-        _shared.update(unknown)
-
-
-def _ask(meeting: Meeting, members: int, paths: list[Path]) -> list[list[str]]:
-    """For each member those of the paths that it does not see."""
-    question = secrets.token_hex(8)
-    answers = [f"{question}-{rank}" for rank in range(members)]
-    meeting.post("questions", question, list(map(str, paths)))
-    try:
-        if not wait_for(lambda: set(answers) <= set(meeting.names("answers")), SILENCE_S):
-            raise JobError(f"not all hosts have answered in {meeting.folder} in {SILENCE_S:.0f} s")
-        return [meeting.read("answers", name) for name in answers]
-    finally:
-        meeting.remove("questions", question)
-        for name in answers:
-            meeting.remove("answers", name)
+def _thread_warnings(spec: JobSpec) -> Iterator[str]:
+    """Batch scripts often set the number of threads for one process that has the whole host."""
+    cpus = max(step.cpus or 1 for step in spec.steps)
+    given = {name: os.environ.get(name, "") for name in THREAD_COUNTS if name not in spec.env}
+    counts = {name: value.partition(",")[0] for name, value in given.items()}
+    if excess := [name for name, one in counts.items() if one.isdecimal() and int(one) > cpus]:
+        yield (
+            f"with {', '.join(f'{name}={given[name]}' for name in excess)}, each task may start "
+            f"that many threads, but has only {cpus} of its host's CPUs: unset {' '.join(excess)}, "
+            "and give cpus= to the functions that need threads"
+        )
 
 
 @functools.cache

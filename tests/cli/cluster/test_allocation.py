@@ -1,6 +1,7 @@
 """`mapreduce cluster` on one machine. tests/integration/slurm has it under Slurm."""
 
 import os
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -9,12 +10,15 @@ import psutil
 import pytest
 from click.testing import CliRunner
 
+from dynamo import ending
 from dynamo.cli.mapreduce import main
 from dynamo.errors import NodeFailed
-from mapreduce.cluster.allocation import servers, slurm, watch
+from mapreduce.cluster.allocation import servers, signals, slurm, watch
 from mapreduce.cluster.allocation.kept import Kept
 from mapreduce.cluster.allocation.meeting import Meeting
-from tests.integration.slurm.scripts import HELD
+from mapreduce.engine.processes import inheritance
+from tests.integration import releases
+from tests.integration.slurm.scripts import HELD, contents, write
 from tests.waiting import DEADLINE_S, wait_until
 
 
@@ -79,6 +83,34 @@ def test_a_silent_member_ends_the_cluster(tmp_path, monkeypatch, rank):
         watch.Watch(meeting, slurm.Step("7", rank, 2)).until(lambda: False)
 
 
+@pytest.mark.parametrize(
+    ("of_cluster", "of_program", "is_used"),
+    [("7", "7", True), ("7", "8", False), ("", "8", False), ("7", "", True), ("", "", True)],
+)
+def test_another_slurm_job_does_not_inherit_the_cluster(
+    monkeypatch, of_cluster, of_program, is_used
+):
+    monkeypatch.setenv("SLURM_JOB_ID", of_cluster)
+    for name, value in inheritance.allocation_variables(Path("meeting")).items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.setenv("SLURM_JOB_ID", of_program)
+    assert inheritance.allocation() == ("meeting" if is_used else None)
+
+
+@pytest.mark.parametrize("number", signals.FORWARDED)
+def test_the_second_signal_spares_a_cleanup_and_the_third_does_not(number):
+    def leave(*_):
+        sys.exit()
+
+    with ending.handled(leave, [number]):
+        with signals.sparing_cleanup():
+            for _ in range(2):
+                with pytest.raises(SystemExit):
+                    signal.raise_signal(number)
+                signal.raise_signal(number)
+        assert signal.getsignal(number) is leave
+
+
 @pytest.fixture
 def start(tmp_path, monkeypatch):
     """Runs a line of the shell under `mapreduce cluster`."""
@@ -86,8 +118,9 @@ def start(tmp_path, monkeypatch):
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     started = []
 
-    def start(line):
-        started.append(subprocess.Popen(["mapreduce", "cluster", "sh", "-c", line]))
+    def start(line, *options):
+        command = ["env", "--default-signal", "mapreduce", "cluster", *options, "sh", "-c", line]
+        started.append(subprocess.Popen(command, start_new_session=True))
         return started[-1]
 
     yield start
@@ -194,3 +227,131 @@ def test_all_ways_to_run_use_the_cluster_and_hide_no_other(start, monkeypatch, c
     assert start(f"python where.py && {piped}").wait(DEADLINE_S) == 0
     places = capfd.readouterr().out.split()
     assert places == ["own.key", "here", "here", "own.key", "own.key", "piped", "there"]
+
+
+LISTENING = """
+import pathlib, signal
+
+numbers = {signal.SIGINT, signal.SIGUSR1, signal.SIGUSR2}
+signal.pthread_sigmask(signal.SIG_BLOCK, numbers)
+with open("heard", "w", buffering=1) as heard:
+    while (number := signal.sigwait(numbers)) != signal.SIGUSR2:
+        print(number.name, file=heard)
+"""
+
+
+def await_heard(*names):
+    heard = Path("heard")
+    wait_until(lambda: heard.exists() and heard.read_text().split() == [*names], f"{names}")
+
+
+@pytest.mark.slow
+def test_signals_to_the_member_reach_the_command(start):
+    Path("job.py").write_text(LISTENING)
+    member = start("exec python job.py")
+    await_heard()
+    member.send_signal(signal.SIGINT)
+    await_heard("SIGINT")
+    member.send_signal(signal.SIGUSR1)
+    await_heard("SIGINT", "SIGUSR1")
+    member.send_signal(signal.SIGUSR2)
+    assert member.wait(DEADLINE_S) == 0
+
+
+@pytest.mark.long
+def test_ctrl_c_is_left_to_the_terminal():
+    Path("job.py").write_text(LISTENING)
+    keyboard, terminal = os.openpty()
+    command = ["setsid", "--ctty", "mapreduce", "cluster", "python", "job.py"]
+    with subprocess.Popen(command, stdin=terminal) as member, os.fdopen(keyboard, "wb", 0) as keys:
+        os.close(terminal)
+        await_heard()
+        member.send_signal(signal.SIGINT)
+        member.send_signal(signal.SIGUSR1)
+        await_heard("SIGUSR1")
+        keys.write(b"\x03")
+        await_heard("SIGUSR1", "SIGINT")
+        member.send_signal(signal.SIGUSR2)
+        assert member.wait(DEADLINE_S) == 0
+
+
+WARNED = """
+import os, sys
+from mapreduce import Dataset
+
+os.environ["OMP_NUM_THREADS"] = "64"
+Dataset.range(1).map(str).collect(env={"OMP_NUM_THREADS": "1"})
+print("second job", file=sys.stderr)
+Dataset.range(1).count_by(str).map(lambda _: 1 / 0).write("out", reuse=True, max_attempts=1)
+"""
+
+
+@pytest.mark.parametrize(
+    "options",
+    [pytest.param([], marks=pytest.mark.slow), pytest.param(["--keep=k"], marks=pytest.mark.long)],
+)
+def test_a_script_is_told_of_its_threads_and_only_of_work_that_stays(start, capfd, options):
+    Path("job.py").write_text(WARNED)
+    assert start("python job.py", *options).wait(DEADLINE_S) == 1
+    first, second = capfd.readouterr().err.split("second job")
+    assert ("OMP_NUM_THREADS=64" in first, "OMP_NUM_THREADS=64" in second) == (False, True)
+    assert "ZeroDivisionError" in second
+    assert ("work is kept" in second) == bool(options)
+
+
+SHUFFLE = """
+import argparse, os, uuid
+from dynamo.config import load
+from mapreduce import Dataset
+
+args = argparse.Namespace(output="out", groups=4)
+counts = Dataset.range(8, per_task=4).count_by(lambda number: number % args.groups, reducers=3)
+rows = counts.map(lambda row: f"{row} {uuid.uuid4()}")
+counters = rows.write(args.output, reuse=True, overwrite=True).counters
+nodes = load(os.environ["MAPREDUCE_ALLOCATION"] + "/cluster.ini").nodes
+print(*(node.host for node in nodes), counters.get("reduce_tasks_on_host", 0))
+"""
+LARGE_HOST = """
+import dynamo.cpus
+
+dynamo.cpus.allowed_cpus = lambda: 64
+dynamo.cpus.allowed_memory_bytes = lambda *_: 8 << 30
+"""
+
+
+@pytest.fixture
+def large_host(tmp_path, monkeypatch):
+    """A Slurm job with 24 CPUs, and a cgroup of 8 GiB."""
+    write(tmp_path, {"site/sitecustomize.py": LARGE_HOST})
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path / "site"))
+    for name, value in {"JOB_ID": 7, "CPUS_ON_NODE": 24, "MEM_PER_NODE": 8192}.items():
+        monkeypatch.setenv(f"SLURM_{name}", str(value))
+
+
+@pytest.mark.slow
+def test_the_nodes_of_a_large_host_are_near_and_keep_their_work_on_a_small_one(
+    large_host, start, monkeypatch, capfd
+):
+    Path("job.py").write_text(SHUFFLE)
+    assert start("python job.py", "--keep=kept").wait(DEADLINE_S) == 0
+    first = contents(Path("out"))
+    monkeypatch.setenv("SLURM_CPUS_ON_NODE", "1")
+    assert start("python job.py", "--keep=kept").wait(DEADLINE_S) == 0
+    assert capfd.readouterr().out.splitlines() == ["n0 n1 n2 3", "n0 n1 n2 0"]
+    assert contents(Path("out")) == first
+
+
+@pytest.mark.long
+def test_a_task_fits_beside_several_nodes_as_beside_one(large_host, start):
+    job = "from mapreduce import Dataset; Dataset.range(1).map(str, memory='7GiB').collect()"
+    assert start(f'python -c "{job}"').wait(DEADLINE_S) == 0
+
+
+@pytest.mark.long
+def test_a_folder_that_0_4_has_kept_opens_with_its_one_node(large_host, start, tmp_path_factory):
+    config = "--config $MAPREDUCE_ALLOCATION/cluster.ini"
+    put = "cluster", "--keep=kept", "sh", "-c", f"dynamo put town Oslo {config}"
+    done = releases.earlier(releases.V0_4, tmp_path_factory).run(Path(), "mapreduce", *put)
+    assert done.returncode == 0, done.stderr
+    assert start(f"dynamo get town {config} | grep Oslo", "--keep=kept").wait(DEADLINE_S) == 0
+    assert sorted(path.name for path in Path("kept/servers").glob("n*")) == ["n0"]

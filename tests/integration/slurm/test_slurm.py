@@ -1,6 +1,7 @@
 """`srun mapreduce cluster` under Debian's Slurm."""
 
 import os
+import re
 import shutil
 
 import pytest
@@ -95,6 +96,64 @@ def test_a_requeue_onto_other_hosts_runs_only_the_rest(slurm):
         slurm.run("scontrol update node=h[1-2] state=resume")
         slurm.output(f"sbatch --wait -N{hosts} -c1 job.sbatch job.py")
     assert (len(calls(slurm)), slurm.leftovers()) == (8, [])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["USR1", "INT"])
+def test_a_signal_that_comes_twice_ends_a_script_in_order(slurm, name):
+    """This site signals all processes of a step."""
+    handler = f"import signal, sys; signal.signal(signal.SIG{name}, lambda *_: sys.exit(5))"
+    write(slurm.shared, {"job.py": handler + HELD})
+    job = slurm.output("sbatch --parsable -N2 --wrap 'srun mapreduce cluster -- python job.py'")
+    wait_until(lambda: len(calls(slurm)) == 5, "that both hosts wait")
+    slurm.output(f"scancel --signal={name} {job}")
+    slurm.await_idle()
+    assert "ExitCode=5:0" in slurm.output(f"scontrol show job {job}")
+    assert (slurm.leftovers(), (slurm.shared / "out").exists()) == ([], False)
+
+
+IN_ARRAY = """
+import glob, os, time
+
+number = os.environ["SLURM_ARRAY_TASK_ID"]
+os.mkdir(f"began-{number}")
+while len(glob.glob("began-*")) < 2:
+    time.sleep(0.1)
+start = {"0": "", "1": "srun mapreduce cluster"}[number]
+after = os.environ["SLURM_JOB_ID"]
+os.system(f"sbatch -n1 -c1 -d afterok:{after} --wrap '{start} python next.py >sum-{number}'")
+"""
+
+
+@pytest.mark.long
+def test_the_jobs_of_an_array_run_together_and_submit_further_jobs(slurm):
+    following = "from mapreduce import Dataset; print(Dataset.range(4).sum())"
+    write(slurm.shared, {"job.py": IN_ARRAY, "next.py": following})
+    shutil.copy(ROOT / "examples/deploy/job.sbatch", slurm.shared)
+    slurm.output("sbatch --array=0-1 -N2 -c1 job.sbatch job.py")
+    slurm.await_idle()
+    assert (slurm.output("cat sum-*").split(), slurm.leftovers()) == (["6", "6"], [])
+
+
+COPYING = """#!/bin/bash
+seq 3 >numbers
+sbcast --preserve numbers /var/tmp/broadcast
+srun sh -c 'cd /var/tmp; mkdir copies only-first; cp -p ~/numbers preserved
+    cp ~/numbers copies; touch -d @$SLURM_PROCID copies/numbers'
+cp numbers /var/tmp/only-first
+srun mapreduce cluster python -c '
+from mapreduce import Dataset
+for name in ("broadcast", "preserved", "copies/num*", "only-first"):
+    assert Dataset.read(f"/var/tmp/{name}").map(int).sum() == 6'
+"""
+
+
+@pytest.mark.long
+def test_copies_of_an_input_that_differ_are_named_with_their_hosts(slurm):
+    write(slurm.shared, {"copying.sbatch": COPYING})
+    log = slurm.output("sbatch --wait -N2 copying.sbatch && cat slurm-*.out")
+    warned = re.findall(r"warning: the input /var/tmp/(\S+) .* time on (\w+), so", log)
+    assert warned == [("copies/numbers", "h2"), ("only-first/numbers", "h2")]
 
 
 @pytest.mark.long

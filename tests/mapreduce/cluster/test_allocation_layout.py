@@ -1,0 +1,38 @@
+"""How many nodes `mapreduce cluster` starts, and where."""
+
+from collections import Counter
+
+import pytest
+
+from mapreduce.cluster.allocation.layout import Layout, Share
+
+
+def shares(*cpus, gib=256):
+    return [Share(f"h{rank}", count, gib << 30) for rank, count in enumerate(cpus)]
+
+
+def nodes_by_member(layout):
+    counts = Counter(layout.ranks.values())
+    return [counts[rank] for rank in range(len(layout.hosts))]
+
+
+@pytest.mark.parametrize(
+    ("members", "nodes"),
+    [
+        (shares(1, 15, 16, 64), [1, 1, 2, 8]),
+        (shares(64, gib=7), [3]),
+        (shares(64, gib=1), [1]),
+        (shares(*[64] * 8), [4] * 8),
+        (shares(384, 128), [24, 8]),
+        (shares(*[64] * 40), [1] * 40),
+        (shares(1, gib=1) * 16, [1, 1] + [0] * 14),
+    ],
+)
+def test_nodes_follow_the_cpus_and_memory_of_hosts_up_to_a_limit(members, nodes):
+    assert nodes_by_member(first := Layout(members)) == nodes
+    assert Layout(members, len(first.ranks)).ranks == first.ranks  # as the other members find it
+
+
+@pytest.mark.parametrize(("kept", "nodes"), [(1, [1, 0]), (2, [1, 1]), (15, [12, 3])])
+def test_a_kept_store_keeps_its_number_of_nodes(kept, nodes):
+    assert nodes_by_member(Layout(shares(64, 16), kept)) == nodes
