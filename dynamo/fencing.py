@@ -22,7 +22,7 @@ from msgspec.structs import replace
 from dynamo.errors import BatchFailed, Overtaken, RequestError
 from dynamo.files.catalog import calls
 from dynamo.options import Listing, PutOptions, ReadOptions
-from dynamo.store import Dropped, Reading, Store, Written
+from dynamo.store import Dropped, Reading, Scanned, Store, Written
 from dynamo.values.versions import Siblings
 
 STEP_S = 2e-6
@@ -141,6 +141,12 @@ class FencedStore(Store):
 
     def _entries(self, listing: Listing, options: ReadOptions) -> Iterator[tuple[str, bytes]]:
         return self._store._entries(listing, options)
+
+    def _partition_owners(self) -> Sequence[tuple[str, ...]]:
+        return self._store._partition_owners()
+
+    def _scan(self, prefix: str, partition: int) -> Iterator[Scanned]:
+        return self._store._scan(prefix, partition)
 
     def locate(
         self, key: str, *, n: int | None = None, timeout_s: float | None = None

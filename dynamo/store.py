@@ -15,6 +15,7 @@ import msgspec
 
 from dynamo.errors import BatchFailed, Conflict, Overtaken, RequestError, TooLarge
 from dynamo.options import PAGE_KEYS, Listing, PutOptions, ReadOptions, Resolver, check_resolver
+from dynamo.own_keys import is_own
 from dynamo.values import register, versions
 from dynamo.values.groups import end_of
 from dynamo.values.lifetimes import UpdateContext
@@ -87,6 +88,23 @@ class Dropped(msgspec.Struct, frozen=True):
     """On the members that have confirmed it."""
     is_confirmed: bool
     """True if all have."""
+
+
+class Scanned(msgspec.Struct, frozen=True):
+    """Some keys of a `scan`, each with its newest value."""
+
+    pairs: list[tuple[str, bytes]]
+    with_siblings: int = 0
+    """How many of them have further values."""
+    own_keys: int = 0
+    """How many keys of the cluster itself were left out."""
+
+    @classmethod
+    def of(cls, read: Iterable[tuple[str, Sequence[bytes]]]) -> "Scanned":
+        """From keys with the values that gets have returned."""
+        live = [(key, values) for key, values in read if values]
+        with_siblings = sum(len(values) > 1 for _, values in live)
+        return cls([(key, values[0]) for key, values in live], with_siblings)
 
 
 class Store:
@@ -379,6 +397,18 @@ class Store:
         keys = self._list(listing.prefix, listing.after, options)
         return ((listing.group_of(key) or key, b"") for key in keys)
 
+    def _partition_owners(self) -> Sequence[tuple[str, ...]]:
+        """A store without a ring is one partition."""
+        return [()]
+
+    def _scan(self, prefix: str, partition: int) -> Iterator[Scanned]:
+        for key in self.list(prefix):
+            yield (
+                Scanned([], own_keys=1)
+                if is_own(key)
+                else Scanned.of([(key, self.get(key).values)])
+            )
+
     def _read_current(
         self, key: str, settle: bool, timeout_s: float | None
     ) -> tuple[tuple[bytes, ...], str]:
@@ -443,6 +473,20 @@ def entries_of(
         listing = msgspec.structs.replace(listing, after=max(listing.after, end_of(last)))
     entries = store._entries(listing, options)
     return _each_once(entries, last) if listing.delimiter else entries
+
+
+def partition_owners(store: Store) -> Sequence[tuple[str, ...]]:
+    """The preference list of each partition of the ring."""
+    return store._partition_owners()
+
+
+def scan(store: Store, prefix: str, partition: int) -> Iterator[Scanned]:
+    """The keys with `prefix` in one partition, except the cluster's own; in no order.
+
+    A key that a get would find throughout comes once, with a value that a get could have returned
+    meanwhile. Any other key comes at most once.
+    """
+    return store._scan(prefix, partition)
 
 
 def read_with_versions(store: Store, key: str) -> tuple[Reading, Siblings | None]:

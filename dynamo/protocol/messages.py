@@ -224,6 +224,9 @@ class ListKeys(Request, frozen=True):
     """Groups are listed instead of their keys: see `dynamo.values.groups`."""
     summary: str = ""
     """Which kind of summary of the values to send: see `Settings.summarize`."""
+    partition: int | None = None
+    """Makes it a page of a scan, whose summaries are values: see `dynamo.protocol.requests.scan`.
+    Nodes before 0.5.0 ignore this, so a key without a summary may be of any partition."""
 
 
 class ListKeysReply(Reply, frozen=True):
@@ -521,6 +524,7 @@ class ListCopies(Request, frozen=True):
     limit: int
     delimiter: str = ""
     summary: str = ""
+    partition: int | None = None
 
 
 class ListedCopy(msgspec.Struct, frozen=True, array_like=True, gc=False):

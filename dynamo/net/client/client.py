@@ -20,6 +20,7 @@ import msgspec
 import dynamo.keyfiles as keyfiles
 import dynamo.net.client.dropping as dropping
 import dynamo.net.client.paging as paging
+import dynamo.net.client.scanning as scanning
 import dynamo.net.traffic as traffic
 import dynamo.people as people
 from dynamo.addresses import check_all
@@ -63,7 +64,16 @@ from dynamo.protocol.messages import (
     repeated,
 )
 from dynamo.protocol.paxos import open_proposals
-from dynamo.store import Dropped, Reading, Sightings, Store, Written, check_key, check_value
+from dynamo.store import (
+    Dropped,
+    Reading,
+    Scanned,
+    Sightings,
+    Store,
+    Written,
+    check_key,
+    check_value,
+)
 from dynamo.values.ring import Ring
 from dynamo.values.versions import Context, Siblings
 
@@ -313,6 +323,17 @@ class Client(Store):
             return cast(ListKeysReply, page)
 
         return paging.entries(ask, listing, options)
+
+    def _partition_owners(self) -> Sequence[tuple[str, ...]]:
+        ring, n = self._known_ring("scan", "", None)
+        return [ring.partition_owners(partition, n) for partition in range(len(ring.owners))]
+
+    def _scan(self, prefix: str, partition: int) -> Iterator[Scanned]:
+        def ask(key: str, request: ListKeys | Get) -> Message:
+            request = msgspec.structs.replace(request, id=next(self._ids))
+            return self._ask("scan", key, request, None, Traffic.BULK)
+
+        return scanning.scan(ask, self._known_ring("scan", prefix, None)[0], prefix, partition)
 
     def _read_current(
         self, key: str, settle: bool, timeout_s: float | None

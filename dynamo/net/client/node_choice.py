@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from dynamo.net.client.calls import Operation
 from dynamo.net.client.ring_refresh import RingRefresh
 from dynamo.net.client.second_requests import SecondRequests
-from dynamo.protocol.messages import Envelope, KeyRequest, Put
+from dynamo.protocol.messages import Envelope, KeyRequest, ListKeys, Put
 
 SPILL_OVER_AT = 200
 """Requests queued for one node before another owner of the key is used instead."""
@@ -32,9 +32,12 @@ def candidates_for(operation: Operation, nodes: RingRefresh, *, forwards: bool) 
         for node in nodes.favourites
         if links[node].up and node not in operation.tried and node not in operation.asked
     ]
-    if not isinstance(request, KeyRequest):
+    if isinstance(request, KeyRequest):
+        owners = ring.preference_list(operation.key, request.n or n)
+    elif isinstance(request, ListKeys) and request.partition is not None:
+        owners = ring.partition_owners(request.partition, n)
+    else:
         return usable
-    owners = ring.preference_list(operation.key, request.n or n)
     if _keeps_order(operation):
         candidates = [node for node in owners if node in usable]
     else:

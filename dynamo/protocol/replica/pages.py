@@ -2,7 +2,8 @@
 
 The disk has the keys in order within each partition, so a page is a merge of one scan for each. It
 costs what it returns: tombstones are dropped before the merge, and after the first key of a group
-the scans seek to the end of that group.
+the scans seek to the end of that group. A page of one partition needs no merge: see
+`dynamo.protocol.requests.scan`.
 """
 
 import heapq
@@ -32,6 +33,8 @@ TOMBSTONES_IN_A_STRIDE = 16
 """A scan returns to the merge after so many tombstones, so that it never runs far ahead."""
 STRIDES_IN_A_PAGE = 1000
 """A page ends after so many, because the node does nothing else meanwhile."""
+PAGE_BYTES = 1 << 20
+"""A page of one partition ends when its keys and values have this size."""
 BEYOND = b"\xff"
 """No UTF-8 has this byte."""
 
@@ -59,6 +62,8 @@ class Pages:
         self, request: ListCopies | OutlineCopies
     ) -> ListCopiesReply | OutlineCopiesReply | None:
         """None if the disk can't be read."""
+        if isinstance(request, ListCopies) and request.partition is not None:
+            return self.with_values(request, request.partition)[0]
         self._gaps = set(self._bootstrap.incomplete)
         if isinstance(request, OutlineCopies):
             outlines = self._outlines(request.keys)
@@ -69,6 +74,29 @@ class Pages:
             self._replica.corrupt_reads += 1
             return None
         return ListCopiesReply(request.id, copies, end, *self._coverage())
+
+    def with_values(
+        self, request: ListCopies, partition: int
+    ) -> tuple[ListCopiesReply | None, Sequence[bytes]]:
+        """The page of one partition as in `answer`, and the value of each of its copies: b"" if
+        that is large or has siblings."""
+        epoch = self._view.ring.epoch
+        if obstacle := self._obstacle(partition):
+            return ListCopiesReply(request.id, (), "", epoch, (partition,), obstacle), ()
+        self._gaps = set()
+        try:
+            copies, values, end = self._partition_page(request, partition)
+        except CorruptData:
+            self._replica.corrupt_reads += 1
+            return None, ()
+        obstacle = f"{self._view.me} has a corrupt copy" if self._gaps else ""
+        return ListCopiesReply(request.id, copies, end, epoch, tuple(self._gaps), obstacle), values
+
+    def _obstacle(self, partition: int) -> str:
+        """Why this node can't list a partition; "" if it can."""
+        if partition not in self._view.local_partitions:
+            return f"{self._view.me} does not own the partition"
+        return "" if self._bootstrap.is_complete(partition) else self._bootstrap.obstacle(partition)
 
     def _on_request(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         reply = self.answer(envelope.message)  # type: ignore[arg-type]
@@ -95,7 +123,7 @@ class Pages:
     def _page(self, request: ListCopies) -> tuple[tuple[ListedCopy, ...], str]:
         """The copies, and the key at which the page was cut off, if it was."""
         prefix, delimiter = request.prefix, request.delimiter
-        start, stop = max(prefix.encode(), request.after.encode() + b"\0"), prefix.encode() + BEYOND
+        start, stop = _bounds(request)
         heads: list[Head] = []
         for partition in range(self._view.partitions):
             if partition not in self._gaps:
@@ -118,6 +146,26 @@ class Pages:
                 copies.append(self._listed(key, versions, request.summary))
             _push(heads, partition, rows)
         return tuple(copies), key if heads else ""
+
+    def _partition_page(
+        self, request: ListCopies, partition: int
+    ) -> tuple[tuple[ListedCopy, ...], list[bytes], str]:
+        """As `_page`, with the values. Owners with equal copies end their pages at the same key."""
+        copies: list[ListedCopy] = []
+        values: list[bytes] = []
+        strides, size_bytes, limit = 0, 0, request.limit
+        for encoded, versions in self._rows(partition, *_bounds(request)):
+            key = encoded.decode()
+            if versions:
+                copies.append(self._listed(key, versions, ""))
+                value = versions[0].value if len(versions) == 1 else None
+                values.append(value.tobytes() if value else b"")
+                size_bytes += len(encoded) + len(values[-1])
+            else:
+                strides += 1
+            if len(copies) >= limit or size_bytes >= PAGE_BYTES or strides >= STRIDES_IN_A_PAGE:
+                return tuple(copies), values, key
+        return tuple(copies), values, ""
 
     def _rows(self, partition: int, start: bytes, stop: bytes) -> Iterator[Row]:
         """The copies of a partition that have a value, expired or not."""
@@ -147,6 +195,12 @@ class Pages:
         expiries = [version.expires_at for version in versions if version.value is not None]
         dots = b"".join([version.dot for version in versions])
         return ListedCopy(key, dots, max(expiries) if all(expiries) else 0.0)
+
+
+def _bounds(request: ListCopies) -> tuple[bytes, bytes]:
+    """The first key that a page may have, and the end of its prefix."""
+    prefix = request.prefix.encode()
+    return max(prefix, request.after.encode() + b"\0"), prefix + BEYOND
 
 
 def _push(heads: list[Head], partition: int, rows: Iterator[Row]) -> None:

@@ -35,6 +35,7 @@ from dynamo.protocol.requests.get import PendingGet, own_part
 from dynamo.protocol.requests.listing import PendingListing
 from dynamo.protocol.requests.pending import PendingRequest, RequestContext, disk_is_slow
 from dynamo.protocol.requests.put import PendingPut
+from dynamo.protocol.requests.scan import PendingScan
 from dynamo.values.ring import RECORDS
 
 BALLOT_LEAD = 1 << 61
@@ -266,6 +267,9 @@ class Coordinator(Requester):
         if not 1 <= wanted.limit <= PAGE_LIMIT:
             detail = f"a page holds 1 to {PAGE_LIMIT} keys, not {wanted.limit}"
             return envelope.refuse(ErrorReason.REQUEST, detail)
+        if not 0 <= (wanted.partition or 0) < self._view.partitions:
+            detail = f"partitions are 0 to {self._view.partitions - 1}, not {wanted.partition}"
+            return envelope.refuse(ErrorReason.REQUEST, detail)
         ring = self._view.ring
         n, r = wanted.n or ring.n, wanted.r or ring.quorum(self._settings.r, wanted.n)
         if not 1 <= r <= min(n, len(ring.members)):
@@ -274,6 +278,8 @@ class Coordinator(Requester):
         if ctx.me not in self._view.members:  # its ring state is not updated any more
             refusal = ErrorReply(0, ErrorReason.BOOTSTRAPPING)
             return self._forward(ctx, self._view.members, refusal, now)
+        if wanted.partition is not None:
+            return self._begin(ctx, PendingScan(ctx, self._pages, n, r, wanted.partition), now)
         return self._begin(ctx, PendingListing(ctx, self._pages, n, r), now)
 
     def ring_reply(self, envelope: Envelope) -> Envelope:

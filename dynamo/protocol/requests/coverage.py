@@ -1,0 +1,147 @@
+"""What listings and scans share: collecting pages until enough owners have sent theirs."""
+
+from collections.abc import Iterable
+
+from dynamo.protocol.messages import (
+    Envelope,
+    ListCopies,
+    ListCopiesReply,
+    ListKeys,
+    OutlineCopies,
+    OutlineCopiesReply,
+)
+from dynamo.protocol.replica.pages import Pages
+from dynamo.protocol.requests.pending import PendingRequest, RequestContext
+
+Answer = ListCopiesReply | OutlineCopiesReply
+
+
+class PendingPage(PendingRequest):
+    """In each round the `_members` are asked, until r owners of all `_partitions` have answered.
+
+    With r + w > n, r owners of a partition know every acknowledged write in it. A node lists the
+    partitions that it has by its own ring state. If it becomes an owner later, its old page lacks
+    that partition without saying so. So only pages of the current ring epoch or the one before
+    count.
+    """
+
+    def __init__(self, ctx: RequestContext, local: Pages, n: int, r: int) -> None:
+        super().__init__(ctx)
+        wanted: ListKeys = ctx.request.message  # type: ignore[assignment]
+        self._list = wanted
+        self._local = local
+        self._question: ListCopies | OutlineCopies = ListCopies(
+            ctx.id,
+            wanted.prefix,
+            wanted.after,
+            wanted.limit,
+            wanted.delimiter,
+            wanted.summary,
+            wanted.partition,
+        )
+        self._n = n
+        self._r = r
+        self._replicas = ctx.view.ring.replicas
+        self._pages: dict[str, Answer] = {}
+        """The last answer of each member in this round. Members that are bootstrapping partitions
+        are asked again."""
+
+    @property
+    def is_outdated(self) -> bool:
+        return self._replicas != self._view.ring.replicas
+
+    @property
+    def _partitions(self) -> Iterable[int]:
+        return range(self._view.partitions)
+
+    @property
+    def _members(self) -> Iterable[str]:
+        return self._view.ring.members
+
+    def start(self, now: float) -> Iterable[Envelope]:
+        return self._continue(now)
+
+    def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
+        page, is_first_round = envelope.message, isinstance(self._question, ListCopies)
+        is_answer = isinstance(page, ListCopiesReply) == is_first_round
+        if isinstance(page, Answer) and is_answer and self._counts(page):
+            self._pages[envelope.sender] = page
+            if self._covered:
+                return self._end_round(now)
+        return []
+
+    def on_ring_change(self, now: float) -> Iterable[Envelope]:
+        self._pages = {node: page for node, page in self._pages.items() if self._counts(page)}
+        return self._continue(now)
+
+    def on_wake(self, now: float) -> Iterable[Envelope]:
+        if now < self._ctx.deadline:
+            filling = any(page.filling for page in self._pages.values())
+            if filling or not self._ctx.cannot_reach(1, self._silent, now):
+                return self._continue(now)
+        return self._end(self._failure(now))
+
+    def _failure(self, now: float) -> Envelope:
+        """The error, with the replicas of the partition that has the fewest."""
+        ring, pages = self._view.ring, self._pages
+        covering = {p: self._covering(p) for p in self._partitions}
+        worst = min(covering, key=lambda partition: len(covering[partition]))
+        missing = [o for o in ring.partition_owners(worst, self._n) if o not in covering[worst]]
+        refusals = {owner: pages[owner].obstacle for owner in missing if owner in pages}
+        short = sum(len(owners) < self._r for owners in covering.values())
+        note = f"{short} of {len(covering)} partitions have too few replicas"
+        if len(covering) == 1:
+            note = f"partition {worst} has too few replicas"
+        return self._ctx.quorum_failed(self._r, covering[worst], missing, now, refusals, note)
+
+    def _counts(self, page: Answer) -> bool:
+        return page.epoch >= self._view.ring.epoch - 1
+
+    @property
+    def _silent(self) -> tuple[str, ...]:
+        return tuple(node for node in self._members if node not in self._pages)
+
+    @property
+    def _covered(self) -> bool:
+        if len(self._pages) < self._r:
+            return False
+        partitions = self._partitions
+        if not any(page.filling for page in self._pages.values()):  # then the owners alone decide
+            owners_of = self._view.ring.partition_owners
+            partitions = {
+                owners_of(partition, self._n): partition for partition in partitions
+            }.values()
+        return all(len(self._covering(partition)) >= self._r for partition in partitions)
+
+    def _covering(self, partition: int) -> tuple[str, ...]:
+        """The owners of a partition whose pages include it."""
+        owners = self._view.ring.partition_owners(partition, self._n)
+        return tuple([owner for owner in owners if self._covers(owner, partition)])
+
+    def _covers(self, owner: str, partition: int) -> bool:
+        page = self._pages.get(owner)
+        return page is not None and partition not in page.filling
+
+    def _continue(self, now: float) -> list[Envelope]:
+        """Make the local page if it is missing or incomplete, and ask the other members."""
+        me = self._ctx.me
+        own = self._pages.get(me)
+        if own is None or own.filling:
+            own = self._own_page()
+        if own is not None:
+            self._pages[me] = own
+        return self._end_round(now) if self._covered else self._ask_silent(now)
+
+    def _ask_silent(self, now: float) -> list[Envelope]:
+        self.wake_at = self._ctx.next_wake(now)
+        me = self._ctx.me
+        silent = [node for node in self._silent if node != me]
+        filling = [node for node, page in self._pages.items() if page.filling and node != me]
+        return [self._ctx.ask(node, self._question) for node in (*silent, *filling)]
+
+    def _own_page(self) -> Answer | None:
+        return self._local.answer(self._question)
+
+    def _end_round(self, now: float) -> list[Envelope]:
+        """Answer the client, or begin another round."""
+        raise NotImplementedError
