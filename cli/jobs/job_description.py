@@ -23,6 +23,7 @@ from dynamo.store import Store
 from mapreduce.data import formats
 from mapreduce.data.formats.pickled import WritePickle
 from mapreduce.data.inputs import InputSpec
+from mapreduce.data.locations import is_scan
 from mapreduce.engine.plan.options import JobOptions, StepOptions, names
 from mapreduce.engine.plan.specs import Code, JobSpec, StageHints, StepSpec
 from mapreduce.engine.usercode.shipping import loading, modules, sidefiles, source_check
@@ -65,6 +66,8 @@ def describe(
                 measured = [os.path.relpath(one) if one in local else one for one in inputs]
                 if small_sides := job.small_sides(store, measured):  # once, as files may grow
                     pipeline["small_sides"] = small_sides
+                if scan := next(filter(is_scan, inputs), None):
+                    pipeline["_scan"] = scan
                 code_spec = msgspec.structs.replace(code_spec, pipeline=pipeline)
                 job = loading.compiled(job, code_spec)
             spec = job.spec(code_spec, inputs, output, given.get("input_format"))

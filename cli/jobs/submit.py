@@ -46,7 +46,8 @@ trust_option = click.option(
 @click.argument("name")
 @click.argument("source", required=False, shell_complete=local_files)
 @click.option("--input", "inputs", multiple=True, metavar="/PATH",
-              help="A file, folder or glob in the store, keys:PREFIX, or a URL.")  # fmt: skip
+              help="A file, folder or glob in the store, a URL, "
+                   "scan:PREFIX or keys:PREFIX.")  # fmt: skip
 @click.option("-o", "--output", required=True, metavar="/PATH",
               help="A new folder for the result, or keys:PREFIX.")  # fmt: skip
 @click.option("--replace", is_flag=True,
@@ -305,8 +306,9 @@ def submit(
     """Run the job in the Python file SOURCE on the cluster, over local files or files in the
     store; or without SOURCE the programs --mapper and --reducer. Wait for the end of the job.
 
-    INPUT is a local file, folder or glob, a path in the store, which begins with /, keys:PREFIX, or
-    a URL. An absolute path that exists both on this machine and in the store is refused.
+    INPUT is a local file, folder or glob, a path in the store, which begins with /, or a URL. An
+    absolute path that exists both on this machine and in the store is refused. scan:PREFIX reads
+    the store's keys while they change, and keys:PREFIX a few unchanging ones in order.
 
     Relative paths that SOURCE itself names as inputs are local too. SOURCE may be in the store, as
     for new_job.

@@ -32,7 +32,7 @@ from mapreduce.engine.scheduling.events import JobState
 from mapreduce.engine.scheduling.status import AttemptStatus, JobStatus, StageStatus
 from mapreduce.engine.usercode.shipping import sidefiles, source_check
 from mapreduce.errors import JobError, TermOver
-from mapreduce.features.checks import check_spec
+from mapreduce.features.checks import check_scans, check_spec
 from mapreduce.features.report.record import JobRecord as JobRecord  # the manual names it here
 from mapreduce.features.reuse.cluster import eviction
 from mapreduce.features.reuse.cluster.entries import has_cached
@@ -200,6 +200,7 @@ def complete(spec: JobSpec, code: bytes) -> JobSpec:
     """The checks that need no store. Returns `spec` with the names of its classes filled in."""
     check_value(code)
     check_spec(spec)
+    check_scans(spec)
     if spec.code.kind == "source":
         steps = source_check.check_source(code, spec.code, spec.steps)
         spec = msgspec.structs.replace(spec, steps=steps)

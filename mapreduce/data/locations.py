@@ -3,11 +3,13 @@
 -                             stdin, if the job runs on this machine
 /books, /books/*.txt, books   a plain path: in the store if the job runs on a cluster, else local
 keys:PREFIX                   the plain keys of the store that begin with PREFIX
+scan:PREFIX                   the same keys while they change: see `mapreduce.data.inputs.scan`
 range:COUNT                   numbers: see `mapreduce.data.inputs.numbers`
 items:COUNT:...               a list that is sent with the job: see there, too
 SCHEME://...                  an fsspec URL; also a chained one, SCHEME://...::SCHEME://...
 """
 
+import glob
 import os
 import re
 from pathlib import Path
@@ -22,6 +24,7 @@ Files = Literal["store", "local"]
 
 STDIN = "-"
 KEYS = "keys:"
+SCAN = "scan:"
 RANGE = "range:"
 ITEMS = "items:"
 SUCCESS = "_SUCCESS"
@@ -56,6 +59,13 @@ def is_open_file(path: str) -> bool:
     return path == STDIN or _OPEN_FILE.match(path) is not None
 
 
+def is_scan(path: str) -> bool:
+    """True for scan:PREFIX, unless a local file, folder or glob has that name."""
+    if not path.startswith(SCAN) or is_url(path) or os.path.lexists(path):
+        return False
+    return not any(glob.iglob(path, recursive=True))  # noqa: PTH207
+
+
 def source_of(kind: Files, path: str) -> Source:
     """Where an input is. `kind` says where plain paths are. The name of an existing local file
     always means that file, even if it looks like another form.
@@ -70,7 +80,9 @@ def source_of(kind: Files, path: str) -> Source:
         return "url"
     if path.startswith((RANGE, ITEMS)):
         return "range"
-    if not path.startswith(KEYS):
+    if kind == "store" and path.startswith(SCAN):  # the client has uploaded a local namesake
+        return "scan"
+    if not (path.startswith(KEYS) or is_scan(path)):
         return kind
     if kind == "local":
         raise JobError(f"{path!r} names keys of the store: run the job on a cluster")
@@ -88,7 +100,8 @@ def is_uploaded(path: str) -> bool:
     >>> [is_uploaded(path) for path in ("books/*", "/books", "keys:a", "s3://books", "-")]
     [True, False, False, False, False]
     """
-    return source_of("store", path) == "store" and not path.startswith("/") and path != STDIN
+    is_plain = source_of("store", path) in ("store", "scan") and not is_scan(path)
+    return is_plain and not path.startswith("/") and path != STDIN
 
 
 def file_name(path: str) -> str:

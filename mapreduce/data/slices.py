@@ -9,9 +9,11 @@ from typing import Literal, Protocol
 
 import msgspec
 
-Source = Literal["store", "local", "url", "key", "range"]
+Source = Literal["store", "local", "url", "key", "range", "scan"]
 """The kind of a slice: a part of a file in the store, of a local file or of an fsspec URL, a plain
-key of the store, or a range of numbers."""
+key of the store, a range of numbers, or a partition of the store's ring."""
+NUMBERED: tuple[Source, ...] = ("range", "scan")
+"""Their positions are not bytes, and no format applies to them."""
 
 Missing = tuple[int, int]
 """The start and stop of the bytes that were left out when a local file was uploaded."""
@@ -27,9 +29,8 @@ NEARLY = 0.8
 class InputSpec(msgspec.Struct, frozen=True):
     """One input of a job, as the user specified it.
 
-    `path` names a file, a folder or a glob; `keys:PREFIX` names plain keys of the store,
-    `range:COUNT` numbers, and `scheme://...` is an fsspec URL. `mapper` is an index into the
-    mappers of the job.
+    `path` names a file, a folder or a glob; `mapreduce.data.locations` has the other forms.
+    `mapper` is an index into the mappers of the job.
     """
 
     path: str
@@ -44,7 +45,7 @@ class InputSpec(msgspec.Struct, frozen=True):
 
 class Slice(msgspec.Struct, frozen=True, array_like=True):
     """The bytes from `start` up to `stop` of one input file, most of them on the nodes `nodes`.
-    For a range of numbers, the numbers from `start` up to `stop`.
+    For a range of numbers, the numbers from `start` up to `stop`; for a scan, partition `start`.
 
     A record belongs to the slice in which it begins. `starts_record` is False if the slice may
     begin inside a line, which then belongs to the slice before; it applies to formats with lines
@@ -98,7 +99,7 @@ class Slice(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def size_bytes(self) -> int:
-        return 0 if self.source == "range" else self.stop - self.start
+        return 0 if self.source in NUMBERED else self.stop - self.start
 
 
 class Split(msgspec.Struct, frozen=True, array_like=True):
@@ -115,6 +116,11 @@ class Split(msgspec.Struct, frozen=True, array_like=True):
     @property
     def size_bytes(self) -> int:
         return sum(part.size_bytes for part in self.slices)
+
+    @property
+    def is_scan(self) -> bool:
+        """True if it reads live keys, so that each attempt may get other records."""
+        return bool(self.slices) and self.slices[0].source == "scan"
 
     @property
     def nodes(self) -> tuple[str, ...]:

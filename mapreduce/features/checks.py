@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Mapping
 
 from mapreduce.data import formats, outputs
 from mapreduce.data.inputs.split_sizes import MOST_BYTES
-from mapreduce.data.locations import KEYS, is_url, paths_in_store
+from mapreduce.data.locations import KEYS, is_url, paths_in_store, source_for
 from mapreduce.data.outputs import partitions
 from mapreduce.engine.plan import options, store_keys
 from mapreduce.engine.plan.plan import Plan
@@ -41,6 +41,16 @@ def check_spec(spec: JobSpec) -> None:
         profiles.check(spec.code.kind)
     Plan(spec).check()
     _check_outputs(spec)
+
+
+def check_scans(spec: JobSpec) -> None:
+    """Raise `JobError` if a job on a cluster has options that its scans can't follow."""
+    for given in spec.inputs:
+        if spec.skip_bad_records and source_for("store", given) == "scan":
+            raise JobError(
+                f"skip_bad_records finds records by their position, which changes in {given.path}: "
+                "leave it out, and catch the error in the mapper"
+            )
 
 
 def check_requests(spec: JobSpec, capacities: Mapping[str, Capacity], remedy: str) -> None:

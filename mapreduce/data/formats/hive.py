@@ -225,7 +225,7 @@ def with_columns(
     slices = list(slices)
     paths = {index: list(left_out.get(index, ())) for index in range(len(inputs))}
     for part in slices:
-        if reads[part.input]:
+        if reads[part.input] and part.source != "scan":
             paths[part.input].append(part.path)
     types = types_in(path for own in paths.values() for path in own)
     widened = {
@@ -241,7 +241,7 @@ def with_columns(
             hive_columns=tuple((name, types[name]) for name in _texts(part.path)),
             widened_columns=widened.get(part.input, ()),
         )
-        if reads[part.input]
+        if reads[part.input] and part.source != "scan"
         else part
         for part in slices
     ]

@@ -6,7 +6,7 @@ from itertools import islice
 
 from dynamo.own_keys import NOT_INPUT
 from dynamo.store import Reading, Store
-from mapreduce.data.inputs.sources import Extent, InputFile, changed, check_version
+from mapreduce.data.inputs.sources import Extent, InputFile
 from mapreduce.data.locations import KEYS
 from mapreduce.data.slices import Slice
 from mapreduce.errors import InputChanged, InputMissing, JobError
@@ -66,9 +66,11 @@ class KeySource:
         readings = self._store.multi_get(part.path for part in window)
         for part in window:
             value = _only_value(part.path, readings[part.path])
-            if value is None:
-                raise changed(part)
-            check_version(part, _version(value))
+            if value is None or part.version not in ("", _version(value)):
+                raise InputChanged(
+                    f"the input {part.path!r} was changed or removed while the job ran; to read "
+                    "keys while an application writes them, use scan:PREFIX instead of keys:PREFIX"
+                )
             yield part.path, value
 
 
@@ -91,7 +93,8 @@ def _only_value(key: str, reading: Reading) -> bytes | None:
     if len(reading.values) > 1:
         raise InputChanged(
             f"the key {key!r} has {len(reading.values)} values, which were written concurrently: "
-            f"`dynamo get --all {key}` shows them; put the right one, and run the job again"
+            f"`dynamo get --all {key}` shows them; put the right one, and run the job again, or "
+            "use the input scan:PREFIX, which takes the newest"
         )
     return reading.value
 

@@ -59,7 +59,7 @@ def empty_table(source: InputSource, kind: Source, path: str) -> list[InputFile]
 
 def _may_have_tables(kind: Source, path: str) -> bool:
     is_chained = is_url(path) and len(links(path)) > 1
-    return not (kind in ("key", "range") or is_chained or uploads.is_list(path))
+    return not (kind in ("key", "range", "scan") or is_chained or uploads.is_list(path))
 
 
 def _current_files(

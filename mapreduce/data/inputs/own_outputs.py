@@ -44,7 +44,7 @@ def marked(slices: Iterable[Slice], sources: Sources) -> Iterator[Slice]:
 
 def _folder_of(part: Slice) -> str | None:
     """The folder of a file that has the name of such a part; None for others."""
-    if not _DELIMITED.search(part.path) or part.source == "key":
+    if not _DELIMITED.search(part.path) or part.source in ("key", "scan"):
         return None
     folder, name = posixpath.split(part.path)
     return folder if is_part(name) else None

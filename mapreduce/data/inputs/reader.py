@@ -13,7 +13,7 @@ from mapreduce.data.formats.ranges import BlocksReader
 from mapreduce.data.inputs.local_files import LocalSource, open_unchanged
 from mapreduce.data.inputs.sources import BLOCK_BYTES, InputSource
 from mapreduce.data.locations import file_name
-from mapreduce.data.slices import Reader, Slice, Source
+from mapreduce.data.slices import NUMBERED, Reader, Slice, Source
 from mapreduce.errors import BadRecord
 
 ARCHIVE_DEPTH = 16
@@ -46,7 +46,7 @@ def files_of(
     """The slice itself, or for an archive a slice for each file in it. Read these in order, each
     before the next. Their paths begin with that of the archive. `folder` is that of the reader.
     `warn` is told of hidden files in an archive."""
-    kind = archive_of(file_name(part.path))
+    kind = None if part.source in NUMBERED else archive_of(file_name(part.path))
     if part.stand_in:
         path, size_bytes = f"{part.path}/empty.parquet", len(part.stand_in)
         empty = msgspec.structs.replace(part, path=path, stop=size_bytes, file_bytes=size_bytes)
@@ -123,6 +123,10 @@ def _open_source(source: Source, store: Store, folder: str) -> InputSource:
             from mapreduce.data.inputs.numbers import RangeSource
 
             return RangeSource()
+        case "scan":
+            from mapreduce.data.inputs.scan import ScanSource
+
+            return ScanSource(store)
         case "url":
             from mapreduce.data.inputs.url import UrlSource
 

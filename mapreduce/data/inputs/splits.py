@@ -33,7 +33,7 @@ from mapreduce.data.inputs.split_sizes import (
 )
 from mapreduce.data.locations import Files, file_name, source_for
 from mapreduce.data.outputs.parts import portion_id
-from mapreduce.data.slices import InputSpec, Slice, Source, Split
+from mapreduce.data.slices import NUMBERED, InputSpec, Slice, Source, Split
 from mapreduce.errors import InputMissing, JobError
 
 _SURROGATE = re.compile("[\ud800-\udfff]")
@@ -107,7 +107,9 @@ def plan(
         files = [files[0]._replace(name="")]
     if split_bytes is None:
         counted = (
-            found for found in files if found.source != "range" and found.input not in stable_inputs
+            found
+            for found in files
+            if found.source not in NUMBERED and found.input not in stable_inputs
         )
         sizes = sizes._replace(input_bytes=sum(found.file.size_bytes for found in counted))
     keeps_apart = task_per_file or not combine_files
@@ -224,7 +226,7 @@ def _choose_files(
     names: Counter[str] = Counter()
     for index, (spec, files) in enumerate(zip(inputs, listings)):
         source = source_for(kind, spec)
-        input_format, offset = formats.reading(spec.format), 0
+        input_format, offset = formats.reading("text" if source == "scan" else spec.format), 0
         is_chosen = hive.chooser(spec.partitions, (file.path for file in files))
         for number, file in enumerate(files):
             if file.stand_in and not spec.format.startswith(("parquet", "auto")):
@@ -246,7 +248,7 @@ def _choose_files(
             in_ranges = file.in_ranges and not (
                 codec_of(plain) or archive_of(plain) or file.stand_in
             )
-            splittable = source == "range" or (read_format.splittable and in_ranges)
+            splittable = source in NUMBERED or (read_format.splittable and in_ranges)
             is_divided = is_divided and in_ranges
             yield _Found(file, name, source, index, splittable, is_divided, number, offset)
             offset += file.size_bytes
@@ -257,7 +259,7 @@ def _cut_file(
 ) -> Iterable[tuple[int, int]]:
     """The start and stop of each slice of a file. Without `sizes` it is not cut."""
     size_bytes = found.file.size_bytes
-    if found.source == "range" and size_bytes:
+    if found.source in NUMBERED and size_bytes:
         return ((extent.start, extent.stop) for extent in found.file.extents)
     if not size_bytes:  # in a format that reads whole files, an empty one may be a record
         return [(0, 0)] if keeps_empty or not found.splittable else []
@@ -304,7 +306,7 @@ def _combine_slices(
     if slices[0].source == "range":
         count = max(1, -(-least_numbers // max(1, slices[0].stop - slices[0].start)))
         groups = [range(at, at + count) for at in range(0, len(slices), count)]
-    elif is_stable and not portion_id(slices[0].path):
+    elif slices[0].source == "scan" or (is_stable and not portion_id(slices[0].path)):
         groups = [range(at, at + 1) for at in range(len(slices))]
     else:
         ranks = [rank_of(name, part.start) for name, part in zip(names, slices)]

@@ -14,21 +14,21 @@ from mapreduce.dataset.base.operations import (
     Operation,
     TypesAround,
 )
-from mapreduce.dataset.base.records import Values
+from mapreduce.dataset.base.records import Pairs, Values
 from mapreduce.dataset.plan import column_flow, table_path
 from mapreduce.dataset.shuffles.joins import LookupJoin
 from mapreduce.dataset.shuffles.portions import ToPortions
-from mapreduce.dataset.verbs.batches import ToRows
+from mapreduce.dataset.verbs.batches import FromFile, ToRows, ToTables, limits
 from mapreduce.dataset.verbs.field_types import Typed
 from mapreduce.dataset.verbs.groups import AllValues
 from mapreduce.dataset.verbs.keying import KeyBy
 from mapreduce.dataset.verbs.summaries import First
 from mapreduce.engine.usercode import current
-from mapreduce.engine.usercode.calling import OwnMethod
+from mapreduce.engine.usercode.calling import OwnFactory, OwnMethod
 from mapreduce.values.snapshots import IMMUTABLE, snapshot
 
 
-class Chain:
+class Chain(OwnFactory):
     """Creates the mapper or reducer of a task, whose `method` runs the operations.
 
     Chains are equal only to themselves: a step reads a file once for all equal mappers, and the
@@ -47,6 +47,13 @@ class Chain:
     def between(self, before: Sequence[Operation], after: Sequence[Operation]) -> "Chain":
         """A chain of the same name, with more operations."""
         chain = Chain(self.method, (*before, *self.operations, *after), self.__name__)
+        chain.wanted_after = self.wanted_after
+        return chain
+
+    def for_pairs(self) -> "Chain":
+        reader, *rest = self.operations
+        first = [Pairs(), ToTables(*limits(None))] if isinstance(reader, FromFile) else [Pairs()]
+        chain = Chain("map_all", (*first, *rest), self.__name__)
         chain.wanted_after = self.wanted_after
         return chain
 

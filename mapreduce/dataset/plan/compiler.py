@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from mapreduce.api import Input, Step
+from mapreduce.api import Input, Origin, Step
 from mapreduce.data.formats import FILES
 from mapreduce.dataset.base import records
 from mapreduce.dataset.base.operations import KeepsRows, Operation
@@ -77,16 +77,19 @@ def steps_of(
     *,
     makes_files: bool,
     takes_paths: bool = False,
+    job_has_scan: bool = False,
 ) -> list[Step]:
     """The steps that compute `last`, and pass its items through `writer`. `makes_files` is True if
     the user will see the files of the output. With `takes_paths`, the items of the output may be
-    paths that are valid only in the task that has made them."""
+    paths that are valid only in the task that has made them. `job_has_scan` is True if a scan is
+    among the `JOB_INPUTS`."""
     compiler = _Compiler(
         input_format, dict(zip(sizes.joins_of(last), small_sides, strict=True)), times
     )
     nodes = in_order(last)
     readers = Counter(parent for node in nodes for parent in node.parents)
     unstored = _last_per_task(last) if takes_paths else set()
+    compiler.shared_scans = sources.shared_scans(readers, job_has_scan)
     streams: dict[Node, list[_Stream]] = {}
     for node in nodes:
         given = [streams[one] if readers[one] > 1 else streams.pop(one) for one in node.parents]
@@ -122,6 +125,9 @@ class _Compiler:
         self, input_format: str, small_sides: Mapping[Join, int | None], times: str
     ) -> None:
         self.steps: list[Step] = []
+        self.shared_scans: set[Origin] = set()
+        """Their keys may change between two reads, so one step reads each for all."""
+        self._scanned: dict[Input, _Stream] = {}
         self._input_format = input_format
         self._small_sides = small_sides
         self._times = times
@@ -132,13 +138,7 @@ class _Compiler:
         match node:
             case Source():
                 inputs = sources.inputs_of(node, self._input_format)
-                return [
-                    _Stream(
-                        time_forms.of_input(given, self._times),
-                        (reader, *map(self._adapt, sources.conversions_of(given, node))),
-                    )
-                    for given, reader in inputs
-                ]
+                return [self._read(given, reader, node) for given, reader in inputs]
             case Apply(operations=operations, needs=needs, per_task=per_task):
                 operations = tuple(map(self._adapt, operations))
                 if per_task:
@@ -157,6 +157,12 @@ class _Compiler:
                 return self._join(node, parents)
             case _:
                 return [stream for parent in parents for stream in parent]
+
+    def _read(self, given: Input, reader: Operation, source: Source) -> _Stream:
+        stream = _Stream(time_forms.of_input(given, self._times), (reader,))
+        if given.path in self.shared_scans:
+            stream = self._scanned[given] = self._scanned.get(given) or self.store([stream])
+        return stream.then(*map(self._adapt, sources.conversions_of(given, source)))
 
     def _adapt(self, operation: Operation) -> Operation:
         """An operation of the graph, as this job runs it."""

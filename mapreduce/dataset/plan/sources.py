@@ -3,7 +3,8 @@
 import csv
 import glob
 import math
-from collections.abc import Callable, Sequence
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
 from dynamo.errors import DynamoError
@@ -17,7 +18,7 @@ from mapreduce.data.formats.delimited.rows import ReadRows
 from mapreduce.data.formats.options import Spelling
 from mapreduce.data.inputs import Files, InputSpec, content_sizes
 from mapreduce.data.inputs.numbers import parsed
-from mapreduce.data.locations import RANGE, is_open_file, is_uploaded
+from mapreduce.data.locations import RANGE, SCAN, is_open_file, is_scan, is_uploaded
 from mapreduce.data.slices import Slice
 from mapreduce.dataset.base.operations import (
     Operation,
@@ -30,7 +31,7 @@ from mapreduce.dataset.base.records import (
     UnpackStored,
     Values,
 )
-from mapreduce.dataset.plan.nodes import Source
+from mapreduce.dataset.plan.nodes import Node, Source
 from mapreduce.runners.result import RunResult
 
 ITEM_BYTES = 100
@@ -126,6 +127,18 @@ def with_split(given: Input) -> Input:
     return replace(given, format=str(form.with_defaults(split="large")))
 
 
+def shared_scans(readers: Mapping[Node, int], job_has_scan: bool) -> set[Origin]:
+    """The scans that several nodes read. `readers` has their number for each node. Names decide,
+    not local files, because tasks compile a job file again on other machines."""
+    scans: Counter[Origin] = Counter()
+    for node, count in readers.items():
+        for origin in node.origins if isinstance(node, Source) else ():
+            is_named = isinstance(origin, str) and origin.startswith(SCAN)
+            if is_named or (origin is JOB_INPUTS and job_has_scan):
+                scans[origin] += count
+    return {origin for origin, count in scans.items() if count > 1}
+
+
 def _is_range(origin: Origin) -> bool:
     return isinstance(origin, str) and origin.startswith(RANGE)
 
@@ -195,7 +208,7 @@ def _files(given: Input, store: Store | None) -> list[Slice] | None:
     """None if they can't be listed."""
     origin = given.path
     path = glob.escape(origin.output) if isinstance(origin, Result) else str(origin)
-    if is_open_file(path):
+    if is_open_file(path) or is_scan(path):
         return None
     files: Files = "local" if store is None or is_uploaded(path) else "store"
     try:

@@ -62,6 +62,7 @@ def job_of(
     options = {"name": "pipeline", "input_format": "auto", **options}
     files = layout.taken_from(options, output)
     times = time_forms.checked(options.pop("times", time_forms.DEFAULT))
+    job_has_scan = bool(options.pop("_scan", ""))  # from the command that runs a job file
     if options.pop("rejects", False):
         options["outputs"] = {**(options.get("outputs") or {}), REJECTED: "jsonlines:keys=no"}
     if wrong := sorted(options.keys() - _OF_JOB):
@@ -93,7 +94,14 @@ def job_of(
         name = options["input_format"]
         takes_paths = end is writer and written == FILES
         steps = compiler.steps_of(
-            node, end, name, small_sides, times, makes_files=makes_files, takes_paths=takes_paths
+            node,
+            end,
+            name,
+            small_sides,
+            times,
+            makes_files=makes_files,
+            takes_paths=takes_paths,
+            job_has_scan=job_has_scan,
         )
         # With reuse, a change to a late operation must not change the tasks before it.
         if not any(map(options.get, _OF_REUSE)):

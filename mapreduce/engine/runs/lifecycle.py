@@ -271,6 +271,8 @@ class Lifecycle:
                 self._discard(winner.attempt, winner.result)
             return
         for subjob, (done, failed) in journals.items():
+            if subjob.maps_vary and subjob.name not in stored.decisions:
+                done = self._without_reduces(done)
             if self.hooks.supplies and not done:  # the hooks may not have been asked yet
                 subjob.is_begun = False
                 continue
@@ -286,6 +288,16 @@ class Lifecycle:
         finished = (subjob for subjob in run.subjobs.values() if subjob.result)
         self._procedures.start(self._free(dict.fromkeys(finished)))
         self._advance()
+
+    def _without_reduces(self, done: Sequence[events.AttemptWon]) -> tuple[events.AttemptWon, ...]:
+        """Discard the finished reduces over maps that vary. A journal merges the entries of several
+        leaders, so it does not show which attempts of the maps a reduce has read."""
+        maps = tuple(won for won in done if won.attempt.task.kind == "map")
+        self._actions += maps  # or a late entry of an earlier leader could replace one
+        for won in done:
+            if won.attempt.task.kind == "reduce":
+                self._discard(won.attempt, won.result)
+        return maps
 
     def _restore(self, stored: StoredRun) -> dict[Subjob, JournalState]:
         """Bring the run to the stored state. Returns the subjobs that have to continue."""

@@ -91,7 +91,7 @@ class Listings:
 
     def _given(self, step: int) -> list[InputSpec]:
         read = self._plan.files(step)
-        return [one for one in read if source_for(self._files, one) not in ("key", "range")]
+        return [one for one in read if source_for(self._files, one) in ("store", "local", "url")]
 
     def _paths(self, step: int) -> set[str]:
         return set(map(_key, self._plan.files(step)))

@@ -203,6 +203,7 @@ class Run:
             request=self.spec.steps[subjob.step].request,
             person=self.person,
             is_followed=subjob is not self.last,
+            maps_vary=subjob.maps_vary,
         )
 
     def subjob_spec(self, subjob: Subjob) -> SubjobSpec:

@@ -130,6 +130,11 @@ class Subjob:
         return len(self.layout.reduce_nodes)
 
     @property
+    def maps_vary(self) -> bool:
+        """See `JobStarted.maps_vary`."""
+        return any(split.is_scan for split in self.layout.splits)
+
+    @property
     def is_running(self) -> bool:
         return self.is_scheduled and not self.has_ended
 

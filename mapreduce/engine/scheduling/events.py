@@ -106,6 +106,8 @@ class JobStarted(Event, frozen=True):
     """Whose share of the slots it uses. All jobs without a person have one share."""
     is_followed: bool = False
     """True if another job of its group starts after it."""
+    maps_vary: bool = False
+    """True if two attempts of a map may differ, so that all reduces must use the same one."""
 
 
 class JobKilled(Event, frozen=True):
@@ -276,8 +278,8 @@ class FailureCounted(Action, frozen=True, array_like=True, tag="failed"):
 
 
 class OutputLost(Action, frozen=True, array_like=True, tag="lost"):
-    """The map task's output is lost, and the task runs again. The driver records it for the next
-    leader."""
+    """The task runs again: a map's output is lost, or a reduce has used such output of a map that
+    varies. The driver records it for the next leader."""
 
     task: TaskId
 

@@ -23,6 +23,8 @@ Rules (defaults are in `policy`, sources in docs/reference/scheduling.md):
 - Attempts that an earlier leader started are adopted when a worker reports them.
 - The output of finished maps is in the store and survives its worker. A reduce that can't read it
   runs again on another worker, which may reach it. If that one can't either, the maps run again.
+- If the attempts of a map may differ, as for a scan, all reduces start again with it. Reduces of an
+  earlier leader are not adopted then, because that leader may have chosen other attempts.
 
 The cost of an event grows only logarithmically with tasks and workers: lookups use indexes
 (`pending_tasks`, `workers`) and counts (`stages`). Only `Tick` examines all running attempts.
@@ -120,6 +122,7 @@ class Scheduler(SchedulerTables):
             return
         person = self._people.setdefault(event.person, Person(event.person))
         job = ScheduledSubjob.of(event, person, self._now)
+        job.reduces_valid_from = self._step if event.maps_vary else 0
         self._places.step_started(job)
         for other in self._active.values():
             if event.group and other.options.group == event.group:
@@ -286,7 +289,7 @@ class Scheduler(SchedulerTables):
             self._discard(event, task)
         elif task.winner is attempt or attempt.state is AttemptState.OUTPUT_LOST:
             return  # a repeated event; discarding its result would delete output that is in use
-        elif job.state.ended or task.winner:
+        elif job.state.ended or task.winner or job.is_outdated(task.id, attempt.began):
             self._discard(event, task)
         else:
             self._win(job, task, attempt, event.result)
@@ -367,7 +370,21 @@ class Scheduler(SchedulerTables):
         job.maps.lose_output(map_task)
         map_task.losses += 1
         self._actions.append(events.OutputLost(map_task.id))
+        if job.options.maps_vary:
+            self._restart_reduces(job)
         self._try_again(job, map_task, error)
+
+    def _restart_reduces(self, job: ScheduledSubjob) -> None:
+        """Give up all that reduces have done so far."""
+        job.reduces_valid_from = self._step
+        for task in job.reduces.tasks:
+            if task.winner:
+                self._actions.append(events.OutputLost(task.id))
+                self._actions.append(events.DiscardResult(task.winner.id, task.result))
+                job.reduces.lose_output(task)
+                self._queue(job.reduces, task)
+            else:
+                self._on_task_killed(events.TaskKilled(task.id))
 
     def _lose_running(self, attempt: Attempt, error: str) -> None:
         """Count an attempt as lost, and kill it: its worker may only seem to be lost."""

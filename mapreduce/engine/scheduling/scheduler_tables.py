@@ -101,7 +101,7 @@ class SchedulerTables(StatusViews):
         task = job.task(attempt_id.task) if job else None
         if not job or not task or task.winner or attempt_id.number in task.attempts:
             return None
-        if not 0 < attempt_id.number < job.options.first_attempt:
+        if not 0 < attempt_id.number < job.options.first_attempt or job.is_outdated(task.id, 0):
             return None
         locality = placement.locality(task, self._workers.get(worker_name), self._workers)
         attempt = Attempt(attempt_id, worker_name, locality, self._now, began=0)

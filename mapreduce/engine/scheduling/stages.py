@@ -145,6 +145,9 @@ class ScheduledSubjob:
     """The error of the first failed attempt, with its task and worker."""
     ended_at: float | None = None
     backups_started: int = 0
+    reduces_valid_from: int = 0
+    """If its maps vary: a reduce that began before this step of the scheduler may have read other
+    attempts than their winners."""
     failed_on: dict[str, set[TaskId]] = field(default_factory=dict)
     """Worker -> the tasks that failed on it."""
     excluded: dict[str, None] = field(default_factory=dict)
@@ -205,6 +208,10 @@ class ScheduledSubjob:
             for attempt in self.reduces.running.values():
                 if attempt.early:
                     yield attempt
+
+    def is_outdated(self, task: TaskId, began: int) -> bool:
+        """True if an attempt with this `Attempt.began` must not win."""
+        return task.kind == "reduce" and began < self.reduces_valid_from
 
     def stage(self, kind: str) -> Stage:
         return self.maps if kind == "map" else self.reduces

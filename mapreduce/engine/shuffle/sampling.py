@@ -53,6 +53,8 @@ PART = 16
 """The size of a place is 1/16 of the distance to the next, at least 32 KiB."""
 NUMBER_BYTES = 100
 """A number of a range counts as a record of this size."""
+SCAN_BYTES = 8 << 20
+"""A partition of a scan counts as this size, because the real one is not known in advance."""
 WHOLE_BYTES = 8 << 30
 SECTIONS_PART = 8
 """At most 1/8 of the sections of a split are read, unless `PLACES` needs more."""
@@ -78,7 +80,9 @@ def chosen(splits: Sequence[Split], partitions: int) -> list[Split]:
 
 
 def size_of(split: Split) -> int:
-    """The size of a split in bytes, estimated for ranges of numbers; at least 1."""
+    """The size of a split in bytes, estimated for ranges of numbers and scans; at least 1."""
+    if split.is_scan:
+        return SCAN_BYTES
     numbers = sum(part.stop - part.start for part in split.slices if part.source == "range")
     return split.size_bytes + numbers * NUMBER_BYTES or 1
 

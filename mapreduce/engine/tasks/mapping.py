@@ -40,6 +40,8 @@ def make_mapper(task: AttemptContext) -> Any:
     """Make the mapper for the split's input. The default returns the records unchanged."""
     own = task.input.mapper
     make = task.program.mappers[own] if own else task.step.mapper
+    if task.map_task.split.is_scan and isinstance(make, calling.OwnFactory):
+        make = make.for_pairs()
     return calling.instantiate(functions.factory(make or Mapper, Mapper), task.context)
 
 
@@ -50,7 +52,8 @@ def call_mapper(
     if split.slices:
         task.context.input = split.slices[0].path  # `setup` may use it before anything is read
     if isinstance(mapper, ExecutableTask):
-        return mapper.run_mapper(records, split.slices, of_step=task.input_step is not None)
+        are_pairs = task.input_step is not None or split.is_scan
+        return mapper.run_mapper(records, split.slices, are_pairs=are_pairs)
     if async_mappers.is_async(mapper):
         return async_mappers.map_pairs(mapper, records, task.subjob.step_spec.concurrency)
     return calling.map_pairs(mapper, records)
@@ -75,7 +78,7 @@ def read_batches(
     is_pickle = input_format == INTERMEDIATE_FORMAT
     untrusted = pickled_input.protect(task, split.slices, sources) if is_pickle else ()
     progress = ProgressReader(AnyReader(sources), read_split.size_bytes)
-    task.context.measured = progress.progress
+    task.context.measured = None if split.is_scan else progress.progress
     progress.prepare(split.slices)  # fetches the manifests of the files
     reader: Reader = Fetched(progress, fetched) if fetched else progress
     last_name, folder = "", task.environment.folder
@@ -132,6 +135,10 @@ def _choose_format(task: AttemptContext, part: Slice, name: str) -> ReadFormat:
         from mapreduce.engine.usercode.shipping.items import ReadItems
 
         return ReadItems(task.environment.side_files.find)
+    if part.source == "scan":
+        from mapreduce.data.inputs.scan import ReadScan
+
+        return ReadScan(task.environment.store, task.counters)
     if name == formats.FILES and part.source != "range":
         from mapreduce.data.formats.files import ReadCopies
 

@@ -193,7 +193,7 @@ def _first_file(task: AttemptContext, form: Any) -> Any:
     from mapreduce.data.formats.parquet.reading import ReadParquet
 
     subjob, first, nothing = task.subjob, task.subjob.first_slice, _types().Line()
-    if first is None or subjob.step:
+    if first is None or first.source == "scan" or subjob.step:
         return nothing
     read = inputs.reading(first, subjob.inputs[first.input].format).of_file(first.path)
     if not isinstance(read, ReadParquet):

@@ -5,6 +5,7 @@ reduce task. Each key has a weight: the estimated number of pairs in the whole j
 for. The reduce task stores the split points.
 """
 
+import contextlib
 import math
 import pickle
 from collections.abc import Iterable, Iterator
@@ -12,10 +13,12 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Any
 
+from dynamo.errors import Conflict
 from mapreduce.api import Pair
 from mapreduce.data.columnar.stream import has_kernels
 from mapreduce.data.formats import Batch
 from mapreduce.data.inputs import Split
+from mapreduce.data.locations import SCAN
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.shuffle import borders, sampling
 from mapreduce.engine.shuffle.partitioning import Partitioning
@@ -142,7 +145,13 @@ def store_split_points(task: AttemptContext) -> None:
     partitions = task.subjob.reducers
     split_points = borders.borders(keys, weights, partitions)
     at = store_keys.split_points(task.subjob.run, task.subjob.step)
-    task.environment.pieces.put(at, pickle.dumps(split_points, protocol=5))
+    # Samples of a scan differ, so a late attempt must not replace points that maps already use.
+    has_scan = any(one.path.startswith(SCAN) for one in task.subjob.inputs)
+    keeps_first = has_scan and task.environment.files == "store"
+    with contextlib.suppress(Conflict):
+        task.environment.pieces.put(
+            at, pickle.dumps(split_points, protocol=5), if_absent=keeps_first
+        )
     task.heavy_keys = borders.heavy(keys, weights, partitions)
 
 

@@ -53,6 +53,14 @@ BATCHES_PER_CALL = 4
 """How many batches, of 1 MiB of text each, one call of `map_batch` gets."""
 
 
+class OwnFactory:
+    """Creates a mapper of ours, which was compiled for a format before its input was known."""
+
+    def for_pairs(self) -> Callable[[], Any]:
+        """The same for an input to which no format applies, and whose keys are data."""
+        raise NotImplementedError
+
+
 class OwnMethod:
     """A `map_all` or `reduce_all` of ours, as in a `Dataset`. It reads the values of a key once, so
     they need no guard. It may offer the same for input that is cheaper to make."""

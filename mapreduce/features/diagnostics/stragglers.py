@@ -72,6 +72,9 @@ def _of_map(
         return ""
     largest = max(split.slices, key=lambda part: part.stop - part.start)
     path = safe_name(largest.path)
+    if split.is_scan:
+        held_up = f"partition {largest.start} of {path} held the job up with {records:,} keys"
+        return f"{held_up}: {took}; {_PROFILE}" if _is_alone(maps, index) else ""
     is_one_file = 2 * (largest.stop - largest.start) > split.size_bytes
     sizes = [one.size_bytes for one in splits]
     if records >= LEAST_RECORDS and is_one_file and _has_more(maps, index, sizes):

@@ -20,6 +20,7 @@ from mapreduce.engine.usercode.current import REJECTED_COUNTER
 from mapreduce.features.diagnostics import idle_slots, isolation_cost, profiles, stragglers
 from mapreduce.features.environments import library_versions
 from mapreduce.features.outcomes import FullResult, HotLine
+from mapreduce.features.report import key_inputs
 from mapreduce.features.report.summary import (
     ABSENT,
     SkippedRecord,
@@ -157,6 +158,8 @@ def _notes(
     if not subjob.sampling and len(results) == len(subjob.layout.splits) + subjob.reducers:
         inputs = run.inputs(subjob.step)
         said += stragglers.notes(subjob.layout.splits, results, _seconds(status), inputs)
+        of_keys = key_inputs.warnings(run, subjob, results)
+        said += (Note(topic="warning", text=text) for text in of_keys)
     said += subjob.hook_notes(subjob)
     return tuple(replace(note, step=subjob.step + 1) for note in notes.distinct(said))
 

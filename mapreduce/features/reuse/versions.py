@@ -129,7 +129,9 @@ def _of_file(given: InputSpec, part: Slice, began_ns: int | None) -> FileVersion
         content = content_digest(part.path) if part.source == "local" else part.version
         return FileVersion(name, f"{name} {content}", part.version)
     name = _UPLOADED.sub("", part.path).encode(errors="backslashreplace").decode()
-    if local := _local_path(part):
+    if part.source == "scan":
+        stamp = ""  # nothing shows that its keys are unchanged
+    elif local := _local_path(part):
         stamp = change_stamp(str(Path(given.folder, local)), began_ns)
     elif part.source == "url":
         stamp = _stamp(part)

@@ -16,7 +16,7 @@ from mapreduce.data.inputs.local_files import LocalSource
 from mapreduce.data.inputs.naming import split_glob
 from mapreduce.data.inputs.sources import InputFile
 from mapreduce.data.inputs.store import StoreSource, paths_of
-from mapreduce.data.locations import KEYS, RANGE, is_open_file, is_url
+from mapreduce.data.locations import KEYS, RANGE, is_open_file, is_scan, is_url
 from mapreduce.errors import InputMissing
 
 log = logging.getLogger(__name__)
@@ -45,7 +45,7 @@ def among(store: Store, given: Iterable[str]) -> list[str]:
 
 def _is_local(given: str, is_in_store: Callable[[str], bool]) -> bool:
     """True for local files; False for a path or keys in the store, and for a URL."""
-    if is_url(given) or given.startswith((KEYS, RANGE)):
+    if is_url(given) or is_scan(given) or given.startswith((KEYS, RANGE)):
         return False
     if is_open_file(given):
         raise RequestError(

@@ -57,6 +57,8 @@ class StepPlan:
     """Map tasks whose result is too large for the store."""
     needs: tuple[int, ...] = ()
     """The earlier steps that it reads."""
+    is_scan: bool = False
+    """True if each attempt of a map reads other records."""
 
     @property
     def maps(self) -> int:

@@ -43,6 +43,8 @@ class Record:
         self.ended_at = 0.0
         self.published: dict[str, list[AttemptId]] = {}
         """Subjob -> the attempts whose parts are visible."""
+        self._counters: dict[int, Counter[str]] = {}
+        """Those of a sequential run, for each step that is published."""
         self._world = world
         self._decisions: dict[str, requests.Decision] = {}
         self._is_retracted = False
@@ -125,7 +127,10 @@ class Record:
         for need in subjob.needs:
             check(need.name in self.published, f"{subjob} begins without the output of {need}")
         step = self.plan.steps[subjob.step]
-        splits = [Split((Slice("/in", 0, 1, nodes=nodes),)) for nodes in step.map_nodes]
+        source = "scan" if step.is_scan else "store"
+        splits = [
+            Split((Slice("/in", 0, 1, nodes=nodes, source=source),)) for nodes in step.map_nodes
+        ]
         return Layout(splits, step.reduce_nodes)
 
     def _check_unneeded(self, data: str, readers: list[Subjob]) -> None:
@@ -153,7 +158,9 @@ class Record:
             raise DynamoError("no quorum")
         for winner in winners:
             check(winner in world.store.parts, f"the output of {name} was discarded: {winner}")
-        expected, _ = evaluate(self.plan.steps[request.subjob.step])
+        step, maps = request.subjob.step, (t for t in request.subjob.tasks() if t.id.kind == "map")
+        read = [one.number for task in maps for one in task.attempts if one.state == "succeeded"]
+        expected, self._counters[step] = evaluate(self.plan.steps[step], read)
         output = [world.store.parts[winner] for winner in winners]
         check(output == expected, f"the output of {name} differs from a sequential run")
         before = self.published.get(name, [])
@@ -168,6 +175,6 @@ class Record:
         check(not is_wide, f"{name} has committed although a later leader would lack a result")
         check(not self.plan.must_fail, f"{name} has committed although its mapper raises")
         counters = +Counter({counter: summed.get(counter, 0) for counter in COUNTERS})
-        expected = sum((evaluate(step)[1] for step in self.plan.steps), Counter())
+        expected = sum(self._counters.values(), Counter())
         check(counters == expected, f"the counters of {name} are {counters}, not {expected}")
         self._world.counted["skipped"] += counters["skipped"]

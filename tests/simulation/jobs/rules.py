@@ -188,6 +188,8 @@ class Watch:
         job = self._jobs.get(attempt.task.job)
         if job is None or attempt.task.job in self._ended or attempt.task in self._won:
             return False
+        if job.maps_vary and attempt.task.kind == "reduce":
+            return False
         return attempt not in self._closed and attempt.number < job.first_attempt
 
     def _attempt_failed(self, event: AttemptFailed) -> None:
@@ -387,7 +389,8 @@ class Watch:
 
     def _note_lost(self, task: TaskId) -> None:
         del self._won[task]
-        self._maps_done[task.job] -= 1
+        if task.kind == "map":
+            self._maps_done[task.job] -= 1
 
     def _require(self, holds: bool, what: object, otherwise: str) -> None:
         if not holds:

@@ -6,7 +6,7 @@ computes the same without tasks; the output of a step must equal its result.
 """
 
 from collections import Counter
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Sequence
 from dataclasses import dataclass, field
 
 import msgspec
@@ -69,10 +69,10 @@ class Store:
             del self.pieces[attempt]
 
 
-def records(step: StepPlan, index: int) -> list[int]:
-    """The input of a map task."""
+def records(step: StepPlan, index: int, attempt: int = 0) -> list[int]:
+    """The input of an attempt at a map task."""
     count = 1 + (step.salt + index) % 4
-    words = [(step.salt + 7 * index + 13 * k) % 31 for k in range(count)]
+    words = [(step.salt + 7 * index + 13 * k + attempt * step.is_scan) % 31 for k in range(count)]
     return [*words, BAD] if index in step.bad_maps else words
 
 
@@ -80,7 +80,7 @@ def run_map(
     step: StepPlan, attempt: AttemptId, skipping: bool, store: Store, maker: str
 ) -> FullResult:
     """Run a map attempt. Raises `BadRecord` unless bad records are skipped."""
-    values = records(step, attempt.task.index)
+    values = records(step, attempt.task.index, attempt.number)
     words = [word for word in values if word != BAD]
     if len(words) < len(values) and not skipping:
         raise BadRecord(f"record {len(words)} of {attempt.task} is bad")
@@ -138,12 +138,13 @@ class ReduceInput:
         return FullResult(parts=(part,), counters={"reduces": 1, "groups": part.records})
 
 
-def evaluate(step: StepPlan) -> tuple[list[Part], Counter[str]]:
-    """The output and the counters of a sequential run of a step."""
+def evaluate(step: StepPlan, attempts: Sequence[int] = ()) -> tuple[list[Part], Counter[str]]:
+    """The output and the counters of a sequential run of a step. A scan has the records that these
+    `attempts` of its maps have read."""
     counters: Counter[str] = Counter()
     parts: list[list[int]] = [[] for _ in range(step.reduces or step.maps)]
     for index in range(step.maps):
-        values = records(step, index)
+        values = records(step, index, attempts[index] if attempts else 0)
         words = [word for word in values if word != BAD]
         counters.update(maps=1, words=len(words), skipped=len(values) - len(words))
         for word in words:

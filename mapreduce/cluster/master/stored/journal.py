@@ -5,7 +5,7 @@ in which they happened. The keys in their order are the whole journal. An entry 
 scheduler:
 
     ["won", attempt, worker, locality, result]    this attempt is the task's winner
-    ["lost", task]                                the map task's output is lost; it runs again
+    ["lost", task]                                the task's output is lost; it runs again
     ["failed", attempt, worker]                   the attempt counts as a failure of its task
 
 There is one writer. Entries that arrive within `LINGER_S`, or while it writes, go into one key, so

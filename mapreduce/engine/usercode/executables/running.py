@@ -48,11 +48,11 @@ class ExecutableTask:
         self._role: Role = "mapper"
 
     def run_mapper(
-        self, batches: Iterator[Batch], slices: Sequence[Slice], *, of_step: bool = False
+        self, batches: Iterator[Batch], slices: Sequence[Slice], *, are_pairs: bool = False
     ) -> LinePairs:
-        """The output for the records of `slices`. The program runs once for each file. `of_step`
-        is True if the records are the pairs of another step."""
-        with_keys = of_step or self._command.reads_keys
+        """The output for the records of `slices`. The program runs once for each file. `are_pairs`
+        is True if the keys of the records are data, as those of another step are."""
+        with_keys = are_pairs or self._command.reads_keys
         return self._pairs("mapper", self._mapped(batches, slices, with_keys))
 
     def run_reducer(self, groups: Iterable[Group], counters: Counter[str]) -> LinePairs:

@@ -1,0 +1,62 @@
+"""The input scan:PREFIX: the keys of a live store, read where they are.
+
+Each partition of the ring is one split, so planning reads no key. A record is a key and its newest
+value. `dynamo.store.scan` says which keys come if an application writes meanwhile.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+
+from dynamo import own_keys
+from dynamo.store import Store, check_key, partition_owners, scan
+from mapreduce.data.formats import Batch, ReadFormat
+from mapreduce.data.inputs.sources import Extent, InputFile
+from mapreduce.data.locations import SCAN
+from mapreduce.data.slices import Reader, Slice
+from mapreduce.errors import JobError
+
+SIBLINGS_COUNTER = "scan_keys_with_siblings"
+OWN_KEYS_COUNTER = "scan_own_keys_left_out"
+
+
+class ScanSource:
+    """Divides a scan into tasks: it is like a file with one extent for each partition."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+
+    def find(self, path: str, split_bytes: int) -> Iterable[InputFile]:
+        if prefix := path.removeprefix(SCAN):
+            check_key(prefix)
+        if own_keys.is_own_prefix(prefix):
+            raise JobError(
+                f"{path!r} names keys that the cluster keeps for files, jobs and access: give the "
+                "prefix of an application's keys, or the path of a file without `scan:`"
+            )
+        owners = enumerate(partition_owners(self._store))
+        return [InputFile(path, "", "", tuple(Extent(at, at + 1, nodes) for at, nodes in owners))]
+
+    def prepare(self, slices: Sequence[Slice]) -> None:
+        """Nothing to look up."""
+
+    def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
+        """No bytes: `ReadScan` asks the store for records."""
+        return iter(())
+
+
+class ReadScan(ReadFormat):
+    """Returns the records of a partition. It replaces the format that the job sets."""
+
+    def __init__(self, store: Store, counters: Counter[str]) -> None:
+        self._store = store
+        self._counters = counters
+
+    def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
+        counters = self._counters
+        for scanned in scan(self._store, part.path.removeprefix(SCAN), part.start):
+            pairs = scanned.pairs
+            counters[OWN_KEYS_COUNTER] += scanned.own_keys
+            counters[SIBLINGS_COUNTER] += scanned.with_siblings
+            counters["map_input_bytes"] += sum([len(value) for _, value in pairs])
+            if pairs:
+                yield Batch(pairs)

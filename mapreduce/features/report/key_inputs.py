@@ -1,0 +1,57 @@
+"""Warnings about the inputs keys:PREFIX and scan:PREFIX."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+
+from mapreduce.data.inputs.scan import OWN_KEYS_COUNTER, SIBLINGS_COUNTER
+from mapreduce.data.slices import Slice
+from mapreduce.engine.plan.specs import TaskResult
+from mapreduce.engine.runs.run import Run
+from mapreduce.engine.runs.subjob import Subjob
+
+MANY_KEYS = 100_000
+
+
+def warnings(run: Run, subjob: Subjob, results: Sequence[TaskResult]) -> Iterator[str]:
+    """Those of a step whose tasks are done."""
+    splits, inputs = subjob.layout.splits, run.inputs(subjob.step)
+    keys = Counter(part.input for split in splits for part in split.slices if _begins_key(part))
+    for index, count in keys.items():
+        if count > MANY_KEYS:
+            yield (
+                f"{inputs[index].path} has {count:,} keys, which the master reads and keeps track "
+                "of: scan:PREFIX is much faster, if you don't need them in order"
+            )
+    scans: defaultdict[int, Counter[str]] = defaultdict(Counter)
+    for split, result in zip(splits, results):
+        if split.is_scan:
+            scans[split.slices[0].input].update(result.counters)
+    has_read_all = len(splits) != run.spec.steps[subjob.step].max_splits
+    for index, counters in scans.items():
+        path = inputs[index].path
+        if has_read_all and not counters["map_input_records"]:
+            yield f"{path} is empty: no key of an application begins with this prefix"
+        yield from _of_scan(run, path, counters)
+
+
+def _begins_key(part: Slice) -> bool:
+    return part.source == "key" and not part.start
+
+
+def _of_scan(run: Run, path: str, counters: Counter[str]) -> Iterator[str]:
+    if count := counters[SIBLINGS_COUNTER]:
+        yield (
+            f"{count:,} of the keys in {path} had siblings, and the job got only the newest value "
+            "of each: let the application merge siblings, and put the result"
+        )
+    if count := counters[OWN_KEYS_COUNTER]:
+        yield (
+            f"{count:,} of the keys in {path} were left out, as they have the forms of the "
+            "cluster's own, such as job:NAME:status"
+        )
+    steps = range(len(run.spec.steps))
+    if (count := sum(one.path == path for step in steps for one in {*run.plan.files(step)})) > 1:
+        yield (
+            f"the job reads {path} {count} times, and may get other keys and values each time: "
+            "read it in one step, and give that step to the others"
+        )
