@@ -13,11 +13,11 @@ from mapreduce.engine.runs import effects
 from mapreduce.engine.runs.run import Run
 from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.resources import Capacity
-from mapreduce.engine.scheduling.scheduler import Policy, Scheduler
 from mapreduce.engine.scheduling.usage import Usage
 from mapreduce.engine.tasks.progress import AttemptProgress
 from mapreduce.features.diagnostics import idle_slots, stragglers
 from mapreduce.features.diagnostics.idle_slots import IdleWatch
+from mapreduce.runners.local import one_worker
 from tests.waiting import wait_until
 
 LINES = Dataset.read("lines.txt")
@@ -37,7 +37,7 @@ class Stepped:
     def __init__(self, job: Job | Dataset, *, taken_slots: int = 0) -> None:
         job = job.to_job() if isinstance(job, Dataset) else job
         spec, _ = job.pickled(output="out", as_objects=True, same_machine=True)
-        self.now, self.scheduler = 0, Scheduler(Policy(worker_timeout_s=60))
+        self.now, self.scheduler = 0, one_worker.scheduler()
         self.watch = IdleWatch(self.scheduler)
         self.run = Run("job", spec, self.scheduler, "local", "work")
         effects.plan_first(MemoryStore(), self.run)
