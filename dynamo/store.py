@@ -6,6 +6,7 @@ process, for tests and for jobs without a cluster. The same tests run over both.
 """
 
 import time
+import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import count, islice
 from threading import Lock
@@ -35,6 +36,8 @@ class Reading(msgspec.Struct, frozen=True):
 
     `values` is empty if the key was never written, or was deleted. Several values are siblings,
     from concurrent writes. Put a value with `context` to replace them.
+
+    A reading is true even if the key is missing, so `if store.get(key):` warns. Test `values`.
     """
 
     values: tuple[bytes, ...]
@@ -45,6 +48,9 @@ class Reading(msgspec.Struct, frozen=True):
     def value(self) -> bytes | None:
         """The newest value, or None if there is none."""
         return self.values[0] if self.values else None
+
+    def __bool__(self) -> bool:
+        return _true_with_a_warning("get")
 
 
 class Written(msgspec.Struct, frozen=True):
@@ -60,7 +66,8 @@ class Written(msgspec.Struct, frozen=True):
 class Current(msgspec.Struct, frozen=True):
     """The result of `get_current`: the live values, and the version that `compare_and_set` takes.
 
-    `version` is None if the key has no value. Only plain puts make several values.
+    `version` is None if the key has no value. Only plain puts make several values. As with a
+    `Reading`, test `values` to see whether the key exists.
     """
 
     values: tuple[bytes, ...]
@@ -70,6 +77,9 @@ class Current(msgspec.Struct, frozen=True):
     def value(self) -> bytes | None:
         """The newest value, or None if there is none."""
         return self.values[0] if self.values else None
+
+    def __bool__(self) -> bool:
+        return _true_with_a_warning("get_current")
 
 
 class Sightings(msgspec.Struct, frozen=True):
@@ -266,9 +276,7 @@ class Store:
         errors of these.
         """
         check_resolver(resolver)
-        keys = list(dict.fromkeys(keys))
-        for key in keys:
-            check_key(key)
+        keys = _distinct_keys("multi_get", keys)
         readings = self._read_many(keys, ReadOptions(n, r, timeout_s))
         return {key: resolved(reading, resolver) for key, reading in readings.items()}
 
@@ -277,9 +285,7 @@ class Store:
     ) -> dict[str, Siblings]:
         """Like `multi_get`, with the time at which each value was written and expires. Deleted and
         expired versions have the value None."""
-        keys = list(dict.fromkeys(keys))
-        for key in keys:
-            check_key(key)
+        keys = _distinct_keys("multi_get_versions", keys)
         return self._read_versions(keys, ReadOptions(None, r, timeout_s))
 
     def multi_put(
@@ -314,9 +320,7 @@ class Store:
         durable: bool = True,
     ) -> dict[str, Written]:
         """Delete many keys, each like `delete` without a context; see `multi_put`."""
-        items = dict.fromkeys(keys)
-        for key in items:
-            check_key(key)
+        items = dict.fromkeys(_distinct_keys("multi_delete", keys))
         return self._write_many(items, PutOptions(None, n, w, timeout_s, durable))
 
     def list(
@@ -520,6 +524,33 @@ def _each_once(entries: Iterable[tuple[str, bytes]], last: str) -> Iterator[tupl
         if entry[0] != last:
             last = entry[0]
             yield entry
+
+
+def _true_with_a_warning(call: str) -> bool:
+    """Programs may rely on the truth, as in `reading and reading.context`. The text of a warning
+    never varies, so Python shows it once for each line that causes it."""
+    warnings.warn(
+        f"the result of {call} is always true, even for a missing key: to see whether the key "
+        f"exists, write `if store.{call}(key).values:`; to rule out None, write `is not None`",
+        RuntimeWarning,
+        stacklevel=3,
+    )
+    return True
+
+
+def _distinct_keys(call: str, keys: Iterable[str]) -> list[str]:
+    """The checked keys of a multi-key call."""
+    if isinstance(keys, str):
+        warnings.warn(
+            f"{call} got one string, and takes each of its characters as a key: for one key, "
+            f"write `{call}([key])`",
+            RuntimeWarning,
+            stacklevel=3,
+        )
+    distinct = list(dict.fromkeys(keys))
+    for key in distinct:
+        check_key(key)
+    return distinct
 
 
 def check_key(key: str) -> None:

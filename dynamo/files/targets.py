@@ -47,7 +47,7 @@ def publish_upload(
     not hold, which is certain. `checked` says that `check_target` was called."""
     try:
         before = _replaced(store, path) if checked else read_target(store, path)
-        if expected and before.values != expected.values:
+        if expected is not None and before.values != expected.values:
             raise FileExistsError(
                 f"{path!r} was not written: another writer changed it while it was open; "
                 "open it again"
@@ -74,7 +74,7 @@ def publish(
 ) -> None:
     """Make `manifest` the file at `path`; the file that it replaces is kept as a deleted one.
     `before` is the result of `read_target`, if the caller has it already."""
-    readings = {path: before or read_target(store, path)}
+    readings = {path: read_target(store, path) if before is None else before}
     try:
         is_new = all(map(leases.is_held, naming.leases_of(store, manifest)))
     except DynamoError:
@@ -118,7 +118,7 @@ def remove(store: Store, path: str, before: Reading | None = None, *, purge: boo
     space at once. `before` is the result of `store.get(path)`, if you have it already; a file that
     was written since then stays.
     """
-    before = before or store.get(path)
+    before = store.get(path) if before is None else before
     if not before.values:
         raise FileMissing(path)
     calls.raise_failed("delete", [path], naming.remove(store, {path: before}, purge=purge)[1])

@@ -1,5 +1,7 @@
 """The store in memory does what every store must."""
 
+import warnings
+
 import pytest
 
 from dynamo.store import MemoryStore, Store
@@ -11,6 +13,28 @@ class TestMemoryStore(StoreBattery):
     @pytest.fixture
     def store(self) -> MemoryStore:
         return MemoryStore()
+
+
+@pytest.mark.parametrize("call", ["get", "get_current"])
+@pytest.mark.parametrize("key", ["there", "missing"])
+def test_the_result_of_a_get_is_true_and_warns_once_of_that(call: str, key: str) -> None:
+    store = MemoryStore()
+    store.put("there", b"")
+    with warnings.catch_warnings(record=True, action="default") as shown:
+        assert [bool(getattr(store, call)(key)) for _ in range(3)] == [True] * 3
+    [warning] = shown
+    assert (warning.category, warning.filename) == (RuntimeWarning, __file__)
+    assert f"`if store.{call}(key).values:`" in str(warning.message)
+
+
+@pytest.mark.parametrize("call", ["multi_get", "multi_get_versions", "multi_delete"])
+def test_one_string_stands_for_its_characters_and_warns_once(call: str) -> None:
+    with warnings.catch_warnings(record=True, action="default") as shown:
+        results = [list(getattr(MemoryStore(), call)(key)) for key in ("42", "43")]
+    [warning] = shown
+    assert results == [["4", "2"], ["4", "3"]]
+    assert (warning.category, warning.filename) == (RuntimeWarning, __file__)
+    assert f"`{call}([key])`" in str(warning.message)
 
 
 def test_two_writers_at_the_same_time_by_the_clock() -> None:

@@ -106,7 +106,10 @@ def test_on_full_disks_a_lock_is_read_and_a_plain_delete_releases_it(config):
             with connect(config) as writer:
                 error = error_of(writer.compare_and_set, "lock", version, None, timeout_s=5)
                 assert isinstance(error, OutcomeUnknown)
-                return isinstance(error, ReadOnly) and writer.get_current("lock") and error
+                if not isinstance(error, ReadOnly):
+                    return None
+                writer.get_current("lock")
+                return error
 
         refusal = wait_until(certain_refusal, "a refusal")
         assert "is full" in str(refusal) and refusal.key == "lock"
