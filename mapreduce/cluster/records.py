@@ -17,6 +17,7 @@ import msgspec
 from dynamo import files
 from dynamo.errors import CorruptData
 from dynamo.keyfiles import Role
+from dynamo.own_keys import is_own
 from dynamo.store import VALUE_LIMIT_BYTES, Store, check_value
 from dynamo.values.versions import NOTHING_SEEN
 from mapreduce.data import inputs, outputs
@@ -346,6 +347,11 @@ def forget_latest_run(store: Store, run: str) -> None:
         store.delete(store_keys.code(run))
 
 
+def keys_of(store: Store, name: str) -> list[str]:
+    """The keys of a job, without an application's that begin alike, such as job:report:owner."""
+    return [key for key in store.list(store_keys.of_job(name)) if is_own(key)]
+
+
 def remove(store: Store, record: JobRecord, with_output: bool) -> None:
     """Delete everything stored about a job, with its history and cache, and optionally its output.
 
@@ -372,10 +378,10 @@ def remove(store: Store, record: JobRecord, with_output: bool) -> None:
     eviction.forget_job(store, record.name)
     forget_latest_run(store, record.run)
     status = store_keys.status(record.name)
-    store.multi_delete([key for key in store.list(store_keys.of_job(record.name)) if key != status])
+    store.multi_delete([key for key in keys_of(store, record.name) if key != status])
     store.delete(status)
     # A server may have stored logs or history meanwhile. What it stores later, it deletes itself.
-    store.multi_delete(store.list(store_keys.past_run(record.name)))
+    store.multi_delete(store.list(f"{store_keys.past_run(record.name)}{record.name}-"))
     if record.run:
         store.multi_delete(store.list(store_keys.run_keys(record.run)), durable=False)
 

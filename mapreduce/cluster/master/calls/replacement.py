@@ -91,5 +91,5 @@ def _forget(store: Store, old: JobRecord, record: JobRecord) -> None:
     history.forget_old_runs(store, spec.name)
     past = store.list(store_keys.past_run(spec.name))
     kept = {store_keys.status(spec.name), replaced, *current, *past}
-    store.multi_delete(set(store.list(store_keys.of_job(spec.name))) - kept)
+    store.multi_delete(set(records.keys_of(store, spec.name)) - kept)
     store.delete(replaced)

@@ -62,6 +62,14 @@ def test_only_the_new_job_and_past_runs_are_left(store: Unsteady) -> None:
     assert set(store.list("")) == {*new, "job:wc:status", "job:wc:history:wc-1a2b:record"}
 
 
+def test_keys_of_an_application_outlive_a_replacement_and_a_removal(store: Unsteady) -> None:
+    theirs = dict.fromkeys(["job:wc:owner", "job:wc:history:2024", "job:wc:code:python"], b"ann")
+    store.multi_put(theirs)
+    record = replacement.replace(store, records.read(store, "wc"), NEW, CODE)
+    records.remove(store, record, with_output=False)
+    assert contents(store) == theirs
+
+
 @pytest.mark.parametrize("refused", [store_keys.replaced("wc"), store_keys.status("wc")])
 def test_if_the_store_fails_the_old_job_is_left(store: Unsteady, refused: str) -> None:
     before = contents(store)
