@@ -19,7 +19,7 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
       mapreduce master m1
     """
     me = config.master(name)
-    from dynamo.net.client import Client  # slow to import
+    from dynamo.net.client.client import Client, count_as_task  # slow to import
     from mapreduce.cluster.description import describe
     from mapreduce.cluster.master import server
     from mapreduce.engine.scheduling.policy import Policy
@@ -30,6 +30,7 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
     nodes, description = config.node_addresses.values(), describe(config)
     hosts = {node.name: addresses.host_of(node.address) for node in config.nodes}
     with Client(nodes, silence_s=config.timeout_s, cluster=config.name) as store:
+        count_as_task(store)
         server.serve(
             me,
             config.masters,

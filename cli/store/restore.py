@@ -24,6 +24,7 @@ from dynamo.config import ClusterConfig
 from dynamo.errors import NotPermitted, RequestError
 from dynamo.files.catalog.folders import RULES, top_of
 from dynamo.files.catalog.folders import check as check_rules
+from dynamo.net.client.client import count_as_task
 from dynamo.store import Store
 from mapreduce.cluster import restored_jobs
 from mapreduce.runners.bars import copy_bar
@@ -90,6 +91,7 @@ def restore(
         backups.warn_of_earlier_cluster(folder)
     warn(*backup.warnings)
     with open_store(config) as store:
+        count_as_task(store)
         work = Restore(store, folder, backup, prefixes or ("",), partial(_adapted, backup))
         survey = _Survey(prefixes)
         with copy_bar("check", work.size_bytes) as progress:

@@ -37,12 +37,17 @@ def of_key(key: str, in_task: bool = False) -> Traffic:
     return Traffic.OTHER if in_task else Traffic.APPLICATION
 
 
-def of_keys(keys: Collection[str], size_bytes: int = 0) -> Traffic:
-    """The kind of a multi-key call, with the size of the values that it writes."""
+def of_keys(keys: Collection[str], size_bytes: int = 0, in_task: bool = False) -> Traffic:
+    """The kind of a multi-key call, with the size of the values that it writes. A small one is
+    an application's if a single call for each of its keys would be."""
     if all(key.startswith(RECORDS) for key in keys):
         return Traffic.OTHER
-    is_large = len(keys) >= BULK_KEYS or size_bytes >= BULK_BYTES
-    return Traffic.BULK if is_large or any(key.startswith(DATA) for key in keys) else Traffic.OTHER
+    if len(keys) >= BULK_KEYS or size_bytes >= BULK_BYTES:
+        return Traffic.BULK
+    kinds = {of_key(key, in_task) for key in keys}
+    if Traffic.BULK in kinds:
+        return Traffic.BULK
+    return Traffic.OTHER if Traffic.OTHER in kinds else Traffic.APPLICATION
 
 
 def of_page(prefix: str, is_first: bool) -> Traffic:

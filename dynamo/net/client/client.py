@@ -373,7 +373,8 @@ class Client(Store):
         return self._sessions.here().rounds.call(request, version, begin, limit_s, settle)
 
     def _read_many(self, keys: Sequence[str], options: ReadOptions) -> dict[str, Reading]:
-        return self._get_all(_Tally("get", _readings, traffic.of_keys(keys)), keys, options)
+        kind = traffic.of_keys(keys, in_task=self._in_task)
+        return self._get_all(_Tally("get", _readings, kind), keys, options)
 
     def _read_versions(self, keys: Sequence[str], options: ReadOptions) -> dict[str, Siblings]:
         """Backups read with this, a few keys at a time if the values are large."""
@@ -401,7 +402,7 @@ class Client(Store):
     def _write_many(
         self, items: Mapping[str, bytes | None], options: PutOptions
     ) -> dict[str, Written]:
-        kind = traffic.of_keys(items, sum(map(len, filter(None, items.values()))))
+        kind = traffic.of_keys(items, sum(map(len, filter(None, items.values()))), self._in_task)
         tally = _Tally("delete" if None in items.values() else "put", _written, kind)
         began_at, now, timeout_s = time.monotonic(), _time_of(options), options.timeout_s
 
@@ -523,6 +524,13 @@ class Client(Store):
         session = self._sessions.here()
         session.hub.post(partial(session.router.dispatch, call))
         return call.future
+
+
+def count_as_task(store: Store) -> None:
+    """No request of `store` counts as an application's from now on. A master or a restore writes
+    users' keys, some in small batches, and must not yield to itself."""
+    if isinstance(store, Client):
+        store._in_task = True
 
 
 class _Tally(Generic[Result]):

@@ -11,6 +11,7 @@ import pytest
 from dynamo import files
 from dynamo.net.client import Client
 from dynamo.net.client.calls import Operation
+from dynamo.net.client.client import count_as_task
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.processes import killing
@@ -26,7 +27,11 @@ CALLS = {
     "gets": (lambda store: [store.get("marked") for _ in range(3)], {"application"}),
     "delete": (lambda store: store.delete("marked"), {"application"}),
     "round": (lambda store: store.get_current("marked-lock"), {"application"}),
-    "99 keys": (lambda store: store.multi_get(MANY[1:]), {""}),
+    "99 keys": (lambda store: store.multi_get(MANY[1:]), {"application"}),
+    "2 puts": (lambda store: store.multi_put(dict.fromkeys(MANY[:2], b"")), {"application"}),
+    "2 deletes": (lambda store: store.multi_delete(MANY[:2]), {"application"}),
+    "1 MiB": (lambda store: store.multi_put({"marked": bytes(1 << 20)}), {"bulk"}),
+    "key and manifest": (lambda store: store.multi_get(["marked", "/marked"]), {""}),
     "100 keys": (lambda store: store.multi_get(MANY), {"bulk"}),
     "100 deletes": (lambda store: store.multi_delete(MANY), {"bulk"}),
     "piece": (lambda store: store.multi_get([PIECE]), {"bulk"}),
@@ -73,6 +78,14 @@ def test_a_task_is_no_application(cluster, marks, monkeypatch):
     monkeypatch.setenv(killing.MARK, "a task")
     with Client(addresses(cluster)) as client:
         client.get("marked")
+        client.multi_get(MANY[:2])
+        client.multi_delete(MANY[:2])
+    assert marks == {""}
+
+
+def test_a_master_or_a_restore_is_no_application(client, marks):
+    count_as_task(client)
+    client.multi_put(dict.fromkeys(MANY[:2], b""))
     assert marks == {""}
 
 
