@@ -16,6 +16,7 @@ from dynamo.errors import Conflict, Unreachable
 from dynamo.files.streams import FileWriter
 from dynamo.net.transport import hub
 from mapreduce.cluster.launch.ports import free_ports
+from tests import lengths
 from tests.dynamo.net.client.test_exit import run
 from tests.dynamo.net.conftest import addresses
 from tests.waiting import DEADLINE_S, wait_until
@@ -43,11 +44,8 @@ def nobody():
     return f"127.0.0.1:{free_ports(1)[0]}"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("patches", ["never", "first", "after-fork"])
-@pytest.mark.parametrize(
-    "seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 20))]
-)
+@pytest.mark.parametrize("seed", lengths.first(range(20), in_ci=1))
 def test_mixed_use_loses_nothing_and_hangs_nowhere(cluster, client, patches, seed):
     program = Path(__file__).with_name("mixed_use.py").read_text()
     code, accepted, errors = run(program, patches, seed, *addresses(cluster))

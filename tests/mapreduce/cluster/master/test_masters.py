@@ -18,7 +18,8 @@ import zerorpc
 
 from dynamo import files
 from dynamo.errors import Unreachable
-from mapreduce.cluster.connection import Connection
+from mapreduce.cluster import records
+from mapreduce.cluster.connection import Connection, Unanswered
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.usercode.shipping import source_check
 from mapreduce.errors import JobError
@@ -242,6 +243,33 @@ def test_a_leader_that_stood_still_while_maps_ran_gives_no_orders(cluster, tmp_p
     cluster.processes[old].send_signal(signal.SIGCONT)
     job.open()
     job.check_end()
+
+
+@pytest.mark.slow
+def test_a_submission_leaves_a_frozen_leader_and_creates_one_job(cluster, tmp_path, monkeypatch):
+    call_one, frozen = Connection._call_one, []
+
+    def freezing(connection, route, method, args, timeout_s, leader=""):
+        if method == "submit_job" and not frozen:
+            frozen.append(leader)
+            cluster.processes[leader].send_signal(signal.SIGSTOP)
+        return call_one(connection, route, method, args, timeout_s, leader)
+
+    monkeypatch.setattr(Connection, "_call_one", freezing)
+    spec, code = (
+        job_spec("frozen", submission="once", backups=False),
+        SOURCE % (bytes(tmp_path), b"none"),
+    )
+    with pytest.raises(Unanswered, match="before another master took over"):
+        cluster.connection.submit_job(spec, code)
+    run = cluster.connection.submit_job(spec, code)["run"]
+    [old] = frozen
+    losses = cluster.log(old).count("lost leadership")
+    cluster.processes[old].send_signal(signal.SIGCONT)
+    wait_until(lambda: cluster.log(old).count("lost leadership") > losses, "its end as a leader")
+    wait_until(lambda: cluster.connection.job_status("frozen")["state"] == "succeeded", "the end")
+    assert records.read(cluster.store, "frozen").run == run
+    assert (tmp_path / "ran").read_text().split().count("reduce-00000") == 1
 
 
 @pytest.mark.slow
