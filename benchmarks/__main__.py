@@ -57,6 +57,7 @@ BENCHMARKS = {
     "large_sort": "a sort of 200 MB and of 2 GB, beside GNU sort",
     "shapes": "the plan of a sort of 1 TB, large rows, and real sorts of up to 10 GB",
     "reuse": "what --reuse costs a first run and saves after a new file; planning 100,000 files",
+    "cores": "how many of 64 slots a slow function gets with per_task; what a portion costs",
     "convert": "a folder of files is converted, beside joblib, and again after one new file",
 }
 

@@ -53,7 +53,9 @@ def given(tmp_path: Path) -> str:
     return f"{tmp_path}/given"
 
 
-@pytest.mark.parametrize("name", lengths.first(["joins", "commonest", "rounds"], in_ci=1))
+@pytest.mark.parametrize(
+    "name", lengths.first(["joins", "commonest", "rounds", "portions"], in_ci=1)
+)
 def test_pipelines_run_on_spark(name: str, given: str, tmp_path: Path) -> None:
     [pipeline] = (pipeline for pipeline in pipelines.PIPELINES if pipeline.name == name)
     # The shared context speculates, which async functions must allow.

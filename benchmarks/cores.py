@@ -1,0 +1,80 @@
+"""How many of 64 slots a slow function gets with `per_task`, and what a portion costs.
+
+    python -m benchmarks.cores --work-s 2560 --portions 10000 [--only PROGRAM...]
+
+The calls sleep, so any machine can pretend to have 64 cores. The figure is the time of all calls,
+divided by that of the action. The aims: 50 slots locally and 45 under `mapreduce cluster`, and at
+most 15 ms of processor time for a portion, in all processes.
+"""
+
+import argparse
+import os
+import subprocess
+import sys
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+
+from benchmarks.measured import ROOT, family
+from benchmarks.programs import slow_functions
+from benchmarks.tasks import processor_s
+from mapreduce import Dataset
+
+PRETENCE = """import os
+os.cpu_count = lambda: {slots}
+os.sched_getaffinity = lambda pid: set(range({slots}))
+"""
+LAUNCHERS = {"local": (), "cluster": (sys.executable, "-m", "mapreduce", "cluster", "--")}
+
+
+def slots_used(folder: Path, runner: str, work_s: float, names: Sequence[str]) -> list[float]:
+    """Run the programs in a `prepared` folder."""
+    program = sys.executable, "-m", slow_functions.__name__, str(work_s), *names
+    env = {**os.environ, "PYTHONPATH": f"{folder / 'site'}{os.pathsep}{ROOT}"}
+    said = subprocess.check_output([*LAUNCHERS[runner], *program], cwd=folder, env=env, text=True)
+    return [work_s / float(seconds) for seconds in said.split()]
+
+
+def prepared(folder: Path, slots: int) -> Path:
+    slow_functions.write_inputs(folder)
+    (folder / "site").mkdir()
+    (folder / "site/sitecustomize.py").write_text(PRETENCE.format(slots=slots))
+    return folder
+
+
+def portion_ms(count: int) -> float:
+    """The processor time for each of so many portions whose function does nothing."""
+
+    def used_s() -> float:
+        return sum(map(processor_s, family(os.getpid())))
+
+    before_s = used_s()
+    if Dataset.range(count).map(abs, per_task=1).collect(progress=False) != list(range(count)):
+        raise SystemExit("the portions have given other items")
+    return (used_s() - before_s) / count * 1000
+
+
+def main(arguments: Sequence[str] = ()) -> None:
+    programs = list(slow_functions.PROGRAMS)
+    parser = argparse.ArgumentParser(description="A size of 0 leaves its part out.")
+    parser.add_argument("--work-s", type=float, default=2560, help="of all calls of a program")
+    parser.add_argument("--portions", type=int, default=10_000)
+    parser.add_argument("--slots", type=int, default=64)
+    parser.add_argument("--only", nargs="+", choices=programs, default=programs)
+    parser.add_argument("--runners", nargs="+", choices=LAUNCHERS, default=list(LAUNCHERS))
+    given = parser.parse_args(arguments)
+    if count := given.portions:
+        print(f"{count:,} portions: {portion_ms(count):.1f} ms of processor time each\n")
+    if not given.work_s:
+        return
+    with tempfile.TemporaryDirectory(prefix="bench-cores-") as name:
+        folder = prepared(Path(name), given.slots)
+        columns = [slots_used(folder, one, given.work_s, given.only) for one in given.runners]
+    print(f"| the items are | {' | '.join(given.runners)} |\n|---|{'---:|' * len(columns)}")
+    for program, *slots in zip(given.only, *columns, strict=True):
+        cells = " | ".join(f"{one:.0f}" for one in slots)
+        print(f"| {slow_functions.PROGRAMS[program].about} | {cells} |")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
