@@ -1,8 +1,10 @@
 """`per_task`: each task of an operation gets at most so many items."""
 
 import itertools
+import os
 import random
 import re
+import signal
 import threading
 from pathlib import Path
 
@@ -115,6 +117,19 @@ def test_equal_portions_get_different_random_numbers():
     assert len(set(drawn.collect(task_per_file=True, **INLINE))) == 8
 
 
+@pytest.mark.slow
+def test_tasks_that_are_killed_midway_lose_and_repeat_no_item(tmp_path):
+    def dies_once(line):
+        if line == "5" and not (mark := tmp_path / f"died in {context()._task.step}").exists():
+            mark.touch()
+            os.kill(os.getpid(), signal.SIGKILL)
+        return line
+
+    data = lines(range(8)).map(dies_once).map(dies_once, per_task=2)
+    assert data.collect(processes=2) == list("01234567")
+    assert len(list(tmp_path.glob("died in *"))) == 2
+
+
 def test_explain_shows_the_step(capsys):
     lines("x").map(str.upper, per_task=5, cpus=1).explain()
     assert (
@@ -171,9 +186,9 @@ def test_random_tables_are_as_without_it(seed, tmp_path):
 # Reuse -------------------------------------------------------------------------------------------
 
 
-def with_reuse(data, **options) -> tuple[list, list[int]]:
+def with_reuse(data, output="out", **options) -> tuple[list, list[int]]:
     """The items, and how many map tasks of each step have run."""
-    result = data.write("out", format="pickle", overwrite=True, reuse=True, **INLINE, **options)
+    result = data.write(output, format="pickle", overwrite=True, reuse=True, **INLINE | options)
     print(*result.notes, sep="\n")  # shown if the test fails
     stages = (step["map"] for step in result.summary["steps"])
     return list(result), [stage["tasks"] - stage["reused"] for stage in stages]
@@ -190,6 +205,16 @@ def test_appended_lines_and_a_new_first_file_cost_their_own_portions():
     both, tasks = with_reuse(drawn, task_per_file=True)
     assert (both[3:], tasks[1]) == (longer, 1)
     assert both == drawn.collect(task_per_file=True, **INLINE)
+
+
+@pytest.mark.slow
+def test_a_cluster_reuses_portions_after_a_new_first_file(common_cluster):
+    drawn = lines(range(6)).map(lambda line: (line, random.random()), per_task=2)
+    there = {"runner": "cluster", "cluster": common_cluster.path, "task_per_file": True}
+    with_reuse(drawn, "/per-task", **there)
+    lines("ab", "a")
+    items, tasks = with_reuse(drawn, "/per-task", **there)
+    assert (items, tasks[1]) == (drawn.collect(task_per_file=True, **INLINE), 1)
 
 
 @pytest.mark.slow

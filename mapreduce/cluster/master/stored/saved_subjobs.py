@@ -4,6 +4,7 @@ The splits and listings are stored first, in parts. Then one key says that the s
 how many parts of splits there are. Everything here blocks on the store.
 """
 
+import gzip
 from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
@@ -121,7 +122,15 @@ def _newest_term(store: Store, subjob: str) -> int | None:
 
 
 def save_result(store: Store, subjob: Subjob, result: SubjobResult) -> None:
-    store.put(store_keys.subjob_result(subjob.name), msgspec.msgpack.encode(result))
+    """It names each file twice, so that of 100,000 portions fits into a value only compressed."""
+    data = msgspec.msgpack.encode(result)
+    is_large = len(data) > journal.KEY_BYTES
+    store.put(store_keys.subjob_result(subjob.name), gzip.compress(data, 1) if is_large else data)
+
+
+def _decode_result(data: bytes) -> SubjobResult:
+    is_gzip = data.startswith(b"\x1f\x8b")  # no map of msgpack begins so
+    return msgspec.msgpack.decode(gzip.decompress(data) if is_gzip else data, type=FullSubjobResult)
 
 
 def read_results(store: Store, run: Run) -> dict[str, SubjobResult]:
@@ -129,7 +138,7 @@ def read_results(store: Store, run: Run) -> dict[str, SubjobResult]:
     differ only in their times."""
     names = {store_keys.subjob_result(name): name for name in run.subjobs}
     return {
-        names[key]: msgspec.msgpack.decode(reading.values[0], type=FullSubjobResult)
+        names[key]: _decode_result(reading.values[0])
         for key, reading in store.multi_get(names).items()
         if reading.values
     }
