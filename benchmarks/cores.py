@@ -1,10 +1,12 @@
 """How many of 64 slots a slow function gets with `per_task`, and what a portion costs.
 
-    python -m benchmarks.cores --work-s 2560 --portions 10000 [--only PROGRAM...]
+    python -m benchmarks.cores --work-s 2560 --portions 10000 --shuffle-mb 500 [--only PROGRAM...]
 
 The calls sleep, so any machine can pretend to have 64 cores. The figure is the time of all calls,
 divided by that of the action. The aims: 50 slots locally and 45 under `mapreduce cluster`, and at
 most 15 ms of processor time for a portion, in all processes.
+
+Also how many cores the nodes of `mapreduce cluster` can serve in a shuffle: see `busiest_server`.
 """
 
 import argparse
@@ -16,7 +18,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from benchmarks.measured import ROOT, family
-from benchmarks.programs import slow_functions
+from benchmarks.programs import busiest_server, slow_functions
 from benchmarks.tasks import processor_s
 from mapreduce import Dataset
 
@@ -25,14 +27,33 @@ os.cpu_count = lambda: {slots}
 os.sched_getaffinity = lambda pid: set(range({slots}))
 """
 LAUNCHERS = {"local": (), "cluster": (sys.executable, "-m", "mapreduce", "cluster", "--")}
+WITH_ONE_NODE = """from mapreduce.cluster.allocation import layout
+layout.MOST_NODES = 1
+import mapreduce.__main__
+"""
+
+
+def figures(folder: Path, launcher: Sequence[str], *program: str) -> list[float]:
+    """Run a module with its arguments in a `prepared` folder, and return what it prints."""
+    env = {**os.environ, "PYTHONPATH": f"{folder / 'site'}{os.pathsep}{ROOT}"}
+    command = *launcher, sys.executable, "-m", *program
+    return list(map(float, subprocess.check_output(command, cwd=folder, env=env).split()))
 
 
 def slots_used(folder: Path, runner: str, work_s: float, names: Sequence[str]) -> list[float]:
-    """Run the programs in a `prepared` folder."""
-    program = sys.executable, "-m", slow_functions.__name__, str(work_s), *names
-    env = {**os.environ, "PYTHONPATH": f"{folder / 'site'}{os.pathsep}{ROOT}"}
-    said = subprocess.check_output([*LAUNCHERS[runner], *program], cwd=folder, env=env, text=True)
-    return [work_s / float(seconds) for seconds in said.split()]
+    program = slow_functions.__name__, str(work_s), *names
+    return [work_s / seconds for seconds in figures(folder, LAUNCHERS[runner], *program)]
+
+
+def print_cores_served(size_mb: int, slots: int) -> None:
+    rows = size_mb * busiest_server.ROWS_PER_MB
+    print(f"| nodes | sort of {size_mb} MB | join of {rows:,} rows |\n|---:|---:|---:|")
+    with tempfile.TemporaryDirectory(prefix="bench-cores-") as name:
+        busiest_server.write_inputs(folder := prepared(Path(name), slots), size_mb)
+        for launcher in ((sys.executable, "-c", WITH_ONE_NODE, "cluster"), LAUNCHERS["cluster"]):
+            cells = (f"{one:.0f}" for one in figures(folder, launcher, busiest_server.__name__))
+            print(f"| {' | '.join(cells)} |", flush=True)
+    print()
 
 
 def prepared(folder: Path, slots: int) -> Path:
@@ -59,12 +80,15 @@ def main(arguments: Sequence[str] = ()) -> None:
     parser = argparse.ArgumentParser(description="A size of 0 leaves its part out.")
     parser.add_argument("--work-s", type=float, default=2560, help="of all calls of a program")
     parser.add_argument("--portions", type=int, default=10_000)
+    parser.add_argument("--shuffle-mb", type=int, default=500)
     parser.add_argument("--slots", type=int, default=64)
     parser.add_argument("--only", nargs="+", choices=programs, default=programs)
     parser.add_argument("--runners", nargs="+", choices=LAUNCHERS, default=list(LAUNCHERS))
     given = parser.parse_args(arguments)
     if count := given.portions:
         print(f"{count:,} portions: {portion_ms(count):.1f} ms of processor time each\n")
+    if given.shuffle_mb:
+        print_cores_served(given.shuffle_mb, given.slots)
     if not given.work_s:
         return
     with tempfile.TemporaryDirectory(prefix="bench-cores-") as name:

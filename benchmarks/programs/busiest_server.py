@@ -1,0 +1,81 @@
+"""How many cores the servers of `mapreduce cluster` can keep busy in a shuffle.
+
+    mapreduce cluster -- python -m benchmarks.programs.busiest_server
+
+A server answers in one thread. So a job can use at most its tasks' processor time, divided by that
+of the busiest thread of any server. Prints the number of nodes, and that figure for each shuffle.
+"""
+
+import base64
+import random
+import time
+from collections import Counter
+from pathlib import Path
+
+import psutil
+
+from mapreduce import Dataset, RunResult
+
+ROWS_PER_MB = 12_000
+IDLE_S = 5.0
+
+
+def sort() -> Dataset:
+    return Dataset.read("lines.txt").sort()
+
+
+def join() -> Dataset:
+    joined = Dataset.read("orders.parquet").join(Dataset.read("people.parquet"), on="id")
+    return joined.aggregate("town", total=("price", "sum"), note=("note", "max"))
+
+
+SHUFFLES = sort, join
+
+
+def write_inputs(folder: Path, size_mb: int) -> None:
+    import pyarrow as pa
+    import pyarrow.parquet as pq
+
+    chance, ids = random.Random(0), range(size_mb * ROWS_PER_MB)
+    with (folder / "lines.txt").open("wb") as file:
+        lines = (base64.b64encode(chance.randbytes(75))[:99] for _ in range(size_mb * 10_000))
+        file.writelines(line + b"\n" for line in lines)
+    orders = {
+        "id": chance.choices(ids, k=len(ids)),
+        "price": [chance.random() for _ in ids],
+        "note": [chance.randbytes(16).hex() for _ in ids],
+    }
+    people = {"id": ids, "town": chance.choices([f"town {n}" for n in range(999)], k=len(ids))}
+    for name, columns in {"orders": orders, "people": people}.items():
+        pq.write_table(pa.table(columns), folder / f"{name}.parquet", row_group_size=100_000)
+
+
+def threads_s(servers: list[psutil.Process]) -> Counter[int]:
+    """The processor time of each thread."""
+    threads = (thread for server in servers for thread in server.threads())
+    return Counter({thread.id: thread.user_time + thread.system_time for thread in threads})
+
+
+def tasks_s(result: RunResult) -> float:
+    stages = (step.get(name) for step in result.summary["steps"] for name in ("map", "reduce"))
+    return sum(stage["usage"].get("cpu_seconds", 0.0) for stage in stages if stage)
+
+
+def main() -> None:
+    servers = psutil.Process().parent().children()  # and this program, which may be the limit too
+    print(sum("serve" in server.cmdline() for server in servers))
+    # A job takes longer on few cores than on many, so the cost of mere waiting must not count.
+    Dataset.range(4).collect()
+    before_s = threads_s(servers)
+    time.sleep(IDLE_S)
+    idle_s = threads_s(servers) - before_s
+    for shuffle in SHUFFLES:
+        before_s, began_at = threads_s(servers), time.monotonic()
+        result = shuffle().write("shuffled", overwrite=True)
+        waits, used_s = (time.monotonic() - began_at) / IDLE_S, threads_s(servers) - before_s
+        busiest_s = max(seconds - waits * idle_s[thread] for thread, seconds in used_s.items())
+        print(tasks_s(result) / busiest_s)
+
+
+if __name__ == "__main__":
+    main()
