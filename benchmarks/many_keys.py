@@ -5,9 +5,10 @@
 Three nodes with fsync start on filled disks (`benchmarks.filled`). All the time an application
 sends 100 requests a second, half gets and half puts of random stored keys. In this order:
 
-    steady     its 99th percentile, and the processor time and memory of a node
+    steady     its 99th percentile, and the processor time, writes and memory of a node
     repair     one node lacks 100 keys that no client reads: the mean time until it has them
-    restart    the same from its start, after it has missed them in an orderly stop
+    merge      `steady` after all nodes have written out their buffers, as they do every 16 MiB
+    restart    `repair` from the node's start, after it has missed the keys in an orderly stop
     crash      the same after SIGKILL, so that it must hash all its keys
 
 Last, a fourth node joins a store of a size of its own.
@@ -26,6 +27,8 @@ from concurrent.futures import Future
 from functools import partial
 from pathlib import Path
 from typing import Any
+
+import psutil
 
 from benchmarks import failures, filled, growth, serving
 from benchmarks.cluster import Running
@@ -66,7 +69,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--keys", type=int, nargs="*", default=[1_000_000, 10_000_000])
     parser.add_argument("--join", type=int, default=2_000_000, help="keys; 0 for no join")
     parser.add_argument("--only", nargs="+", choices=PHASES, default=list(PHASES))
-    parser.add_argument("--seconds", type=float, default=60.0, help="for `steady`")
+    parser.add_argument("--seconds", type=float, default=60.0, help="for `steady` and `merge`")
     parser.add_argument("--rounds", type=int, default=10, help="for `repair`")
     parser.add_argument("--engine", choices=("leveldb", "rocksdb"))
     parser.add_argument("--folder", type=Path, help="keeps the filled databases for the next run")
@@ -87,6 +90,9 @@ def measure(database: Path, keys: int, options: argparse.Namespace) -> Figures:
     figures = {"disk of a node, bytes a key": stored_bytes(database) / keys}
     with filled.cluster(database) as running:
         for name in options.only:
+            if name == "merge":  # a start writes out the buffer
+                running.processes.down(say=lambda line: None)
+                running.processes.up(say=lambda line: None)
             _seconds_until(partial(have_compared, running.client))
             phase = _beside_application(
                 running, keys, name, partial(PHASES[name], running, options)
@@ -117,14 +123,21 @@ def _beside_application(
 
 
 def steady(running: Running, options: argparse.Namespace) -> Figures:
-    before_s = growth.processor_s(running.client)
+    before_s, before_bytes = growth.processor_s(running.client), _written_bytes(running)
     time.sleep(options.seconds)
     used_s = growth.processor_s(running.client) - before_s
+    written_bytes = _written_bytes(running) - before_bytes
     nodes = growth.processes(running.client)
     return {
         "a node's share of a core, %": 100 * used_s / len(nodes) / options.seconds,
+        "a node's writes, kB/s": written_bytes / 1000 / len(nodes) / options.seconds,
         "a node's memory, MiB": max(node["anonymous_bytes"] for node in nodes) / 2**20,
     }
+
+
+def _written_bytes(running: Running) -> int:
+    nodes = (psutil.Process(node.pid) for node in running.processes.running().values())
+    return sum(node.io_counters().write_chars for node in nodes)
 
 
 def repair(running: Running, options: argparse.Namespace) -> Figures:
@@ -154,7 +167,7 @@ def _start_and_repair(running: Running) -> Figures:
     return {"seconds": start_s + _seconds_until(partial(has, running.config, VICTIM, missed))}
 
 
-PHASES = {phase.__name__: phase for phase in (steady, repair, restart, crash)}
+PHASES = {"steady": steady, "repair": repair, "merge": steady, "restart": restart, "crash": crash}
 
 
 def join(database: Path, keys: int) -> None:

@@ -11,6 +11,7 @@ from benchmarks import (
     jobs,
     large_plan,
     lost_pieces,
+    many_keys,
     pieces,
     real_sorts,
     releases,
@@ -25,6 +26,7 @@ from benchmarks import (
 from benchmarks.cluster import cluster
 from benchmarks.contest import Contestant, any_order, in_order
 from mapreduce import Cluster
+from tests.dynamo.disk.engines import ENGINES, engine_named
 
 pytestmark = pytest.mark.slow
 
@@ -157,3 +159,12 @@ def test_an_application_is_timed_beside_its_neighbours(capsys):
     rows = [line.split(" | ") for line in capsys.readouterr().out.splitlines()[2:5]]
     assert all(float(row[4]) > 0 for row in rows)
     assert all(float(row[6]) > 0 for row in rows[1:])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("engine", ENGINES)
+def test_many_keys_are_repaired_in_each_phase_and_a_node_joins(engine, capsys):
+    engine_named(engine)
+    many_keys.main(f"--keys 2000 --join 2000 --seconds 1 --rounds 1 --engine {engine}".split())
+    printed = capsys.readouterr().out
+    assert all(f"{phase}: 99%" in printed for phase in (*many_keys.PHASES, "join"))
