@@ -4,6 +4,8 @@
     expression   `Expression`, the plain data that tasks get
     database     the connection                                   these need DuckDB and pyarrow
     purity       what an expression must not contain
+    nulls        where the type of a null can't change a result
+    comparisons  warnings of numbers that are compared as texts
     parsing      from a text to an `Expression`, at the call
     input_types  the types of fields
     results      the types of results

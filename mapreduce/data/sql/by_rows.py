@@ -1,13 +1,14 @@
 """Evaluates an expression on rows.
 
 In one column, 3 would become 3.0 beside 0.5, and its result would depend on its neighbour. So rows
-are evaluated together only if their values have the same full types.
+are evaluated together only if their values have the same full types. Where `nulls` allows it, a
+null counts as a value of its field, its *stand-in*.
 """
 
 import contextlib
 import itertools
-from collections import defaultdict
-from collections.abc import Sequence
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
 from datetime import date
 from decimal import Decimal
 from types import NoneType
@@ -20,13 +21,22 @@ from mapreduce.data.columnar.tables import Column
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.arrow import column_building, columns
 from mapreduce.data.formats.arrow.column_casts import UNFIT
+from mapreduce.data.sql import nulls
 from mapreduce.data.sql.evaluation import Warn, explained
 from mapreduce.data.sql.evaluation import evaluate as evaluate_columns
 from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.input_types import USUAL_DIGITS, FieldType, with_usual_digits
-from mapreduce.data.sql.paths import ITEM, Paths, branches, lower
+from mapreduce.data.sql.paths import ITEM, Path, Paths, branches, lower
+from mapreduce.errors import JobError
 from mapreduce.values.snapshots import are_plain
 
+MANY_QUERIES = 64
+"""With more for one batch, the queries take several times as long as all else."""
+
+Rules = Mapping[Path, str]
+"""Those of `nulls`."""
+
+_JSON_SCALARS = frozenset([bool, int, float, str])
 _ONE_TYPE = frozenset([NoneType, bool, float, str, bytes, date])
 """The classes whose values all have the same type."""
 
@@ -40,48 +50,81 @@ def evaluate(
     in_pandas: bool = False,
 ) -> list[Any]:
     """The result for each row. `in_pandas` is for times="pandas". Raises `JobError`."""
+    names = dict.fromkeys(itertools.chain.from_iterable(rows))
+    spellings, rules = Counter(map(lower, names)), dict(expression.null_rules)
     fields = [
-        _Field(name, paths, rows, FieldType(name, schemas))
-        for name in dict.fromkeys(itertools.chain.from_iterable(rows))
+        _Field(name, paths, rows, FieldType(name, schemas), rules)
+        for name in names
         if (paths := expression.fields.get(lower(name)))
     ]
+
+    def compute(stand_ins: Sequence[list[Any]]) -> list[Any]:
+        alike = _places(list(map(_Field.kinds, fields, stand_ins)), len(rows))
+        if warn and len(alike) > MANY_QUERIES:
+            warn(
+                f"`{expression}` is slow, because each pattern of nulls and types in its fields "
+                f"takes a query, and a batch has more than {MANY_QUERIES}: give the fields types "
+                "with read(types=...), or use a function"
+            )
+        results = [None] * len(rows)
+        for kinds, places in alike.items():
+            present = itertools.compress(zip(fields, stand_ins), kinds)
+            with explained(expression, {}):
+                named = {one.name: one.column(places, own[places[0]]) for one, own in present}
+            column = evaluate_columns(expression, named, len(places), warn)
+            with explained(expression, {}):
+                for at, value in zip(places, _values(column, in_pandas), strict=True):
+                    results[at] = value
+        return results
+
+    if rules and all(spellings[name] <= 1 for name in expression.fields):
+        # A stand-in may not suit the other values of its row. Only a row's own error counts.
+        with contextlib.suppress(JobError):
+            return compute([field.with_stand_ins() for field in fields])
+    return compute([field.values for field in fields])
+
+
+def _places(kinds: list[list[object]], size: int) -> dict[tuple[object, ...], list[int]]:
+    """The places of the rows that have each combination of their fields' `kinds`."""
     alike = defaultdict(list)
-    for at, kinds in enumerate(zip(*(one.kinds for one in fields)) if fields else [()] * len(rows)):
-        alike[kinds].append(at)
-    results = [None] * len(rows)
-    for kinds, places in alike.items():
-        with explained(expression, {}):
-            named = {one.name: one.column(places) for one in itertools.compress(fields, kinds)}
-        column = evaluate_columns(expression, named, len(places), warn)
-        with explained(expression, {}):
-            for at, value in zip(places, _values(column, in_pandas), strict=True):
-                results[at] = value
-    return results
+    for at, combination in enumerate(zip(*kinds) if kinds else [()] * size):
+        alike[combination].append(at)
+    return alike
 
 
 class _Field:
     """The values of one field in a batch."""
 
     def __init__(
-        self, name: str, paths: Paths, rows: Sequence[tabular.Row], known: FieldType
+        self, name: str, paths: Paths, rows: Sequence[tabular.Row], known: FieldType, rules: Rules
     ) -> None:
-        self.name, self._known = name, known
+        self.name, self._rows, self._known = name, rows, known
+        self._at, self._paths, self._rules = (lower(name),), paths, rules
         values = [row.get(name) for row in rows]
         is_flat = are_plain(map(type, values))
         values = values if is_flat else tabular.plain(values)
         self._whole = known.column_of(values)
-        self._values = values if is_flat else [_narrowed(value, paths) for value in values]
-        kinds = map(_full_type, self._values) if self._whole is None else itertools.repeat(True)
-        self.kinds = [name in row and kind for row, kind in zip(rows, kinds)]
-        """Equal for rows that can share a column; False for those that lack the field."""
+        self.values = values if is_flat else [_narrowed(x, self._at, paths, rules) for x in values]
 
-    def column(self, places: Sequence[int]) -> Column:
+    def with_stand_ins(self) -> list[Any]:
+        if not pyarrow.types.is_null(self._known.of_nulls):
+            return self.values
+        return _with_stand_ins(self.values, self._at, self._paths, self._rules)
+
+    def kinds(self, stand_ins: list[Any]) -> list[object]:
+        """Equal for rows that can share a column; False for those that need none."""
+        kinds = map(_full_type, stand_ins) if self._whole is None else itertools.repeat(True)
+        each = zip(self._rows, stand_ins, kinds)
+        return [(value is not None or self.name in row) and kind for row, value, kind in each]
+
+    def column(self, places: Sequence[int], stand_in: Any) -> Column:
+        """The values at some places, with the type of `stand_in`."""
         if self._whole is not None:
             return self._whole.take(columns.of_integers(places))
-        if self._values[places[0]] is None:
+        if stand_in is None:
             return pyarrow.nulls(len(places), self._known.of_nulls)
         try:
-            column = column_building.array([self._values[at] for at in places])
+            column = column_building.array([*map(self.values.__getitem__, places), stand_in])[:-1]
         except UNFIT as error:
             raise TypeError(
                 f"a value of {self.name!r} has no type in SQL: {error}; convert it with map() first"
@@ -91,18 +134,41 @@ class _Field:
         return column
 
 
-def _narrowed(value: Any, paths: Paths) -> Any:
+def _narrowed(value: Any, at: Path, paths: Paths, rules: Rules) -> Any:
     """Without nested fields that no path leads to. They would divide batches, and may have values
     that no column can hold."""
-    if () in paths:
+    if type(value) not in (dict, list) or (() in paths and rules.get(at) != nulls.PRESENCE):
         return value
-    below = branches(paths)
+    if not (below := branches(paths)):
+        return True  # only its presence matters
     if type(value) is dict and ITEM not in below:
-        named = (name for name in value if lower(name) in below)
-        return {name: _narrowed(value[name], below[lower(name)]) for name in named}
+        return {
+            name: _narrowed(value[name], (*at, step), below[step], rules)
+            for name in value
+            if (step := lower(name)) in below
+        }
     if type(value) is list and ITEM in below:
-        return [_narrowed(item, below[ITEM]) for item in value]
+        return [_narrowed(item, (*at, ITEM), below[ITEM], rules) for item in value]
     return value
+
+
+def _with_stand_ins(values: list[Any], at: Path, paths: Paths, rules: Rules) -> list[Any]:
+    """The `_narrowed` values of the path `at`, with a stand-in for each null that has a rule."""
+    if not (below := branches(paths)):
+        if at not in rules:
+            return values
+        scalars = (value for value in values if type(value) in _JSON_SCALARS)
+        stand_in = nulls.EXAMPLES.get(rules[at], next(scalars, None))
+        return [stand_in if value is None else value for value in values]
+    if ITEM in below or (() in paths and at not in rules):
+        return values
+    dicts = [value for value in values if type(value) is dict]
+    fields = {}
+    for name in dict.fromkeys(itertools.chain.from_iterable(dicts)):
+        step, own = lower(name), [one.get(name) for one in dicts]
+        fields[name] = _with_stand_ins(own, (*at, step), below[step], rules)
+    filled = (dict(zip(fields, row)) for row in zip(*fields.values()))
+    return [next(filled, value) if type(value) is dict else value for value in values]
 
 
 def _full_type(value: Any) -> object:
@@ -126,6 +192,6 @@ def _values(column: Column, in_pandas: bool) -> list[Any]:
     if not all(columns.is_exact(one, in_pandas=in_pandas) for one in columns.times_in(column)):
         raise ValueError(
             "a result is a time with nanoseconds, or with a year that Python lacks: cast it with "
-            "::timestamp or ::text"
+            "::timestamptz, or if it has no zone with ::timestamp or ::text"
         )
     return columns.values(column, in_pandas=in_pandas)

@@ -17,6 +17,14 @@ BinderError = duckdb.BinderException
 Node = dict[str, Any]
 """A part of a parse tree. Expressions have a "class"."""
 
+MOST_DEPTH = 1000
+"""DuckDB's limit for operations within each other. `a + b + c` is `(a + b) + c`."""
+TOO_DEEP = (
+    f"an expression has fewer than {MOST_DEPTH:,} levels, and each term of a sum adds one: group "
+    "the terms in parentheses, or write list_sum([a, b, c])"
+)
+
+_JSON_TOKEN = re.compile(r'"(?:[^"\\]|\\.)*"|[][{}]|[^][{}:,\s]+')
 _TABLE = "the rows of a batch"
 _CONFIG: dict[str, Any] = {
     "threads": 1,
@@ -63,19 +71,43 @@ def table_of(columns: Mapping[str, Any], size: int) -> Iterator[str]:
         _connection().unregister(_TABLE)
 
 
-def cause(error: Exception) -> str:
+def cause(error: Exception | str) -> str:
     """A message without our query, lists of overloads, and advice on settings."""
-    text = re.split(r"\n\nLINE |\n\tCandidate|(, or|\nUse) SET ", str(error))[0]
+    if "max_expression_depth" in str(error):
+        return TOO_DEEP
+    ends = r'\n\nLINE |\n\tCandidate|\nPossible solutions|(, or|\sUse) "?SET '
+    text = re.split(ends, str(error))[0]
     return " ".join(text.split()).rstrip(".")
 
 
 def statements(text: str) -> list[Node]:
     """The parse trees of a query. Raises ValueError for bad syntax."""
     serialize = "select json_serialize_sql($text::text, skip_null := true, skip_empty := true)"
-    tree = json.loads(query(serialize, {"text": text}).fetchall()[0][0])
+    tree = _decode(query(serialize, {"text": text}).fetchall()[0][0])
     if tree["error"]:
-        raise ValueError(tree["error_message"])
+        raise ValueError(cause(tree["error_message"]))
     return [statement["node"] for statement in tree["statements"]]
+
+
+def _decode(text: str) -> Any:
+    """`json.loads` at any depth. The tree of a long sum exceeds Python's limit of recursion."""
+    with contextlib.suppress(RecursionError):
+        return json.loads(text)
+    unclosed: list[list[Any]] = [[]]
+    for token in _JSON_TOKEN.findall(text):
+        if token in ("[", "{"):
+            unclosed.append([])
+        elif token in ("]", "}"):
+            items = unclosed.pop()
+            unclosed[-1].append(items if token == "]" else dict(zip(items[::2], items[1::2])))
+        else:
+            unclosed[-1].append(json.loads(token))
+    return unclosed[0][0]
+
+
+def count_tokens(text: str) -> int:
+    """The number of names, constants and signs. It takes a hundredth of the time of parsing."""
+    return len(duckdb.tokenize(text))
 
 
 def children(tree: Any) -> Iterator[Node]:
@@ -89,9 +121,10 @@ def children(tree: Any) -> Iterator[Node]:
 
 def nodes(node: Node) -> Iterator[Node]:
     """A node, and all expressions below it."""
-    yield node
-    for child in children(node):
-        yield from nodes(child)
+    waiting = [node]
+    while waiting:
+        yield (node := waiting.pop())
+        waiting += reversed(list(children(node)))
 
 
 def receiver(call: Node) -> list[str]:

@@ -13,8 +13,10 @@ from pyarrow import types
 
 from mapreduce.api.exact_columns import NO_TYPE, Columns
 from mapreduce.data.columnar.tables import Column, ItemTable
-from mapreduce.data.formats.arrow.column_casts import UNFIT, cast
+from mapreduce.data.formats.arrow import intervals
+from mapreduce.data.formats.arrow.column_casts import UNFIT, as_lists, cast, map_leaves
 from mapreduce.data.formats.arrow.column_types import family, schema_of, type_name
+from mapreduce.data.sql import comparisons, nulls
 from mapreduce.data.sql.database import BinderError, Error, cause, table_of
 from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.input_types import FieldType, empty_columns
@@ -23,6 +25,8 @@ from mapreduce.data.sql.results import column_of
 from mapreduce.errors import JobError
 
 Warn = Callable[[str], None] | None
+
+_OFFSETS = "::timestamp and ::date are only for times without an offset from UTC"
 
 
 def of_table(
@@ -50,44 +54,71 @@ def evaluate(
     expression: Expression, columns: Mapping[str, Column], size: int, warn: Warn = None
 ) -> Column:
     """The result for each of `size` rows. A field without a column is null. Raises `JobError`."""
-    used: dict[Path, Any] = {}
+    used: dict[Path, Column] = {}
+    null_types = {path: rule for path, rule in expression.null_rules if rule in nulls.EXAMPLES}
     with explained(expression, used):
         named = {}
         for name, paths in expression.fields.items():
             own = spelling(name, columns)
             column = pyarrow.nulls(size) if own is None else columns[own]
-            named[name] = cast(column, _completed(column.type, paths))
-            used |= _leaves(named[name].type, (name,), paths)
-        keeps_decimals = expression.has_decimals or any(map(types.is_decimal, used.values()))
-        with table_of(named, size) as table:
-            select = f"select {expression.text}\n as result from {table}"  # \n ends a comment
-            result = column_of(select, expression.values, keeps_decimals=keeps_decimals)
-    if warn and _compares_text_with_number(expression, used):
-        warn(
-            f"`{expression}` compares a text with a number, so '19.99' may count as 20: convert "
-            "the text, as with read(types=...) or ::double"
-        )
+            column = cast(column, _completed(column.type, paths))
+            used |= _leaves(column, (name,), paths)
+            column = cast(column, _with_null_types(column.type, (name,), null_types))
+            named[name] = intervals.from_durations(column)  # else `day(took)` would be 0
+        kinds = [column.type for column in used.values()]
+        result = _compute(expression, named, size, kinds)
+    if warn:
+        for text in comparisons.warnings(expression, used):
+            warn(text)
     # For a null without a type, DuckDB claims that `gap + 1` is an int32.
-    is_guess = any(map(types.is_null, used.values())) and not expression.is_cast
+    is_guess = any(map(types.is_null, kinds)) and not expression.is_cast
     return pyarrow.nulls(size) if is_guess and result.null_count == size else result
 
 
-def _compares_text_with_number(expression: Expression, used: Mapping[Path, Any]) -> bool:
-    families: dict[Path | str, str] = {path: family(kind) for path, kind in used.items()}
-    sides = ({families.get(one, one) for one in operands} for operands in expression.comparisons)
-    return any({"text", "number"} <= found for found in sides)
+def _compute(
+    expression: Expression, columns: Mapping[str, Column], size: int, used_types: Sequence[Any]
+) -> Column:
+    keeps_decimals = expression.has_decimals or any(map(types.is_decimal, used_types))
+
+    def query(named: Mapping[str, Column]) -> Column:
+        with table_of(named, size) as table:
+            select = f"select {expression.text}\n as result from {table}"  # \n ends a comment
+            return column_of(select, expression.values, keeps_decimals=keeps_decimals)
+
+    try:
+        return query(columns)
+    except BinderError:
+        if not any(map(_is_zoned_ns, used_types)):
+            raise
+    return query({name: map_leaves(one, _is_zoned_ns, _in_us) for name, one in columns.items()})
+
+
+def _is_zoned_ns(kind: Any) -> bool:
+    """DuckDB lacks some operations for this type, among them subtraction."""
+    return bool(types.is_timestamp(kind) and kind.tz and kind.unit == "ns")
+
+
+def _in_us(times: Column) -> Column:
+    try:
+        return times.cast(pyarrow.timestamp("us", times.type.tz))
+    except pyarrow.ArrowInvalid:
+        raise ValueError(
+            "DuckDB can't do that for times with a zone and nanoseconds: cast each time to "
+            "microseconds with ::timestamptz"
+        ) from None
 
 
 @contextlib.contextmanager
-def explained(expression: Expression, used: Mapping[Path, Any]) -> Iterator[None]:
+def explained(expression: Expression, used: Mapping[Path, Column]) -> Iterator[None]:
     """Turns errors into a `JobError` with the types of the `used` fields, and a remedy."""
     try:
         yield
     except (Error, OSError, *UNFIT) as error:  # Arrow's streams raise OSError
-        found = ", ".join(f"{dotted(path)} is {type_name(kind)}" for path, kind in used.items())
+        kinds = {path: column.type for path, column in used.items()}
+        found = ", ".join(f"{dotted(path)} is {type_name(kind)}" for path, kind in kinds.items())
         raise JobError(
             f"can't compute {expression}: {cause(error)}{found and f' ({found})'}"
-            + _remedy(error, used)
+            + _remedy(error, kinds)
         ) from None
 
 
@@ -99,10 +130,13 @@ def _remedy(error: Exception, used: Mapping[Path, Any]) -> str:
     if untyped := [dotted(path) for path, kind in used.items() if types.is_null(kind)]:
         return (
             f"; a row lacks {untyped[0]} or has None there, which has no type: check the name, or "
-            f"cast it to its type, as in {untyped[0]}::timestamp or {untyped[0]}::date"
+            f"cast it to its type, as in {untyped[0]}::timestamptz; {_OFFSETS}"
         )
     if any(family(kind) == "text" for kind in used.values()):
-        return "; convert strings with read(types=...), ::double or ::date, and join them with ||"
+        return (
+            "; convert strings with read(types=...), ::double or ::timestamptz, and join them "
+            f"with ||; {_OFFSETS}"
+        )
     return ""
 
 
@@ -125,13 +159,26 @@ def _completed(kind: Any, paths: Paths) -> Any:
     return pyarrow.struct(fields)
 
 
-def _leaves(kind: Any, at: Path, paths: Paths) -> Iterator[tuple[Path, Any]]:
-    """The flat types that the `paths` lead to in a value of this type."""
-    below = branches(paths)
-    is_narrowed = types.is_nested(kind) and not types.is_map(kind) and () not in paths
-    if not kind.num_fields:
-        yield at, kind
-    for field in map(kind.field, range(kind.num_fields)):
-        step = lower(field.name) if types.is_struct(kind) else ITEM
+def _with_null_types(kind: Any, at: Path, null_types: Mapping[Path, str]) -> Any:
+    if types.is_struct(kind) and null_types:
+        return pyarrow.struct(
+            field.with_type(_with_null_types(field.type, (*at, lower(field.name)), null_types))
+            for field in kind
+        )
+    return pyarrow.type_for_alias(null_types.get(at, NO_TYPE)) if types.is_null(kind) else kind
+
+
+def _leaves(column: Column, at: Path, paths: Paths) -> Iterator[tuple[Path, Column]]:
+    """The flat columns that the `paths` lead to."""
+    kind, below = column.type, branches(paths)
+    if types.is_struct(kind) and kind.num_fields:
+        parts = list(zip(map(lower, schema_of(kind)), column.flatten()))
+    elif family(kind) in ("list", "map"):
+        parts = [(ITEM, as_lists(column).flatten())]
+    else:
+        yield at, column
+        return
+    is_narrowed = not types.is_map(kind) and () not in paths
+    for step, part in parts:
         if rest := below.get(step, below.get(ITEM)) if is_narrowed else ((),):
-            yield from _leaves(field.type, (*at, step), rest)
+            yield from _leaves(part, (*at, step), rest)

@@ -23,6 +23,10 @@ class Expression:
     """The plain operands of each: the path of a field, or "text" or "number" for a constant."""
     duckdb_version: str
     """Only for fingerprints: another version may compute another result."""
+    orderings: tuple[Paths, ...] = ()
+    """The fields of each comparison by order, if its other operands are texts such as '10'."""
+    null_rules: tuple[tuple[Path, str], ...] = ()
+    """The fields that have one of the rules in `nulls`."""
 
     @property
     def fields(self) -> Mapping[str, Paths]:

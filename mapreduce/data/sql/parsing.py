@@ -10,12 +10,16 @@ from mapreduce.data.formats import tabular
 from mapreduce.data.formats.arrow import column_building, columns
 from mapreduce.data.formats.arrow.column_casts import UNFIT
 from mapreduce.data.formats.contract import shown
+from mapreduce.data.sql import nulls
+from mapreduce.data.sql.comparisons import NUMBER
 from mapreduce.data.sql.database import (
+    TOO_DEEP,
     VERSION,
     Error,
     Node,
     cause,
     children,
+    count_tokens,
     nodes,
     query,
     receiver,
@@ -30,6 +34,9 @@ from mapreduce.errors import JobError
 Scope = Mapping[str, Path | None]
 """The variables of lambdas, each with the path of its values if these are parts of the row."""
 
+MOST_TOKENS = 250_000
+"""DuckDB parses an expression again for each batch, which takes seconds at this size."""
+
 _BARE_SELECT = {
     "type": "SELECT_NODE",
     "cte_map": {},
@@ -37,6 +44,9 @@ _BARE_SELECT = {
     "aggregate_handling": "STANDARD_HANDLING",
 }
 _EXTRACTIONS = ("struct_extract", "array_extract", "list_extract")
+_ORDERS = re.compile(r"compare_((less|greater)than(orequalto)?|between)|least|greatest")
+_CLEANINGS = ("operator_coalesce", "nullif", "trim", "replace")
+"""What these make of a number in a text is still that."""
 
 
 def parse(text: str, values: Mapping[str, Any]) -> Expression:
@@ -46,6 +56,7 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
     (('tags',), ('tags', 'ITEM', 'name'))
     """
     try:
+        _check_size(text)
         tree = _tree(text)
         if reason := objection(tree):
             raise ValueError(reason)
@@ -56,13 +67,33 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
         _check_quotes(all_nodes, set(map(lower, values)) - set(own))
         kinds = [lower(node["type_name"]) for node in all_nodes if node["class"] == "TYPE"]
         kinds += (kind.id for value in own.values() for kind in leaves(_type_of(value)))
-        paths = _checked_paths(tree, text)
+        uses = list(_uses(tree))
+        paths = tuple(dict.fromkeys(path for path, _ in uses))
+        _check_clock_words(paths, text)
     except (ValueError, RecursionError, Error) as error:
         raise JobError(f"can't use the SQL {shown(text)}: {cause(error)}") from None
     operands = (_operands(node) for node in all_nodes if node["type"].startswith("COMPARE_"))
     comparisons = tuple(tuple(_plain_operand(one, own) for one in sides) for sides in operands)
-    is_cast = tree["class"] == "CAST"
-    return Expression(text, paths, own, "decimal" in kinds, is_cast, comparisons, VERSION)
+    orderings = (_ordered_fields(one, own) for one in all_nodes if _ORDERS.fullmatch(_name(one)))
+    return Expression(
+        text,
+        paths,
+        own,
+        has_decimals="decimal" in kinds,
+        is_cast=tree["class"] == "CAST",
+        comparisons=comparisons,
+        duckdb_version=VERSION,
+        orderings=tuple(dict.fromkeys(filter(None, orderings))),
+        null_rules=tuple(nulls.rules_of_fields(uses).items()),
+    )
+
+
+def _check_size(text: str) -> None:
+    if len(text) > MOST_TOKENS and (count := count_tokens(text)) > MOST_TOKENS:
+        raise ValueError(
+            f"it has {count:,} names, constants and signs, and the limit is {MOST_TOKENS:,}: make "
+            'a dataset of the constants, and use join(other, "semi", on=...)'
+        )
 
 
 def _tree(text: str) -> Node:
@@ -78,6 +109,8 @@ def _tree(text: str) -> Node:
             raise ValueError(f"{alias!r} would be an alias")
         statements(f"select {text}\n as it")  # it may end with a comma or a semicolon
     except ValueError as error:
+        if str(error) == TOO_DEEP:
+            raise
         raise ValueError(f"{error}; {remedy}") from None
     return listed[0]
 
@@ -136,6 +169,29 @@ def _plain_operand(node: Node, values: Mapping[str, Any]) -> Path | str:
     return "number" if isinstance(value, int | float | Decimal) else ""
 
 
+def _ordered_fields(comparison: Node, values: Mapping[str, Any]) -> Paths:
+    """For `Expression.orderings`."""
+    paths = []
+    for node in _operands(comparison):
+        while _name(node) in _CLEANINGS and _operands(node):
+            node = _operands(node)[0]
+        if path := _path(node, {}):
+            paths.append(path)
+        elif not re.match(NUMBER, _constant_text(node, values)):
+            return ()
+    return tuple(paths)
+
+
+def _constant_text(node: Node, values: Mapping[str, Any]) -> str:
+    """Empty for other nodes."""
+    match node:
+        case {"literal": {"kind": "STRING", "text": str(text)}}:
+            return text
+        case {"identifier": name} if isinstance(value := values[lower(name)], str):
+            return value
+    return ""
+
+
 def _type_of(value: Any) -> Any:
     return query("select $value", {"value": value}).types[0]
 
@@ -143,28 +199,35 @@ def _type_of(value: Any) -> Any:
 # Fields ------------------------------------------------------------------------------------------
 
 
-def _checked_paths(tree: Node, text: str) -> Paths:
-    paths = tuple(dict.fromkeys(_paths(tree, {})))
+def _check_clock_words(paths: Paths, text: str) -> None:
     for name, *_ in paths:
         if name in CLOCK_WORDS and f'"{name}"' not in text.lower():
             raise ValueError(f"{name} {CLOCK}; a field of that name needs double quotes")
-    return paths
 
 
-def _paths(node: Node, scope: Scope) -> Iterator[Path]:
-    """The parts of the row that a node uses as a whole."""
-    operands = _operands(node)
-    if path := _path(node, scope):
-        yield path
-        while operands:  # an index may name fields too
-            inner, index = operands
-            yield from _paths(index, scope)
-            operands = _operands(inner)
-    for operand in operands:
-        if operand.get("syntax_type") == "LAMBDA_KEYWORD":
-            yield from _paths(operand["expr"], _in_lambda(operand, operands[0], scope))
-        else:
-            yield from _paths(operand, scope)
+def _uses(tree: Node) -> Iterator[tuple[Path, nulls.Rule]]:
+    """The parts of the row that are used as a whole, from left to right, with the rule for a null
+    in each place. A long sum is too deep for recursion."""
+    waiting: list[tuple[Node, Scope, nulls.Rule]] = [(tree, {}, nulls.ANY_TYPE)]
+    while waiting:
+        node, scope, rule = waiting.pop()
+        if path := _path(node, scope):
+            yield path, rule
+        operands = _indexes(node) if path else _operands(node)
+        for place, operand in reversed(list(enumerate(operands))):
+            if operand.get("syntax_type") == "LAMBDA_KEYWORD":
+                waiting.append((operand["expr"], _in_lambda(operand, operands[0], scope), None))
+            else:
+                waiting.append((operand, scope, nulls.rule_of_operand(node, place, rule)))
+
+
+def _indexes(field: Node) -> list[Node]:
+    """Those in `grid[x][y]`, which may name fields too."""
+    indexes = []
+    while operands := _operands(field):
+        field, index = operands
+        indexes.append(index)
+    return indexes
 
 
 def _path(node: Node, scope: Scope) -> Path | None:
@@ -174,13 +237,18 @@ def _path(node: Node, scope: Scope) -> Path | None:
         start = scope.get(first, (first,))
         return start and (*start, *rest)
     operands = _operands(node)
-    if lower(node.get("function_name", node["type"])) in _EXTRACTIONS and len(operands) == 2:
+    if _name(node) in _EXTRACTIONS and len(operands) == 2:
         start, key = _path(operands[0], scope), operands[1].get("literal", {})
         return start and (
             *start,
             lower(key.get("text", "")) if key.get("kind") == "STRING" else ITEM,
         )
     return None
+
+
+def _name(node: Node) -> str:
+    """That of its function or operator."""
+    return lower(node.get("function_name", node.get("type")))
 
 
 def _operands(node: Node) -> list[Node]:

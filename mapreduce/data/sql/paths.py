@@ -32,8 +32,10 @@ def branches(paths: Paths) -> Mapping[str, Paths]:
     >>> branches((("id",), ("who", "age"), ("who", "name")))
     {'id': ((),), 'who': (('age',), ('name',))}
     """
-    firsts = dict.fromkeys(path[0] for path in paths if path)
-    return {one: tuple(path[1:] for path in paths if path[:1] == (one,)) for one in firsts}
+    rests: dict[str, list[Path]] = {}
+    for path in filter(None, paths):
+        rests.setdefault(path[0], []).append(path[1:])
+    return {first: tuple(own) for first, own in rests.items()}
 
 
 def spelling(name: str, names: Iterable[str]) -> str | None:

@@ -40,10 +40,13 @@ class NameCheck:
 
     def finish(self, schemas: Sequence[Columns]) -> None:
         """After the last row. `schemas` are the exact columns of all rows."""
+        if not self._search.missing:
+            return
+        examples = list(map(sql.input_types.example_of_schema, schemas))
         for path in list(self._search.missing):
-            telling = [schema for schema in schemas if _tells_of(schema, path)]
+            telling = [row for row, schema in zip(examples, schemas) if _tells_of(schema, path)]
             search = Search([path])
-            search.look_at(map(sql.input_types.example_of_schema, telling))
+            search.look_at(telling)
             if not search.missing:
                 self._context.sightings[self._subject_of(path)] = Sighting(is_found=True)
             elif telling:

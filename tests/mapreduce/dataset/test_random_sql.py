@@ -1,5 +1,6 @@
 """Random expressions give the same on tables, on rows, and in DuckDB on the whole table."""
 
+import contextlib
 import random
 import re
 from datetime import UTC, date, datetime
@@ -14,6 +15,7 @@ from mapreduce import Dataset
 from mapreduce.data import sql
 from mapreduce.data.formats.arrow.column_types import parse_types, type_name
 from mapreduce.dataset.plan import table_path
+from mapreduce.errors import JobError
 
 COLUMNS = {
     "small": ("int16", [0, 3, -2]),
@@ -107,3 +109,36 @@ def test_a_row_without_known_types_gives_the_same_beside_any_others(seed):
     shown = sql.parsing.parse("{'type': typeof(x), 'text': x::text, 'value': x}", {})
     alone = [sql.by_rows.evaluate(shown, [row], [])[0] for row in rows]
     assert repr(sql.by_rows.evaluate(shown, rows, [])) == repr(alone)
+
+
+WITH_GAPS = (
+    "X + X; X * X; X / X; -X; X > X; X = 1; X in (1, X); X between 0 and X; X is null; not X; "
+    "X or X; X is distinct from X; X::text; try_cast(X as double); coalesce(X, 0); coalesce(X, X); "
+    "coalesce(X, 0.5); coalesce(X, '1'); coalesce(X, true); typeof(X); if(X, X, X); concat(X, X)"
+)
+
+
+def with_gaps(generator, depth):
+    if not depth or generator.random() < 0.2:
+        return generator.choice(["a", "b", "c", "who.a", "who.b", "who is null", "who::text"])
+    form = generator.choice(WITH_GAPS.split("; "))
+    return re.sub("X", lambda _: f"({with_gaps(generator, depth - 1)})", form)
+
+
+@pytest.mark.parametrize("seed", SEEDS[3:])
+def test_a_null_that_shares_a_query_gives_the_same_as_alone(seed):
+    generator = random.Random(seed)
+
+    def fields():
+        values = [None, None, None, 0, 3, 0.5, "1", True, Decimal("1.5")]
+        return {name: generator.choice(values) for name in generator.sample("abc", 2)}
+
+    for _ in range(12):
+        parsed = sql.parsing.parse(with_gaps(generator, generator.randint(1, 3)), {})
+        rows, alone = [], []
+        for _ in range(12):
+            row = fields() | {"who": generator.choice([None, fields(), fields()])}
+            with contextlib.suppress(JobError):
+                alone += sql.by_rows.evaluate(parsed, [row], [])
+                rows.append(row)
+        assert repr(sql.by_rows.evaluate(parsed, rows, [])) == repr(alone), (parsed, rows)

@@ -1,10 +1,12 @@
 """`filter` and `with_columns` with SQL: types, missing fields, misspelt names, pruning, reuse."""
 
+import itertools
 import re
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
 
+import duckdb
 import pandas
 import pyarrow
 import pyarrow.parquet
@@ -13,7 +15,7 @@ from pyarrow.compute import field
 
 from mapreduce import Dataset
 from mapreduce.data.formats.parquet.reading import ReadParquet
-from mapreduce.data.sql import parsing
+from mapreduce.data.sql import evaluation, parsing
 from mapreduce.errors import JobError, JobFailed
 
 HERE = {"runner": "inline"}
@@ -64,7 +66,8 @@ def test_the_type_of_a_result(text, expected):
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("year(gap)", "as in gap::timestamp"),
+        ("year(gap)", "as in gap::timestamptz"),
+        ("hour(word)", "::double or ::timestamptz"),
         ("year(dya)", "did you mean 'day'"),
         ("word > 5", "(word is string); convert strings"),
         ("word::int", "try(...) gives null"),
@@ -118,6 +121,65 @@ def test_a_text_that_is_compared_with_a_number_warns(text, warnings, capsys):
     for source in (one, one.map(dict)):
         assert computed(source, text, most="19.99") == [True]
         assert capsys.readouterr().err.count("compares a text with a number") == warnings
+
+
+@pytest.mark.parametrize(
+    ("text", "warnings"),
+    [
+        ("price > cost", 1),
+        ("price between '1' and $most", 1),
+        ("greatest(who.age, cost)", 1),
+        ("nullif(trim(price), 'NA') <= cost", 1),
+        ("day >= '2024' and day <= day and price < 'M'", 0),
+        ("price = cost or price::text < cost", 0),
+    ],
+)
+def test_texts_that_look_like_numbers_warn_if_they_are_ordered(text, warnings, capsys):
+    two = table(
+        price=["NA", "9,5"], cost=["", "-10"], day=["2024-03-01"] * 2, who=[{"age": "7"}] * 2
+    )
+    for source in (two, two.map(dict)):
+        computed(source, text, most="20")
+        assert capsys.readouterr().err.count("orders texts") == warnings
+
+
+def test_a_difference_has_the_same_parts_in_a_column_as_in_duckdb():
+    ends = [None, datetime(2024, 2, 15, 3, 0, 0, 7), datetime(2023, 12, 29, 23), datetime(1, 1, 1)]
+    trips = table(a=[datetime(2024, 1, 1)] * 4, b=ends)
+    listed = duckdb.sql(
+        "select b - a as took, {'laps': [took]} as race, map {1: took} as legs from 'a.parquet'"
+    )
+    expected = [text for [text] in listed.select("took::text").fetchall()]
+    given = Dataset.from_arrow(listed, per_task=3)
+    assert [row["took"] for row in given.collect(**HERE)] == computed(trips, "b - a")
+    assert computed(given, "legs[1]::text") == expected
+    assert computed(trips.with_columns({"took": "b - a"}), "day(took)")[:3] == [None, 45, -2]
+    for source, name in itertools.product([given, given.map(dict)], ["took", "race.laps[1]"]):
+        assert computed(source, f"{name}::text") == expected
+
+
+@pytest.mark.parametrize("unit", ["s", "ms", "ns"])
+def test_durations_of_any_unit_have_days(unit):
+    took = pyarrow.array([timedelta(hours=49)], pyarrow.duration(unit))
+    assert computed(table(took=took), "[day(took), hour(took)]") == [[2, 1]]
+
+
+def test_intervals_with_months_stay_intervals():
+    terms = Dataset.from_arrow(duckdb.sql("select interval 2 month as term"))
+    assert terms.map(lambda row: row["term"].months).collect(**HERE) == [2]
+
+
+def test_zoned_nanoseconds_are_subtracted_unless_that_would_round():
+    kind = pyarrow.timestamp("ns", "Asia/Tokyo")
+    one = table(**{name: pyarrow.array([ns], kind) for name, ns in zip("abc", [0, 5000, 5001])})
+    assert (
+        computed(one, "b - a")
+        == computed(one, "c::timestamptz - a::timestamptz")
+        == [timedelta(0, 0, 5)]
+    )
+    assert computed(one, "epoch_ns(c)") == [5001]
+    with pytest.raises(JobError, match="with ::timestamptz"):
+        computed(one, "c - a")
 
 
 def test_decimals_without_a_known_type_leave_room_for_more_places():
@@ -217,6 +279,67 @@ def test_one_input_with_the_field_is_enough(capsys):
     assert "warning" not in capsys.readouterr().err
     with pytest.raises(JobFailed, match="the field 'tip'"):
         old.filter("tip > 0").take(1, **HERE)
+
+
+def survey(answer=2):
+    """Each pattern of gaps in seven answers: as None in the row, and left out in `who`."""
+    each = (dict(zip("abcdefg", one)) for one in itertools.product([None, answer], repeat=7))
+    items = [row | {"who": {name: answer for name in row if row[name]}} for row in each]
+    return Dataset.from_items(items, per_task=len(items))
+
+
+@pytest.mark.parametrize(
+    ("term", "answer", "total"),
+    [
+        ("X", 2, 14),
+        ("coalesce(X, 0)", 2, 896),
+        ("coalesce(who.X, 0) * (who is not null)::int", 2, 896),
+        ("coalesce(X::double, 0)", 0.5, 224),
+        ("if(X = 'yes', 1, 0)", "yes", 448),
+        ("(X is null)::int", [1, "a"], 448),
+    ],
+)
+def test_nulls_whose_type_cannot_matter_share_one_query(term, answer, total, monkeypatch):
+    sizes, table_of = [], evaluation.table_of
+    monkeypatch.setattr(
+        evaluation, "table_of", lambda named, size: sizes.append(size) or table_of(named, size)
+    )
+    text = " + ".join(term.replace("X", name) for name in "abcdefg")
+    assert sum(filter(None, computed(survey(answer), text))) == total
+    assert list(filter(None, sizes)) == [128]
+
+
+def test_a_null_does_not_take_a_type_that_would_change_its_result():
+    both = rows({"a": None, "b": 1}, {"a": 0.5, "b": 1})
+    for text in ("coalesce(a, b)::text", "coalesce(a, 1)::text", "coalesce(a + 0, b)::text"):
+        assert computed(both, text) == ["1", "0.5"]
+    assert computed(rows({"a": "x"}, {"b": 1}), "a < b") == [None, None]
+
+
+@pytest.mark.slow
+def test_many_patterns_of_nulls_warn_of_their_cost(capsys):
+    assert computed(survey(), "coalesce(a, b, c, d, e, f, g)") == [None] + [2] * 127
+    assert capsys.readouterr().err.count("with read(types=...), or use a function") == 1
+
+
+# Limits ------------------------------------------------------------------------------------------
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [365, pytest.param(990, marks=pytest.mark.long)])
+def test_a_long_sum(count):
+    days = {f'day "{number}", [\\': [number] for number in range(count)}
+    text = " + ".join('"' + name.replace('"', '""') + '"' for name in days)
+    assert computed(table(**days), text) == [sum(range(count))]
+
+
+@pytest.mark.parametrize(
+    ("term", "count", "message"),
+    [("n + ", 1100, r"fewer than 1,000 levels.*c\]\)$"), ("1, ", 200_000, "the limit is 250,000")],
+)
+def test_too_large_an_expression_is_refused_with_the_limit(term, count, message):
+    with pytest.raises(JobError, match=message):
+        rows().filter(f"n in ({term * count} 1)")
 
 
 # Plans -------------------------------------------------------------------------------------------

@@ -3,7 +3,7 @@
 Arrow's own casts round floats, parse texts as numbers, and drop fields of structs.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 import pyarrow
@@ -65,8 +65,7 @@ def check_known(names: Iterable[str], schema: Schema) -> None:
 
 
 def _cast_lists(column: Any, kind: Any) -> Any:
-    if types.is_map(kind):
-        column = column.cast(pyarrow.list_(item_type(column.type)))
+    column = as_lists(column)
     lengths = pyarrow.compute.list_value_length(column)
     return lists(lengths, cast(column.flatten(), item_type(kind)), kind)
 
@@ -88,6 +87,33 @@ def _cast_flat(column: Any, kind: Any) -> Any:
 
 
 # Nested columns from their children --------------------------------------------------------------
+
+
+def has_leaf(kind: Any, is_chosen: Callable[[Any], bool]) -> bool:
+    """True for a chosen type, and for nested types that contain one."""
+    inner = (kind.field(at).type for at in range(kind.num_fields))
+    return is_chosen(kind) or any(has_leaf(one, is_chosen) for one in inner)
+
+
+def map_leaves(column: Any, is_chosen: Callable[[Any], bool], convert: Callable[[Any], Any]) -> Any:
+    """The column with what `convert` makes of its flat arrays of a chosen type, at any depth."""
+    if is_chosen(kind := column.type):
+        return convert(column)
+    if not has_leaf(kind, is_chosen) or family(kind) not in ("struct", "list", "map"):
+        return column
+    if types.is_struct(kind):
+        fields = (map_leaves(field, is_chosen, convert) for field in column.flatten())
+        return structs(dict(zip(schema_of(kind), fields)), column.is_null())
+    listed = as_lists(column)
+    items = map_leaves(listed.flatten(), is_chosen, convert)
+    lengths = pyarrow.compute.list_value_length(listed)
+    return lists(lengths, items, kind if types.is_map(kind) else pyarrow.list_(items.type))
+
+
+def as_lists(column: Any) -> Any:
+    """Maps as lists of their entries, which more kernels take. Other columns stay."""
+    is_map = types.is_map(column.type)
+    return column.cast(pyarrow.list_(item_type(column.type))) if is_map else column
 
 
 def structs(fields: Mapping[str, Any], is_null: Any) -> Any:

@@ -1,5 +1,6 @@
 """Cuts a table of the user's program into blocks for tasks."""
 
+import contextlib
 from typing import Any
 
 import pyarrow
@@ -8,7 +9,7 @@ from pyarrow import types
 from mapreduce.api.items import TASKS
 from mapreduce.data import batching
 from mapreduce.data.formats import tabular
-from mapreduce.data.formats.arrow import column_casts, row_tables, table_frames
+from mapreduce.data.formats.arrow import column_casts, intervals, row_tables, table_frames
 from mapreduce.data.formats.arrow.column_types import canonical
 from mapreduce.errors import JobError
 
@@ -22,7 +23,8 @@ def blocks_of(data: Any, rows: int | None) -> list[bytes]:
         data = row_tables.as_table(data)
     try:
         table = data if isinstance(data, pyarrow.Table) else _read(data)
-        table = pyarrow.table(list(map(_for_slices, table.columns)), table.column_names)
+        columns = [_for_slices(_with_durations(column)) for column in table.columns]
+        table = pyarrow.table(columns, table.column_names)
     except column_casts.UNFIT as error:
         raise JobError(
             "from_arrow needs a table with __arrow_c_stream__, as pyarrow, Polars and DuckDB have "
@@ -38,6 +40,15 @@ def blocks_of(data: Any, rows: int | None) -> list[bytes]:
 
 def _read(stream: Any) -> Any:
     return pyarrow.RecordBatchReader.from_stream(stream).read_all()
+
+
+def _with_durations(column: Any) -> Any:
+    """DuckDB's differences of times are intervals, which no file can hold. A column with months
+    stays as it is, for SQL or `map_batches` to convert."""
+    if column_casts.has_leaf(column.type, types.is_interval):
+        with contextlib.suppress(ValueError):
+            return pyarrow.chunked_array([intervals.to_durations(column.combine_chunks())])
+    return column
 
 
 def _for_slices(column: Any) -> Any:

@@ -1,0 +1,73 @@
+"""Converts between durations, which are one number, and the intervals of SQL, which have months,
+days and a rest. Both functions also reach into nested columns."""
+
+from importlib import import_module
+from typing import Any
+
+import pyarrow
+from pyarrow import types
+
+from mapreduce.data.formats.arrow.column_casts import map_leaves
+
+_INTERVAL = [("months", "i4"), ("days", "i4"), ("nanoseconds", "i8")]
+"""Arrow's layout, as a dtype of numpy."""
+_NANOSECONDS = {"s": 10**9, "ms": 10**6, "us": 10**3, "ns": 1}
+_DAY_NS = 86_400 * 10**9
+_MOST_DAYS = 100_000_000
+"""So many fit into both types."""
+
+
+def from_durations(column: Any) -> Any:
+    """With whole days apart from the rest, as in DuckDB's difference of two times.
+
+    >>> from_durations(pyarrow.array([-86_401], pyarrow.duration("s")))[0].as_py()
+    MonthDayNano(months=0, days=-1, nanoseconds=-1000000000)
+    """
+    return map_leaves(column, types.is_duration, _intervals)
+
+
+def to_durations(column: Any) -> Any:
+    """In microseconds. Raises ValueError for an interval that no such duration equals."""
+    return map_leaves(column, types.is_interval, _durations)
+
+
+def _intervals(durations: Any) -> Any:
+    numpy, unit_ns = import_module("numpy"), _NANOSECONDS[durations.type.unit]
+    counts, per_day = _values(durations, "i8"), _DAY_NS // unit_ns
+    rests = numpy.fmod(counts, per_day)  # unlike %, it keeps the sign
+    parts = numpy.zeros(len(counts), _INTERVAL)
+    parts["days"], parts["nanoseconds"] = _checked((counts - rests) // per_day), rests * unit_ns
+    return _column(parts, pyarrow.month_day_nano_interval(), durations)
+
+
+def _durations(intervals: Any) -> Any:
+    parts = _values(intervals, _INTERVAL)
+    if parts["months"].any() or (parts["nanoseconds"] % 1000).any():
+        raise ValueError("an interval has months or nanoseconds, which a timedelta lacks")
+    days = _checked(parts["days"].astype("i8"))
+    counts = days * (_DAY_NS // 1000) + parts["nanoseconds"] // 1000
+    return _column(counts, pyarrow.duration("us"), intervals)
+
+
+def _checked(days: Any) -> Any:
+    if (abs(days) > _MOST_DAYS).any():
+        raise ValueError(f"a duration has more than {_MOST_DAYS:,} days")
+    return days
+
+
+def _values(column: Any, dtype: Any) -> Any:
+    """An array of numpy, with zeros for nulls. `to_numpy` would first import pandas."""
+    numpy = import_module("numpy")
+
+    def view(array: Any, dtype: Any) -> Any:
+        data = array.buffers()[1] or b""
+        return numpy.frombuffer(data, dtype, array.offset + len(array))[array.offset :]
+
+    values = view(column, dtype).copy()
+    values[view(column.is_null().cast("int8"), bool)] = 0
+    return values
+
+
+def _column(values: Any, kind: Any, with_nulls_of: Any) -> Any:
+    validity = pyarrow.concat_arrays([with_nulls_of]).buffers()[0]  # a copy has no offset
+    return pyarrow.Array.from_buffers(kind, len(values), [validity, pyarrow.py_buffer(values)])
