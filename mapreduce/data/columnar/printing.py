@@ -43,6 +43,17 @@ def tsv_lines(columns: Sequence[Column], escapes: Mapping[str, str], none: str) 
     return _join([texts.fill_null(strings.scalar(none)) for texts in fields], "\t")
 
 
+def with_prefix(column: Column, prefix: str, *, where: str, unless: str) -> Column:
+    """The texts of a column, with `prefix` before those that match only the pattern `where`. A
+    column of numbers stays as it is."""
+    if family(column.type) == "number":
+        return column
+    texts = _texts_of(column)
+    matches = (pyarrow.compute.match_substring_regex(texts, one) for one in (where, unless))
+    is_chosen = pyarrow.compute.and_not(*matches)
+    return strings.replace(texts, is_chosen, lambda some: strings.concatenate(prefix, some))
+
+
 def _join(fields: Sequence[Column], delimiter: str) -> bytes:
     last = strings.concatenate(fields[-1], "\n")
     return strings.content(strings.concatenate(*fields[:-1], last, between=delimiter))

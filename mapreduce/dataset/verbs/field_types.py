@@ -32,6 +32,9 @@ from mapreduce.errors import JobError
 Types = Mapping[Any, Callable[[str], Any]]
 """The name of a field, or in rows without names its index -> a type, or a function of the text."""
 
+MOST_COLUMNS = 600
+"""More convert faster by rows: kernels take 0.2 ms for a column, and wide tables are short."""
+
 _TRUTH = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 _WHOLE = re.compile(r"\s*([+-]?\d+)\.0*\s*")
 _REGIONAL = re.compile(r"[+-]?[\d. ]*\d,\d[\d.,]*|\d\d?[./]\d\d?[./]\d{2,4}\b.*")
@@ -150,7 +153,8 @@ class Typed(Operation):
     @property
     def on_tables(self) -> OnTables:
         return OnTables.PASSES.only_if(
-            all(kind in (*_PARSERS, str, float, Decimal) for kind in self.types.values())
+            len(self.types) <= MOST_COLUMNS
+            and all(kind in (*_PARSERS, str, float, Decimal) for kind in self.types.values())
         )
 
     def of_table(self, table: ItemTable) -> ItemTable:

@@ -16,6 +16,9 @@ from mapreduce.data.slices import Slice
 
 LEAST_BYTES = 100_000
 """Smaller files are faster as rows: each table has a fixed cost, and pyarrow must be loaded."""
+MOST_COLUMNS = 2000
+"""If more are read, rows are faster: each column of a table has a fixed cost, and a block of so
+wide a file has few rows."""
 COMPRESSION = 4
 """A compressed file is taken to hold so many times its size."""
 
@@ -46,6 +49,12 @@ def choose_columns(names: Sequence[str], in_path: Sequence[str], wanted: Wanted)
     if wanted.keeps_names or not has_all:  # an error then lists the file's names
         return {name: "string" if wanted.includes(name) else UNREAD for name in names}
     return dict.fromkeys(filter(wanted.includes, names), "string")
+
+
+def read_names(columns: Columns) -> list[str] | None:
+    """Those of the `columns` that a table needs; None if they are too many."""
+    names = [name for name, kind in columns.items() if kind != UNREAD]
+    return names if len(names) <= MOST_COLUMNS else None
 
 
 def as_items(batch: TableBatch, columns: Columns) -> ItemBatch:

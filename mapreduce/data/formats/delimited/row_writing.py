@@ -3,7 +3,7 @@
 A row is str(key), then str(value). A value that is a list or tuple becomes several fields, and so
 does the key with key_fields=N. With keys=no only the value is written. header=name,name,... writes
 these names as the first line of a file. With dicts=yes the values name the fields, and header=no
-leaves that line out.
+leaves that line out. formulas=escape applies to both names and fields (`formulas`).
 """
 
 import dataclasses
@@ -13,7 +13,7 @@ import json
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Literal
 
 from mapreduce.api import Pair
 from mapreduce.data import columnar
@@ -28,6 +28,7 @@ from mapreduce.data.formats.contract import (
     fields_of_key,
     shown,
 )
+from mapreduce.data.formats.delimited.formulas import escape, escape_column
 from mapreduce.data.formats.delimited.headers import Row
 from mapreduce.data.formats.separators import check_key_fields
 from mapreduce.data.formats.text.text_output import encoded
@@ -55,6 +56,8 @@ class _RowEncoder(BlockEncoder):
     def add_columns(self, columns: Sequence[Column]) -> bytes | None:
         """Like `add`, for tuples without keys. Returns None or raises `NeedsRows` if they have to
         be added as pairs."""
+        if self._form.formulas == "escape":
+            columns = list(map(escape_column, columns))
         return self.add_lines(self._form.write_columns(columns)) if columns else None
 
 
@@ -83,7 +86,7 @@ class _DictEncoder(_RowEncoder):
     def _set_names(self, given: Iterable[str]) -> None:
         self._columns.names = names = dict.fromkeys(given)
         if names and self._form.has_header:
-            line = self._form.header_line(list(names))
+            line = self._form.header_line(self._form.escaped(names))
             self._head = encoded([line], [(None, names)], self._form.errors)
 
     def finish(self) -> bytes:
@@ -105,6 +108,7 @@ class WriteRows(BlockFormat, ABC):
     keys: bool = True
     key_fields: int = 1
     errors: Errors = "strict"
+    formulas: Literal["keep", "escape"] = "keep"
 
     def __post_init__(self) -> None:
         check_key_fields(self.key_fields)
@@ -138,8 +142,9 @@ class WriteRows(BlockFormat, ABC):
         in blocks with their numbers of rows."""
         encoder, empty = self.dict_encoder(lambda: names), dict.fromkeys(names)
         decoded = self.decode(blocks, part_name) if blocks else ()
-        rows, own = (row for _, row in decoded), json.loads(schema)
-        pairs = ((None, empty | (row if self.has_header else dict(zip(own, row)))) for row in rows)
+        own = json.loads(schema)  # in the header, these names may be escaped
+        rows = (row.values() if self.has_header else row for _, row in decoded)
+        pairs = ((None, empty | dict(zip(own, row))) for row in rows)
         for batch in blocks_for(encoder, pairs):
             yield encoder.add(batch), len(batch)
         yield encoder.finish(), 0
@@ -156,7 +161,7 @@ class WriteRows(BlockFormat, ABC):
                 )
             if not names:
                 names.update(dict.fromkeys(row))
-                head = encoded([self.header_line(list(names))], [pair], self.errors)
+                head = encoded([self.header_line(self.escaped(names))], [pair], self.errors)
             rows.append((None, list(map(row.get, names))))
         return head + self.write(rows)
 
@@ -179,11 +184,15 @@ class WriteRows(BlockFormat, ABC):
     def write_columns(self, columns: Sequence[Column]) -> bytes:
         """The `lines` of rows that are in columns. Raises `NeedsRows`."""
 
+    def escaped(self, fields: Iterable[Any]) -> list[Any]:
+        """What the option `formulas` makes of a row or a header."""
+        return list(map(escape, fields) if self.formulas == "escape" else fields)
+
     def header_line(self, names: list[Any]) -> str:
         return self.lines([names])[0]
 
     def head(self) -> bytes:
-        return self.header_line(self._names).encode() if self._names else b""
+        return self.header_line(self.escaped(self._names)).encode() if self._names else b""
 
     def write(self, pairs: list[Pair]) -> bytes:
         rows = list(self._rows(pairs))
@@ -191,6 +200,8 @@ class WriteRows(BlockFormat, ABC):
             raise _has_bytes(rows, pairs)
         if self._names and not set(map(len, rows)) <= {len(self._names)}:
             raise self._other_length(rows, pairs)
+        if self.formulas == "escape":
+            rows = list(map(self.escaped, rows))
         return encoded(self.lines(rows), pairs, self.errors)
 
     @property

@@ -51,6 +51,8 @@ Rows = tuple[Sequence[Row], list[int]]
 
 OTHERS = ("comma", "semicolon", "tab", "pipe")
 """The delimiters that are detected in a header. Other characters occur in names too."""
+MOST_NAMES = 5_000_000
+"""Of a header. At this width, a single row takes seconds and most of a gigabyte."""
 _QUOTED = re.compile(rb'"[^"]*"')
 FOR_SPARK = 'with escapes=yes if it has \\" for a quote, as Spark writes it'
 
@@ -125,13 +127,14 @@ class ReadRows(LineFormat):
         def columns() -> exact_columns.Columns:
             return item_tables.choose_columns(top.names, in_path, ALL if rejects else wanted)
 
-        def read_names() -> Row:
-            return [name for name, kind in columns().items() if kind != exact_columns.UNREAD]
+        @functools.cache
+        def read_names() -> Row | None:
+            return item_tables.read_names(columns())
 
         for batch in as_saved._tables(part, ahead, top, read_names, keeps_ragged=rejects):
             if isinstance(batch, TableBatch):
                 batch = item_tables.as_items(batch, columns())
-            elif batch.size:
+            elif batch.size and read_names() is not None:
                 wanted.note(["a row has more or fewer fields than its header"])
             yield batch.with_types(exact_columns.line_for(columns()))
 
@@ -163,12 +166,12 @@ class ReadRows(LineFormat):
         part: Slice,
         reader: Reader,
         top: "_Top",
-        read_names: Callable[[], Row],
+        read_names: Callable[[], Row | None],
         *,
         keeps_ragged: bool = False,
     ) -> Iterator[Batch]:
         """Tables with at least the `read_names`, which are asked for once the header is read. A
-        batch without rows, or with ragged ones, is not a table."""
+        batch without rows, or with ragged ones, is not a table; nor is any if they are None."""
         from mapreduce.data.formats.arrow.tables import table_of_rows  # it needs pyarrow
 
         blocks = self._content(part, reader, top.position)
@@ -179,13 +182,14 @@ class ReadRows(LineFormat):
             blocks = _with_header_apart(blocks)
         for piece in whole_rows.cut(blocks, self.end_of_rows):
             if isinstance(piece, TextBlock):
-                if top.names and (table := self.parse_block(piece, top.names, read_names())):
+                chosen = read_names() if top.names else None
+                if chosen is not None and (table := self.parse_block(piece, top.names, chosen)):
                     yield TableBatch(table, functools.partial(self._positions, piece, len(table)))
                     continue
                 piece = iter([piece])
             named = self._with_names(part, reader, piece, top, keeps_ragged=keeps_ragged)
             for names, rows, positions in named:
-                if rows and _all_fit(rows, names):
+                if rows and _all_fit(rows, names) and read_names() is not None:
                     yield table_of_rows(part, names, rows, positions)
                 elif names:
                     values = [self._dict_or_ragged(row, names) for row in rows]
@@ -355,6 +359,11 @@ class ReadRows(LineFormat):
         rows, positions = next((batch for batch in first if batch[0]), ([], []))
         if not rows:
             return [], batches
+        if len(rows[0]) > MOST_NAMES:
+            raise BadRecord(
+                f"the header of {part.path!r} has {len(rows[0]):,} fields, and the limit is "
+                f"{MOST_NAMES:,}: read the file with header=no, or as text"
+            )
         names, header = _numbered(rows[0]), positions[0]
         if len(set(names)) != len(names):
             raise BadRecord(
@@ -449,7 +458,7 @@ def _check_lengths(part: Slice, rows: Sequence[Row], positions: list[int], names
     for row, position in zip(rows, positions):
         if len(row) != len(names):
             remedy = "correct the row, or read the file with header=no"
-            if any(str(field).endswith("\\") for field in row):  # it was in front of a quote
+            if any(str(field).endswith("\\") for field in set(row)):  # it was in front of a quote
                 remedy += f", or as csv {FOR_SPARK}"
             elif len(names) == 1:
                 remedy = (

@@ -1,0 +1,37 @@
+"""CSV with thousands of columns is read by rows, unless few of them are used."""
+
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.data.formats.arrow import csv_blocks
+from mapreduce.data.formats.delimited import rows
+from mapreduce.errors import BadRecord
+
+HERE = {"runner": "inline"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("width", "typed"), [(700, 700), (2100, 1)])
+def test_only_few_columns_become_tables(width, typed, tmp_path, monkeypatch):
+    names, path = [f"gene{at}" for at in range(width)], tmp_path / "genes.csv"
+    path.write_text(",".join(names) + "\n" + (",".join(map(str, range(width))) + "\n") * 40)
+    widths, parse = [], csv_blocks.parse
+
+    def noting_width(data, names, wanted, *rest, **options):
+        widths.append(len(wanted))
+        return parse(data, names, wanted, *rest, **options)
+
+    monkeypatch.setattr(csv_blocks, "parse", noting_width)
+    genes = Dataset.read(path, types=dict.fromkeys(names[:typed], int))
+    genes.write(tmp_path / "out", format="csv", **HERE)
+    assert [part.read_text() for part in tmp_path.glob("out/*.csv")] == [path.read_text()]
+    assert genes.sort("gene0").drop("gene1").to_arrow(**HERE).shape == (40, width - 1)
+    assert Dataset.read(path, types={"gene2": int}).sum("gene2", **HERE) == 80
+    assert set(widths) == {1}
+
+
+@pytest.mark.slow
+def test_an_endless_header_is_refused_with_the_limit(tmp_path):
+    (tmp_path / "a.csv").write_text("a" + "," * rows.MOST_NAMES + "\n")
+    with pytest.raises(BadRecord, match="5,000,001 fields, and the limit is 5,000,000"):
+        Dataset.read(tmp_path / "a.csv").count(**HERE)
