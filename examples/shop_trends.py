@@ -10,6 +10,8 @@ It needs pandas and pyarrow.
 from datetime import date
 from statistics import linear_regression
 
+import pandas
+
 from mapreduce import Dataset
 
 
@@ -19,7 +21,8 @@ def fit(shop, days):
         return None
     numbers = [(day - days.day.iloc[-1]).days for day in days.day]
     trend, on_last_day = linear_regression(numbers, days.cents.tolist())
-    return {"shop": shop, "trend": round(trend), "forecast": round(on_last_day + trend)}
+    row = {"shop": shop, "trend": round(trend), "forecast": round(on_last_day + trend)}
+    return pandas.DataFrame([row])  # unlike in a dict, a model's NaN would become None
 
 
 sales = Dataset.read(types={"day": date, "cents": int})

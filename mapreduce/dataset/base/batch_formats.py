@@ -27,6 +27,20 @@ def row_tables() -> Any:
     return module
 
 
+def empty_times() -> Any:
+    """The module of that name, which needs pyarrow."""
+    from mapreduce.data.formats.arrow import empty_times as module
+
+    return module
+
+
+def group_frames() -> Any:
+    """The module of that name, which needs pandas too."""
+    from mapreduce.data.formats.arrow import group_frames as module
+
+    return module
+
+
 CONVERSIONS: dict[str, Callable[..., Any]] = {
     "arrow": lambda table, **_: table,
     "numpy": lambda table, **options: row_tables().arrays_of(table, **options),

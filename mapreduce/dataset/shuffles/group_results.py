@@ -5,6 +5,7 @@ from typing import Any
 
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
+from mapreduce.dataset.base.batch_formats import group_frames
 from mapreduce.errors import JobError
 
 ITEMS, TABLE = "items", "table"
@@ -35,7 +36,7 @@ def checked(result: Any) -> Any:
 def kind_of(result: Any) -> object:
     """`ITEMS` or `TABLE`; for data frames, a value that is equal if they can be concatenated."""
     if tabular.is_pandas(result):
-        return result.columns.tolist(), result.dtypes.tolist()
+        return group_frames().kind_of(result)
     return TABLE if isinstance(result, dict) or tabular.is_table(result) else ITEMS
 
 

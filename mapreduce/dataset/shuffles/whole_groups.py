@@ -17,9 +17,10 @@ from mapreduce.data import batching, columnar
 from mapreduce.data.columnar.stream import Part, TableStream
 from mapreduce.data.formats import tabular
 from mapreduce.dataset.base import remembered
-from mapreduce.dataset.base.batch_formats import CONVERSIONS, row_tables
+from mapreduce.dataset.base.batch_formats import CONVERSIONS, empty_times, group_frames, row_tables
 from mapreduce.dataset.base.fields import Field, key_in
 from mapreduce.dataset.base.operations import Aliasing, Call, Items, OnTables, TypesAround, fail
+from mapreduce.dataset.base.result_check import ResultCheck
 from mapreduce.dataset.shuffles import group_results
 from mapreduce.dataset.verbs.batches import MakesTimes
 from mapreduce.dataset.verbs.functions import watched
@@ -64,7 +65,8 @@ class MapWholeGroups(Call, MakesTimes):
             neighbours = iter(items.map(lambda keys: self._of_range(keys, types.before), of_rows))
         else:
             neighbours = of_rows(items)
-        parts = (part for some in neighbours for part in self._results(some, types, context))
+        check = ResultCheck(self.label, context, self.batch_format)
+        parts = (part for some in neighbours for part in self._results(some, types, check))
         results = TableStream(parts, context)
         return iter(results) if self.batch_format == "list" else results
 
@@ -77,7 +79,8 @@ class MapWholeGroups(Call, MakesTimes):
                 rows.sort(key=lambda row: comparable(sort(row)))
             if self.batch_format != "list":
                 plain = [tabular.plain(tabular.as_row(row)) for row in rows]
-                rows = row_tables().table_of(plain, types.text)
+                table = row_tables().table_of(plain, types.text)
+                rows = empty_times().typed(table, types.text)
         except (JobError, MemoryError, TypeError) as error:  # others are the shuffle's
             fail(self.function, error, key, context, "key")
         return _Neighbours(rows, [key], [len(rows)])
@@ -95,6 +98,7 @@ class MapWholeGroups(Call, MakesTimes):
             sizes = groups.sizes[some].tolist()
             own = rows.take(order[starts[some.start] :][: sum(sizes)])
             table = row_tables().table_of_columns(own.row(), types.text)
+            table = empty_times().typed(table, types.text)
             return _Neighbours(table, firsts.slice(some.start, some.stop), sizes)
 
         widths = groups.sizes * (rows.size_bytes // rows.size)
@@ -102,41 +106,43 @@ class MapWholeGroups(Call, MakesTimes):
 
     def _in_format(self, some: _Neighbours) -> Items:
         """Each group as the function gets it."""
-        places = itertools.pairwise(itertools.accumulate(some.sizes, initial=0))
         if self.batch_format == "list":
             yield some.rows
-        elif self.batch_format == "pandas" and row_tables().has_steady_dtypes(some.rows):
-            frame = row_tables().frame_of(some.rows, in_pandas=self.in_pandas)
-            yield from (frame.iloc[start:stop].reset_index(drop=True) for start, stop in places)
+        elif self.batch_format == "pandas":
+            yield from group_frames().frames_of(some.rows, some.sizes, in_pandas=self.in_pandas)
         else:
             convert = CONVERSIONS[self.batch_format]
-            for start, stop in places:
+            for start, stop in itertools.pairwise(itertools.accumulate(some.sizes, initial=0)):
                 yield convert(some.rows[start:stop], in_pandas=self.in_pandas)
 
     # Their results
 
-    def _calls(self, some: _Neighbours, context: Context) -> Iterator[tuple[Any, Any]]:
+    def _calls(self, some: _Neighbours, check: ResultCheck) -> Iterator[tuple[Any, Any]]:
         """Each key with its `group_results.checked` result, if it has one."""
         groups = self._in_format(some)
         for key in some.keys:
             try:
-                result = group_results.checked(self.function(key, next(groups)))
+                result = group_results.checked(check.returned(self.function(key, next(groups))))
             except Exception as error:
-                fail(self.function, error, key, context, "key")
+                fail(self.function, error, key, check.context, "key")
             if result is not None:
                 yield key, result
 
-    def _results(self, some: _Neighbours, types: TypesAround, context: Context) -> Iterator[Part]:
+    def _results(self, some: _Neighbours, types: TypesAround, check: ResultCheck) -> Iterator[Part]:
         like = None if self.batch_format == "list" else some.rows
-        calls = self._calls(some, context)
+        calls, context = self._calls(some, check), check.context
         for kind, alike in itertools.groupby(calls, lambda call: group_results.kind_of(call[1])):
             if kind is group_results.ITEMS:
                 types.after.add(hints_in(types.before.text))
-                yield from (watched(one, self.function, key, context, "key") for key, one in alike)
+                for key, items in alike:
+                    yield check.items(watched(items, self.function, key, context, "key"))
                 continue
             most = 1 if kind is group_results.TABLE else MOST_FRAMES
             for table in self._tables(alike, most, like, context):
-                self._note(table, types.after, context)
+                vague = ()
+                if like is not None:
+                    table, vague = empty_times().untyped(table, like, types.before.text)
+                self._note(table, types.after, context, vague)
                 if len(table):
                     yield self._part_of(table, context)
 

@@ -1,5 +1,6 @@
 """Operations whose function is `async def`: many calls run at a time, and results stay in order."""
 
+import functools
 import inspect
 import itertools
 from collections.abc import Callable, Iterable
@@ -14,6 +15,7 @@ from mapreduce.dataset.base.operations import (
     label_of,
     not_a_pair,
 )
+from mapreduce.dataset.base.result_check import ResultCheck
 from mapreduce.dataset.verbs.batches import items_of, lists
 from mapreduce.dataset.verbs.functions import items_in
 from mapreduce.engine.usercode import awaiting
@@ -57,10 +59,13 @@ class Awaited(Operation):
         kept = map(snapshot, items)
         taken = lists(kept, self.size, self.budget_bytes) if self.size else kept
         given = ((one, context.input) for one in taken)
-        results = awaiting.mapped(self._results, given, self.concurrency, context.ending)
-        return itertools.chain.from_iterable(results)
+        check = ResultCheck(self.label, context)
+        call = functools.partial(self._results, check)
+        lists_of_results = awaiting.mapped(call, given, self.concurrency, context.ending)
+        results = itertools.chain.from_iterable(lists_of_results)
+        return check.items(results) if self.size else results
 
-    async def _results(self, given: tuple[Any, str]) -> list[Any]:
+    async def _results(self, check: ResultCheck, given: tuple[Any, str]) -> list[Any]:
         item, path = given
         if self.method == "map_values" and not is_pair(item):
             raise not_a_pair(self.method, item)
@@ -68,6 +73,8 @@ class Awaited(Operation):
             call = self.function(item[1] if self.method == "map_values" else item)
             is_generator = inspect.isasyncgen(call)
             returned = [snapshot(one) async for one in call] if is_generator else await call
+            if self.size:
+                check.returned(returned)
             return [snapshot(one) for one in _RESULTS[self.method](item, returned)]
         except Exception as error:
             fail(self.function, error, item, Context(input=path), "batch" if self.size else "item")

@@ -2,7 +2,7 @@
 
 import functools
 import itertools
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -26,6 +26,7 @@ from mapreduce.dataset.base.operations import (
     TypesAround,
     fail,
 )
+from mapreduce.dataset.base.result_check import ResultCheck
 from mapreduce.dataset.verbs.functions import watched
 from mapreduce.engine.shuffle.columns import Results
 
@@ -65,13 +66,16 @@ class MakesTimes(Operation):
     in_pandas: bool = field(default=False, kw_only=True)
     """True: with the types of pandas, as for times="pandas"."""
 
-    def _note(self, table: Any, types: KnownTypes, context: Context) -> None:
-        """Add the types of a table that the user has made."""
+    def _note(
+        self, table: Any, types: KnownTypes, context: Context, vague: Iterable[str] = ()
+    ) -> None:
+        """Add the types of a table that the user has made. Its `vague` columns are empty times."""
         line = row_tables().line_of(table, in_pandas=self.in_pandas)
         if line.orders and hints_in(types.text).count("\n") >= MOST_LINES:
             line = line._replace(orders={})
         types.add(text := str(line))
-        types.add(exact_columns.line_for(line.exact(table.column_names)))
+        times = dict.fromkeys(vague, exact_columns.ANY_DATETIME)
+        types.add(exact_columns.line_for({**line.exact(table.column_names), **times}))
         context.returned_types.add(text)
 
     def _part_of(self, table: Any, context: Context) -> Part:
@@ -112,9 +116,10 @@ class MapLists(Call, InBatches, MakesTimes):
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         """A table that is returned has its own types; other results keep those from before."""
+        check = ResultCheck(self.label, context)
         for batch in lists(items, self.size, self.budget_bytes):
             try:
-                table = _table_in(results := self.function(batch))
+                table = _table_in(results := check.returned(self.function(batch)))
             except Exception as error:
                 fail(self.function, error, batch, context, "batch")
             if table is None:
@@ -122,7 +127,7 @@ class MapLists(Call, InBatches, MakesTimes):
             else:
                 self._note(table, types.after, context)
                 results = row_tables().rows_of(table, in_pandas=self.in_pandas)
-            yield from watched(results, self.function, batch, context, "batch")
+            yield from check.items(watched(results, self.function, batch, context, "batch"))
 
 
 # Between `ToTables` and `ToRows`, the items of a chain are tables --------------------------------
@@ -195,12 +200,14 @@ class MapTables(Call, MakesTimes):
             yield table
 
     def apply(self, items: Items, context: Context) -> Items:
+        check = ResultCheck(self.label, context, self.batch_format)
         convert = functools.partial(CONVERSIONS[self.batch_format], in_pandas=self.in_pandas)
         for table in items:
             for start in range(0, table.num_rows, self.size):
                 batch = table.slice(start, self.size)
                 try:
-                    result = row_tables().as_table(self.function(convert(batch)), like=batch)
+                    returned = check.returned(self.function(convert(batch)))
+                    result = row_tables().as_table(returned, like=batch)
                 except Exception as error:
                     first = next(row_tables().rows_of(batch.slice(0, 1)))
                     fail(

@@ -29,6 +29,7 @@ from mapreduce.dataset.base.operations import (
     TypesAround,
     fail,
 )
+from mapreduce.dataset.base.result_check import ResultCheck
 from mapreduce.dataset.verbs.functions import ReturnsMany, items_in
 from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 from mapreduce.engine.usercode.returned import SAFE_TYPES
@@ -90,15 +91,19 @@ class MapGroups(ReturnsMany):
     method = "map_groups"
 
     def results(self, items: Items, note: Function, context: Context) -> Items:
+        check = ResultCheck(self.label, context)
+        return check.items(self._results(items, note, check))
+
+    def _results(self, items: Items, note: Function, check: ResultCheck) -> Items:
         for key, values in items:
             try:
                 results = self.function(key, Once(values))
                 if type(results) not in SAFE_TYPES:
                     note(results)
-                    results = _items_of_group(results)
+                    results = _items_of_group(check.returned(results))
                 yield from results
             except Exception as error:
-                fail(self.function, error, key, context, "key")
+                fail(self.function, error, key, check.context, "key")
 
 
 def _items_of_group(results: Any) -> Iterable[Any]:

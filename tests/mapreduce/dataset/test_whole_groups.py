@@ -1,11 +1,16 @@
 """`map_groups(by=)` gives what `groupby` of pandas gives."""
 
+from datetime import datetime
+
 import numpy
 import pandas
+import pyarrow
 import pyarrow.compute as pc
+import pyarrow.parquet
 import pytest
 
 from mapreduce import Dataset
+from mapreduce.data.formats.arrow import group_frames, row_tables
 from mapreduce.errors import JobError
 
 INLINE = {"runner": "inline", "max_attempts": 1}
@@ -57,6 +62,61 @@ def test_the_dtypes_of_a_group_do_not_depend_on_its_neighbours(source):
     rows = source(pandas.DataFrame({"k": [1, 2, 2], "n": pandas.array([5, None, 6], "Int64")}))
     dtypes = rows.map_groups(lambda k, frame: [frame.n.dtype.name], by="k", format="pandas")
     assert dtypes.collect(**INLINE) == ["int64", "Int64"]
+
+
+def with_gaps(seed):
+    """Twenty groups of three rows, with integers that a float would round."""
+    draw, n = numpy.random.default_rng(seed), numpy.arange(60)
+    columns = {
+        "large": n + 2**62,
+        "unsigned": n.astype("u8") + numpy.uint64(2**63),
+        "small": n.astype("i1"),
+        "even": n % 2 == 0,
+        "half": n / 2,
+        "word": n.astype(str),
+    }
+    gaps = {name: pyarrow.array(one, mask=draw.random(60) < 0.3) for name, one in columns.items()}
+    return pyarrow.table({"k": n // 3, **gaps})
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_groups_with_gaps_are_converted_together_as_each_would_be_alone(seed):
+    def function(k, frame):
+        return frame.assign(ratio=frame.small / 4, late=frame.small > 9, zero=frame.small * 0 / 0)
+
+    table, expected = with_gaps(seed), []
+    for k, frame in enumerate(group_frames.frames_of(table, [3] * 20, in_pandas=False)):
+        alone = row_tables.frame_of(table.slice(3 * k, 3))
+        pandas.testing.assert_frame_equal(frame, alone, check_exact=True)
+        expected += row_tables.as_table(function(k, alone)).to_pylist()
+    results = Dataset.from_arrow(table).map_groups(function, by="k", format="pandas")
+    assert repr(results.collect(**INLINE)) == repr(expected)
+    assert results.to_arrow(**INLINE).schema.types[:6] == table.schema.types[:6]
+
+
+def test_gaps_do_not_keep_frames_from_being_converted_back_together():
+    frames = group_frames.frames_of(with_gaps(0), [3] * 20, in_pandas=False)
+    first, *others = map(group_frames.kind_of, frames)
+    assert others == [first] * 19
+
+
+@pytest.mark.parametrize("offset", ["", "+02:00"])
+@pytest.mark.parametrize("reducers", [1, 4])
+def test_a_group_without_times_has_their_dtype_and_fits_the_others(offset, reducers, tmp_path):
+    moment = f"2024-03-01 10:00{offset}"
+    (tmp_path / "a.csv").write_text(f"k,seen\na,\nb,{moment}\nc,\nd,\n")
+    hours = Dataset.read(tmp_path / "a.csv", types={"seen": datetime}).map_groups(
+        lambda k, frame: frame.assign(hour=frame.seen.dt.hour),
+        by="k",
+        format="pandas",
+        reducers=reducers,
+    )
+    hours.write(tmp_path / "out", format="parquet", **INLINE)
+    for table in (hours.to_arrow(**INLINE), pyarrow.parquet.read_table(tmp_path / "out")):
+        assert table.drop_null().to_pylist() == [
+            {"k": "b", "seen": datetime.fromisoformat(moment), "hour": 10}
+        ]
+    assert hours.sort("k").filter("hour(seen) > 0").count(**INLINE) == 1
 
 
 class Sizes:

@@ -180,17 +180,6 @@ def frame_of(table: Any, *, in_pandas: bool = False) -> Any:
     return frame
 
 
-def has_steady_dtypes(table: Any) -> bool:
-    """True if the `frame_of` any rows of a table is a slice of the whole frame. With a null,
-    integers and booleans get another dtype."""
-
-    def is_steady(column: Any) -> bool:
-        minds_nulls = any(test(column.type) for test in (types.is_integer, types.is_boolean))
-        return not (types.is_nested(column.type) or (minds_nulls and column.null_count))
-
-    return all(map(is_steady, table.columns))
-
-
 def _is_number(kind: Any) -> bool:
     return bool(types.is_integer(kind) or types.is_floating(kind))
 

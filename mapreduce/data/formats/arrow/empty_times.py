@@ -1,0 +1,44 @@
+"""Columns of `types={name: datetime}` that have only nulls.
+
+No value tells their zone. The user's function gets them as naive times, so that `.dt` works. In its
+result they lose that type again, because the times of other groups may have a zone.
+"""
+
+from collections.abc import Collection
+from typing import Any
+
+import pyarrow
+
+from mapreduce.api.exact_columns import ANY_DATETIME, each_in
+
+_NAIVE = pyarrow.timestamp("us")
+
+
+def typed(table: Any, known_types: str) -> Any:
+    """A table as the function gets it."""
+    return _with_type(table, _declared(table, pyarrow.null(), known_types), _NAIVE)
+
+
+def untyped(result: Any, given: Any, known_types: str) -> tuple[Any, list[str]]:
+    """The function's result for the `typed` table `given`, and the names of its empty times."""
+    names = _empty(result, _NAIVE) if _declared(given, _NAIVE, known_types) else []
+    return _with_type(result, names, pyarrow.null()), names
+
+
+def _declared(table: Any, kind: Any, known_types: str) -> list[str]:
+    if ANY_DATETIME not in known_types:
+        return []
+    schemas, names = each_in(known_types), _empty(table, kind)
+    return [name for name in names if any(one.get(name) == ANY_DATETIME for one in schemas)]
+
+
+def _empty(table: Any, kind: Any) -> list[str]:
+    named = zip(table.column_names, table.columns)
+    return [name for name, one in named if one.type == kind and one.null_count == len(one)]
+
+
+def _with_type(table: Any, names: Collection[str], kind: Any) -> Any:
+    for name in names:
+        at = table.column_names.index(name)
+        table = table.set_column(at, name, pyarrow.nulls(len(table), kind))
+    return table

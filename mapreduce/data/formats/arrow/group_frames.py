@@ -1,0 +1,68 @@
+"""Converts many small groups of rows to data frames at once, and tells which frames can be
+converted back together.
+
+Integers and booleans with a null have another dtype than those without. The dtypes of a group must
+not depend on its neighbours, so in real data they change from one group to the next.
+"""
+
+import itertools
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+import numpy
+import pandas  # type: ignore[import-untyped]
+import pyarrow
+from pyarrow import types
+
+from mapreduce.data.formats.arrow.row_tables import frame_of
+
+_NULLABLE = [f"{kind}{bits}" for kind in ("Int", "UInt") for bits in (8, 16, 32, 64)] + ["Float64"]
+_EQUIVALENTS = {
+    **{type(pandas.api.types.pandas_dtype(name)): numpy.dtype(name.lower()) for name in _NULLABLE},
+    **dict.fromkeys([pandas.BooleanDtype, type(numpy.dtype(bool))], numpy.dtype(object)),
+}
+"""The class of a dtype -> another dtype with which `pandas.concat` joins it without loss."""
+
+
+def frames_of(table: Any, sizes: Sequence[int], *, in_pandas: bool) -> Iterator[Any]:
+    """The `frame_of` each run of rows with these `sizes`, none of which is 0.
+
+    >>> frames = frames_of(pyarrow.table({"n": [1, 2, None]}), [1, 2], in_pandas=False)
+    >>> [frame.n.dtype.name for frame in frames]
+    ['int64', 'Int64']
+    """
+    bounds = list(itertools.accumulate(sizes, initial=0))
+    groups = list(itertools.starmap(slice, itertools.pairwise(bounds)))
+    if len(groups) == 1 or any(map(types.is_nested, table.schema.types)):
+        return (frame_of(table[rows], in_pandas=in_pandas) for rows in groups)
+    whole = frame_of(table, in_pandas=in_pandas)
+    unsteady = [at for at, column in enumerate(table.columns) if _dtype_depends_on_rows(column)]
+    if not unsteady:
+        return (whole.iloc[rows].reset_index(drop=True) for rows in groups)
+    # One frame has such columns in both dtypes, and each group takes those that suit it.
+    filled = {table.field(at).name: _filled(table.column(at)) for at in unsteady}
+    both = pandas.concat([whole, pandas.DataFrame(filled)], axis=1)
+    places = numpy.tile(numpy.arange(table.num_columns, dtype="i4"), (len(groups), 1))
+    for of_filled, at in enumerate(unsteady, table.num_columns):
+        is_full = numpy.logical_and.reduceat(table.column(at).is_valid().to_numpy(), bounds[:-1])
+        places[is_full, at] = of_filled
+    return (_renumbered(both.iloc[rows].take(own, axis=1)) for rows, own in zip(groups, places))
+
+
+def _dtype_depends_on_rows(column: Any) -> bool:
+    return bool(column.null_count and (types.is_integer(column.type) or column.type == "bool"))
+
+
+def _filled(column: Any) -> Any:
+    return column.fill_null(pyarrow.scalar(0).cast(column.type)).to_numpy()
+
+
+def _renumbered(frame: Any) -> Any:
+    frame.index = pandas.RangeIndex(len(frame))
+    return frame
+
+
+def kind_of(frame: Any) -> object:
+    """Equal for frames whose concatenation gives the same values as each of them alone."""
+    dtypes = [_EQUIVALENTS.get(type(dtype), dtype) for dtype in frame.dtypes.tolist()]
+    return frame.columns.tolist(), dtypes

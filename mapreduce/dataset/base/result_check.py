@@ -1,0 +1,98 @@
+"""Warns of results of `map_groups` and `map_batches` that are valid, but hardly what was meant."""
+
+import sys
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from mapreduce.api import Context
+from mapreduce.data.formats import tabular
+
+MOST_WARNINGS = 20
+"""Of one task. The names of fields may come from the data."""
+
+
+@dataclass(frozen=True)
+class ResultCheck:
+    """Looks at what the function of the operation `label` returns, and changes nothing."""
+
+    label: str
+    context: Context
+    batch_format: str = "list"
+
+    def returned(self, result: Any) -> Any:
+        """The result of one call, which may be a table or a dict."""
+        if tabular.is_pandas(result):
+            self._check_index(result.index, result, keeps_named=True)
+        elif isinstance(result, dict):
+            series = getattr(sys.modules.get("pandas"), "Series", ())
+            for column in result.values():
+                if isinstance(column, series):
+                    self._check_index(column.index, result, keeps_named=False)
+            if self.batch_format == "pandas":
+                self._check_nan(result)
+        return result
+
+    def items(self, items: Iterable[Any]) -> Iterator[Any]:
+        """The items that calls have yielded, or returned in lists."""
+        minds_nan, last_class = self.batch_format == "pandas", None
+        for item in items:
+            if type(item) is not last_class:
+                last_class = type(item)
+                if tabular.is_table(item):
+                    self._warn(
+                        f"has yielded or listed a {last_class.__name__}, which counts as one item: "
+                        "for its rows, return one table, as pandas.concat makes it"
+                    )
+            if minds_nan:
+                self._check_nan(tabular.as_row(item))
+            yield item
+
+    def _check_nan(self, fields: Mapping[str, Any]) -> None:
+        for name, value in fields.items():
+            if _has_nan(value):
+                self._warn(
+                    f"has returned NaN for {name!r}, which SQL takes for the largest number, and "
+                    "which spoils sums: return a DataFrame, as in pandas.DataFrame([row]), whose "
+                    "missing values become None"
+                )
+
+    def _check_index(self, index: Any, columns: Any, *, keeps_named: bool) -> None:
+        """`keeps_named`: a level becomes a column unless it has no name, or that of a column."""
+        for at, name in enumerate(index.names):
+            level = index if index.nlevels == 1 else index.get_level_values(at)
+            is_numbering = name is None and level.dtype.kind in "iu"
+            becomes_column = keeps_named and name is not None and name not in columns
+            if is_numbering or becomes_column or level.empty:
+                continue
+            candidates = [name] if name in columns else columns
+            if not any(_equals(level, columns[one]) for one in candidates):
+                which = "an index without a name" if name is None else f"the index {name!r}"
+                self._warn(
+                    f"has returned {which}, whose labels are lost: return a DataFrame after "
+                    "reset_index(names=...) to keep them, or after reset_index(drop=True)"
+                )
+
+    def _warn(self, text: str) -> None:
+        warning, warnings = f"{self.label} {text}", self.context.warnings
+        if len(warnings) < MOST_WARNINGS and warning not in warnings:
+            warnings.append(warning)
+
+
+def _has_nan(value: Any) -> bool:
+    """For a value or a column. A Series does not count, because its NaN becomes None."""
+    if isinstance(value, float):
+        return value != value
+    if type(value) in (list, tuple):
+        return any(isinstance(one, float) and one != one for one in value)
+    numpy = sys.modules["numpy"]
+    is_float = isinstance(value, (numpy.ndarray, numpy.generic)) and value.dtype.kind == "f"
+    return is_float and value.ndim <= 1 and bool(numpy.isnan(value).any())
+
+
+def _equals(level: Any, column: Any) -> bool:
+    try:
+        other = sys.modules["pandas"].Index(column) if len(column) == len(level) else None
+        return other is not None and (level.equals(other) or level.tolist() == other.tolist())
+    except (TypeError, ValueError, NotImplementedError):  # no index can hold such values
+        return False
