@@ -41,7 +41,7 @@ BENCHMARKS = {
     "sandbox": "what limits and a sandbox cost a task, and whether a share of processors holds",
     "words": "word count in four styles, beside a program by hand, a Unix pipeline and others",
     "sums": "a sum for each key of a Parquet file of 100 million rows, beside DuckDB",
-    "columns": "a query with `select` and without; `map_groups` beside pandas",
+    "columns": "a query with `select` and without; `map_groups` beside pandas; gaps; wide CSV",
     "aggregate": "sums and counts by a field of 20 million Parquet rows, beside DuckDB",
     "questions": "questions to tables in Parquet and CSV, beside Dask, Polars and DuckDB",
     "tpch": "the 22 queries of TPC-H with decimals, beside DuckDB",

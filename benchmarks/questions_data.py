@@ -4,6 +4,7 @@ import gzip
 import shutil
 import subprocess
 import sysconfig
+from collections.abc import Iterable
 from pathlib import Path
 
 import numpy
@@ -14,16 +15,19 @@ import pyarrow.parquet
 FILES = 8
 SHOPS = 10_000
 VISITS_OF_A_USER = 20
+OPTIONAL = ("person", "aisle", "items", "stars", "price")
 
 
-def write_visits(folder: Path, rows: int) -> None:
-    """`visits` with nine columns, a `payment` for each, and their `shops`."""
+def write_visits(folder: Path, rows: int, gaps: float = 0) -> None:
+    """`visits` with nine columns, a `payment` for each, and their `shops`. The share `gaps` of
+    the `OPTIONAL` fields is null."""
     random = numpy.random.default_rng(1)
     for name in ("visits", "payments", "shops"):
         (folder / name).mkdir(parents=True, exist_ok=True)
     ids, paid = (numpy.array_split(random.permutation(rows), FILES) for _ in range(2))
     for number in range(FILES):
         visits = _visits(random, ids[number], users=max(1, rows // VISITS_OF_A_USER))
+        visits = with_gaps(visits, OPTIONAL, gaps)
         pyarrow.parquet.write_table(visits, folder / f"visits/{number}.parquet")
         size = len(paid[number])
         cards = _names("card", random.integers(0, 20, size))
@@ -32,6 +36,15 @@ def write_visits(folder: Path, rows: int) -> None:
     shops = numpy.arange(SHOPS)
     table = pyarrow.table({"shop": shops, "owner": _names("owner", shops % 700)})
     pyarrow.parquet.write_table(table, folder / "shops/0.parquet")
+
+
+def with_gaps(table: pyarrow.Table, names: Iterable[str], share: float) -> pyarrow.Table:
+    """The table with nulls at random places of these columns."""
+    random = numpy.random.default_rng(2)
+    for name in names if share else ():
+        places = pyarrow.array(numpy.arange(len(table)), mask=random.random(len(table)) < share)
+        table = table.set_column(table.column_names.index(name), name, table[name].take(places))
+    return table
 
 
 def _visits(random: numpy.random.Generator, ids: numpy.ndarray, users: int) -> pyarrow.Table:

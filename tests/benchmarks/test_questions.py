@@ -19,7 +19,7 @@ OF_PARQUET = list(questions.OF_PARQUET)
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory):
     folder = tmp_path_factory.mktemp("tables")
-    questions_data.write_visits(folder, 2000)
+    questions_data.write_visits(folder, 2000, gaps=0.03)
     questions_data.write_tpch(folder, 0.002, for_pandas=False)
     return folder
 
