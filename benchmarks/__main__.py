@@ -36,6 +36,7 @@ BENCHMARKS = {
     "sizing": "a calculation: MB of input a second on ten machines, and what limits it",
     "deaths": "a word count in whose middle a worker, a node or the leading master is killed",
     "lost_pieces": "a job that loses the output of all its maps",
+    "scans": "a job over many keys: scan: beside keys:, and what ten times the keys take",
     "promises": "the time until another master leads, and until a killed job is gone",
     "straggler": "a job with one worker ten times slower than the others, with backups and without",
     "sandbox": "what limits and a sandbox cost a task, and whether a share of processors holds",

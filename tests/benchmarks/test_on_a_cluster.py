@@ -8,6 +8,7 @@ from benchmarks import (
     cache,
     dashboard,
     deaths,
+    filled,
     jobs,
     large_plan,
     lost_pieces,
@@ -15,6 +16,7 @@ from benchmarks import (
     pieces,
     real_sorts,
     releases,
+    scans,
     serving,
     straggler,
     tables,
@@ -39,6 +41,12 @@ ABSENT = Contestant("absent", ("nothing",), ("no_such_program",))
 def running():
     with cluster(masters=1, workers=1, slots=2) as running:
         yield running
+
+
+def test_both_inputs_of_keys_are_measured(running):
+    running.client.multi_put(dict.fromkeys(map(filled.key_of, range(50)), filled.VALUE))
+    assert scans.row(running, "scan:", 50).endswith("| 100% |")
+    assert scans.row(running, "keys:", 50).startswith("| `keys:` | 50 | 3 |")
 
 
 def test_maps_whose_pieces_are_lost_run_again_together(running, monkeypatch):
