@@ -111,7 +111,8 @@ class Dataset(Computable[T_co]):
         partitions: Mapping[str, Any] | None = None,
     ) -> Dataset[Any]:
         """The lines or rows of files, folders, globs, URLs or results of jobs. Without `paths`, a
-        job file reads the inputs of its command.
+        job file reads the inputs of its command. On a cluster, "scan:PREFIX" gives the keys of the
+        store as pairs with their values in bytes, whatever the `format` is.
 
         - `format` is an input format with its options (docs/reference/formats.md#input). By default
           it follows each file's extension. Items are pairs for the formats whose keys are data:

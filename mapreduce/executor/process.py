@@ -420,6 +420,8 @@ def _input_of(task_spec: Task) -> str:
     if not (slices := slices_of(task_spec)):
         return ""
     first, *others = slices
+    if first.source == "scan":
+        return f"its input was partition {first.start} of {first.path}; "
     more = f" and {len(others)} more" if others else ""
     return f"its input was {first.path}, bytes {first.start} to {first.stop}{more}; "
 

@@ -8,12 +8,13 @@ import pytest
 from click.testing import CliRunner
 
 from dynamo.cli.mapreduce import main
-from mapreduce import Cluster, Dataset, Job, Step
+from mapreduce import Cluster, Dataset, Job, Reducer, Step
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.errors import JobError
 from tests.mapreduce.sandboxes import needs_bwrap
 from tests.running import running
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -114,9 +115,10 @@ def test_siblings_and_an_empty_prefix_are_warned_of(cluster):
     for value in (b"old", b"new"):
         for key in ("both:1", "both:2"):
             cluster.store.put(key, value, context={})
-    result = run(cluster, "scan:both:", "scan:nothing:")
+    result = run(cluster, "scan:both:", "scan:nothing:", "scan:user:*")
     assert dict(result) == {"both:1": b"new", "both:2": b"new"}
     assert "2 of the keys in scan:both: had siblings" in warnings(result)
+    assert warnings(result).count("* is not a wildcard") == 1
     assert "scan:nothing: is empty" in warnings(result)
     assert Dataset.read("scan:nothing:").sort().collect(cluster=cluster) == []
 
@@ -165,6 +167,32 @@ def test_a_local_namesake_wins(cluster, tmp_path, monkeypatch, path):
     Path("scan:user:/a.txt").write_text("local\n")
     lines = Dataset.read(path)
     assert lines.collect(runner="inline") == lines.collect(cluster=cluster) == ["local"]
+
+
+def test_all_reducers_see_the_same_keys_after_pieces_were_lost(cluster, tmp_path):
+    """The key moves from a reducer that is done to one that has not read its pieces yet."""
+    gate, store = tmp_path / "gate", cluster.store
+
+    def mapper(key, value):
+        yield int(value), key
+        yield 1, os.urandom(9000)  # so the pieces are in the store, not in the task's result
+
+    class Keys(Reducer):
+        def setup(self):
+            if self.context.task.startswith("reduce-00001"):
+                wait_until(gate.exists, "the loss")
+
+        def reduce(self, number, values):
+            yield from ((key, number) for key in values if isinstance(key, str))
+
+    store.put("moving:1", b"0")
+    options = {"reducers": 2, "do_hash": int, "output_format": "pickle"}
+    job = cluster.submit(Job("lost", mapper=mapper, reducer=Keys, **options), "scan:moving:")
+    wait_until(lambda: job.status().reduce.done, "the first reducer")
+    store.put("moving:1", b"1")
+    store.multi_delete(list(store.list("piece:{lost")))
+    gate.touch()
+    assert list(job.results()) == [("moving:1", 1)]
 
 
 @needs_bwrap

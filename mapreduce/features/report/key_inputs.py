@@ -30,7 +30,8 @@ def warnings(run: Run, subjob: Subjob, results: Sequence[TaskResult]) -> Iterato
     for index, counters in scans.items():
         path = inputs[index].path
         if has_read_all and not counters["map_input_records"]:
-            yield f"{path} is empty: no key of an application begins with this prefix"
+            hint = ", in which * is not a wildcard" if "*" in path else ""
+            yield f"{path} is empty: no key of an application begins with this prefix{hint}"
         yield from _of_scan(run, path, counters)
 
 

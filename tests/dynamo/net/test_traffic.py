@@ -12,6 +12,7 @@ from dynamo import files
 from dynamo.net.client import Client
 from dynamo.net.client.calls import Operation
 from dynamo.net.client.client import count_as_task
+from dynamo.store import scan
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.processes import killing
@@ -32,6 +33,7 @@ CALLS = {
     "2 deletes": (lambda store: store.multi_delete(MANY[:2]), {"application"}),
     "1 MiB": (lambda store: store.multi_put({"marked": bytes(1 << 20)}), {"bulk"}),
     "key and manifest": (lambda store: store.multi_get(["marked", "/marked"]), {""}),
+    "scan": (lambda store: list(scan(store, "marked", 0)), {"bulk"}),
     "100 keys": (lambda store: store.multi_get(MANY), {"bulk"}),
     "100 deletes": (lambda store: store.multi_delete(MANY), {"bulk"}),
     "piece": (lambda store: store.multi_get([PIECE]), {"bulk"}),

@@ -1,17 +1,25 @@
 """Plain keys as input: which are meant, and what becomes of those that are none."""
 
+from collections import Counter
+
 import pytest
 
-from dynamo.store import MemoryStore
+from dynamo.store import MemoryStore, Store
 from mapreduce.data import inputs
 from mapreduce.data.inputs import InputSpec, keys
+from mapreduce.data.inputs.scan import ReadScan
 from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.runs import effects
+from mapreduce.engine.runs.run import Run
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
-from mapreduce.errors import InputMissing, JobError
+from mapreduce.engine.scheduling.scheduler import Scheduler
+from mapreduce.errors import InputChanged, InputMissing, JobError
+from mapreduce.features.report import key_inputs
 from tests.mapreduce.data.inputs.places import StorePlace
 
 
-def plan(store: MemoryStore, path: str, split_bytes: int = 1 << 20) -> list[inputs.Split]:
+def plan(store: Store, path: str, split_bytes: int = 1 << 20) -> list[inputs.Split]:
     return inputs.plan("store", [InputSpec(path)], store, split_bytes=split_bytes)
 
 
@@ -81,3 +89,43 @@ def test_values_are_read_some_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None
     read = [b"".join(reader.read(part, 0, part.stop)) for part in split.slices]
     assert read == [b"%099d\n" % number for number in range(50)]
     assert store.calls == [10] * 5
+
+
+def test_a_key_that_has_changed_points_to_scans() -> None:
+    store = MemoryStore()
+    store.put("user-1", b"one")
+    [split], reader = plan(store, "keys:user-"), inputs.open_reader(store)
+    store.put("user-1", b"two")
+    reader.prepare(split.slices)
+    with pytest.raises(InputChanged, match="use scan:PREFIX"):
+        list(reader.read(split.slices[0], 0, 3))
+
+
+@pytest.mark.parametrize(("count", "is_many"), [(3, False), (4, True)])
+def test_many_keys_point_to_scans(count: int, is_many: bool, monkeypatch) -> None:
+    monkeypatch.setattr(key_inputs, "MANY_KEYS", 3)
+    store = MemoryStore()
+    store.multi_put({f"user-{number}": b"a\nb\n" for number in range(count)})
+    spec = JobSpec(name="many", inputs=(InputSpec("keys:user-"),), output="/out", split_bytes=2)
+    run = Run("many", spec, Scheduler(), "store", "/work")
+    effects.plan_first(store, run)
+    said = "".join(key_inputs.warnings(run, run.last, ()))
+    assert (f"has {count} keys" in said and "scan:PREFIX" in said) if is_many else not said
+
+
+def test_a_scan_is_planned_from_the_ring_alone() -> None:
+    lists = [("n1", "n2"), ("n2", "n3"), ("n3", "n1")]
+
+    class OnlyARing(Store):
+        def _partition_owners(self):
+            return lists
+
+    assert [split.nodes for split in plan(OnlyARing(), "scan:user-")] == lists
+
+
+def test_a_store_without_a_ring_is_scanned_as_one_partition() -> None:
+    store = MemoryStore()
+    store.multi_put({"job:1": b"mine", store_keys.status("wc"): b"own", "other": b""})
+    [split] = plan(store, "scan:job:")
+    batches = ReadScan(store, Counter()).read(split.slices[0], inputs.open_reader(store))
+    assert [pair for batch in batches for pair in batch.pairs] == [("job:1", b"mine")]
