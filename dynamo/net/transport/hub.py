@@ -137,6 +137,8 @@ class HubThread:
     def _join(self) -> None:
         if self._pid != os.getpid() or in_a_hub():
             return
+        if self._posting._is_owned():  # a signal handler has interrupted `post`, which must go on
+            return
         polls = self._polls
         while not self._ended.wait(BLOCKED_S):
             if polls == self._polls:
@@ -177,7 +179,7 @@ class HubThread:
         try:
             self._end()
             if self._thread:
-                hub.destroy(destroy_loop=True)
+                _destroy(hub)
         finally:
             _running.discard(self)
             self._ended.set()
@@ -229,6 +231,14 @@ def in_a_hub() -> bool:
     current = gevent.getcurrent()
     inherited = getattr(current, "spawn_tree_locals", None) or ()
     return isinstance(current, Hub) or HubThread in inherited
+
+
+def _destroy(hub: Hub) -> None:
+    """`Hub.destroy` leaves the hub's greenlet suspended, and so all of the client in memory."""
+    loop = hub.loop
+    hub.destroy(destroy_loop=False)
+    hub.throw(gevent.GreenletExit)
+    loop.destroy()
 
 
 def _native_lock() -> Any:

@@ -4,6 +4,7 @@ import gc
 import signal
 import socket
 import threading
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
@@ -192,6 +193,14 @@ def test_a_forgotten_client_lives_until_its_requests_have_ended(cluster, prefix)
     del client
     assert get.result(DEADLINE_S).values == ()
     wait_until(lambda: context.closed, "the end of the client")
+
+
+def test_a_client_that_has_ended_leaves_no_memory(cluster, prefix):
+    with Client(addresses(cluster)) as client:
+        client.put(prefix, b"")
+        router = weakref.ref(client._router)
+    del client
+    wait_until(lambda: gc.collect() >= 0 and router() is None, "the router to be freed")
 
 
 def test_listings_and_files_keep_their_client_alive(cluster, client, prefix):
