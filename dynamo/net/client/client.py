@@ -522,6 +522,8 @@ class Client(Store):
 
     def _dispatch(self, call: Call[Result]) -> RemoteResult[Result]:
         session = self._sessions.here()
+        if not call.is_async:
+            session.hub.check_may_wait()
         session.hub.post(partial(session.router.dispatch, call))
         return call.future
 

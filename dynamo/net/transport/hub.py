@@ -32,6 +32,7 @@ Result = TypeVar("Result")
 
 CLOSED = "this client is closed: make a new one"
 FORKED = "this client was made before a fork; make a new one in this process"
+INTERRUPTED = "this client was closed after Ctrl-C, and so did not wait for its puts"
 BLOCKED_S = 10.0
 """Nobody waits longer for a hub that does not move: a callback of the program may block it."""
 POLL_S = 0.002
@@ -98,11 +99,20 @@ class HubThread:
             self._posted.append(function)
             self._wake.send()
 
+    def check_may_wait(self) -> None:
+        """Raise `RequestError` in the hub's own thread, which would wait for itself for ever."""
+        if self._thread and self._thread.ident == threading.get_ident() and self.is_usable:
+            raise RequestError(
+                "a future's callback runs in the client's thread, and can't wait for that client: "
+                "use put_async or get_async there, or pass the work to another thread"
+            )
+
     def call(self, function: Callable[[], Result], timeout_s: float | None = None) -> Result:
         """Run `function` in a greenlet, where it may block; return or raise its result.
 
         Raises the errors of `post`, also if the hub is closed meanwhile, and `TimeoutError`.
         """
+        self.check_may_wait()
         answer: Future[Result] = RemoteResult()
 
         def run() -> None:
@@ -207,7 +217,7 @@ class HubThread:
 
     def _end(self) -> None:
         """Fail all calls that still wait. After an error, that includes the one that caused it."""
-        self.at_end(self._closed)
+        self.at_end(self._closed if self._may_finish else INTERRUPTED)
         while self._posted:
             with suppress(Exception):
                 self._posted.popleft()()

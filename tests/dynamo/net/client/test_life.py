@@ -13,7 +13,7 @@ from uuid import uuid4
 import pytest
 
 from dynamo import Client, files
-from dynamo.errors import Conflict, Unreachable
+from dynamo.errors import Conflict, RequestError, Unreachable
 from dynamo.files.streams import FileWriter
 from dynamo.net.transport import hub
 from mapreduce.cluster.launch.ports import free_ports
@@ -91,7 +91,7 @@ def test_other_calls_fail_while_close_waits_and_ctrl_c_ends_the_wait(nobody):
             has_waited = not (put.done() or closing.done())
             raise KeyboardInterrupt
         closing.result(DEADLINE_S)
-    assert (errors, has_waited, str(put.exception(0))) == ({hub.CLOSED}, True, hub.CLOSED)
+    assert (errors, has_waited, str(put.exception(0))) == ({hub.CLOSED}, True, hub.INTERRUPTED)
 
 
 def test_close_in_the_clients_own_thread_returns_and_the_puts_finish(cluster, prefix, caplog):
@@ -101,6 +101,13 @@ def test_close_in_the_clients_own_thread_returns_and_the_puts_finish(cluster, pr
         wait_until(lambda: context.closed, "the end of the client")
     assert put.result(0).nodes
     assert not caplog.messages
+
+
+@pytest.mark.parametrize("call", [Client.status, lambda store: store.put("never put", b"")])
+def test_a_call_that_would_block_the_clients_own_thread_is_refused(client, call):
+    with pytest.raises(RequestError, match="use put_async or get_async there"):
+        client._hub.call(lambda: call(client), DEADLINE_S)
+    assert client.get("never put").values == ()
 
 
 def test_close_gives_up_on_a_blocked_client(nobody, monkeypatch, caplog):
