@@ -57,6 +57,10 @@ class Chain(OwnFactory):
         chain.wanted_after = self.wanted_after
         return chain
 
+    def reads_less_for(self, wanted_after: Wanted) -> bool:
+        """True if it needs fewer fields of its files for that than for whole results."""
+        return _wanted(self.operations, wanted_after, False) != _wanted(self.operations, ALL, False)
+
     def __call__(self) -> TaskObject:
         task = TaskObject()
         setattr(task, self.method, _Method(self, task))

@@ -7,12 +7,30 @@ from collections.abc import Sequence
 
 from mapreduce.api import Step, inputs_in
 from mapreduce.data.formats.wanted import ALL, Wanted
-from mapreduce.dataset.plan.chains import Chain
+from mapreduce.dataset.plan.chains import Chain, chains_of
 from mapreduce.dataset.shuffles.joins import UsesSmallSide
 
 
 def prune(steps: Sequence[Step]) -> None:
-    """Set `wanted_after` of each chain."""
+    """Set `wanted_after` of the chains that leave fields blank for it, or get such rows.
+
+    The others stay exactly as in a run with reuse, which does not prune. So that run finds the work
+    that this one keeps if it is cut off.
+    """
+    wanted = _wanted_after(steps)
+    with_blanks: set[int] = set()  # by the `id` of a step
+    for step in steps:
+        mappers, reducer = chains_of(step)
+        origins = (*step.broadcast, *(given.path for given in inputs_in(step.inputs)))
+        gets_blanks = not with_blanks.isdisjoint(map(id, origins))
+        if gets_blanks or any(one.reads_less_for(wanted[one]) for one in mappers):
+            with_blanks.add(id(step))
+            for chain in filter(None, (*mappers, reducer)):
+                chain.wanted_after = wanted[chain]
+
+
+def _wanted_after(steps: Sequence[Step]) -> dict[Chain, Wanted]:
+    of_chain: dict[Chain, Wanted] = {}
     of_output: dict[int, Wanted] = {}  # by the `id` of a step
 
     def ask(origin: object, wanted: Wanted) -> None:
@@ -20,7 +38,7 @@ def prune(steps: Sequence[Step]) -> None:
 
     def pass_back(chain: object, step: Step, wanted: Wanted) -> Wanted:
         assert isinstance(chain, Chain)  # a dataset has no other mappers and reducers
-        chain.wanted_after = wanted
+        of_chain[chain] = wanted
         for operation in reversed(chain.operations):
             if isinstance(operation, UsesSmallSide):
                 ask(step.broadcast[operation.index], wanted)
@@ -33,3 +51,4 @@ def prune(steps: Sequence[Step]) -> None:
             wanted = pass_back(step.reducer, step, wanted)
         for given in inputs_in(step.inputs):
             ask(given.path, pass_back(given.mapper or step.mapper, step, wanted))
+    return of_chain

@@ -16,6 +16,7 @@ from mapreduce import Dataset, context
 from mapreduce.engine.runs import portion_limit
 from mapreduce.engine.tasks import attempt_output
 from mapreduce.errors import BadPair, JobError, JobFailed
+from mapreduce.features.reuse import reuser
 from tests import lengths
 from tests.mapreduce.dataset.test_random_tables import KEYS, NESTED, Drawing, outcome, with_copy
 
@@ -226,7 +227,9 @@ def test_a_new_first_file_keeps_most_portions_of_a_second_function():
 
 
 @pytest.mark.slow
-def test_a_job_that_was_cut_off_repeats_only_unfinished_portions(monkeypatch):
+@pytest.mark.parametrize("had_reuse", [True, False])
+def test_a_job_that_was_cut_off_repeats_only_unfinished_portions(monkeypatch, had_reuse):
+    monkeypatch.setattr(reuser, "WORTH_KEEPING_S", 0.0)
     write = attempt_output.AttemptOutput.write
     attempts = itertools.count()
 
@@ -236,10 +239,10 @@ def test_a_job_that_was_cut_off_repeats_only_unfinished_portions(monkeypatch):
         write(*arguments)
 
     monkeypatch.setattr(attempt_output.AttemptOutput, "write", interrupted)
-    numbers = lines(range(10)).map(int, per_task=2)
+    rows = lines(range(10)).map(lambda line: {"n": int(line), "x": 0}, per_task=2).select("n")
     with pytest.raises(KeyboardInterrupt):
-        with_reuse(numbers)
-    assert with_reuse(numbers) == (list(range(10)), [0, 2, 1])
+        rows.write("out", format="pickle", reuse=had_reuse, **INLINE)
+    assert with_reuse(rows) == ([{"n": n} for n in range(10)], [0, 2, 1])
 
 
 # The format files --------------------------------------------------------------------------------
