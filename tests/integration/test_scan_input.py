@@ -2,6 +2,7 @@
 
 import json
 import os
+import pickle
 from pathlib import Path
 
 import pytest
@@ -9,8 +10,10 @@ from click.testing import CliRunner
 
 from dynamo.cli.mapreduce import main
 from mapreduce import Cluster, Dataset, Job, Reducer, Step
+from mapreduce.cluster import records
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.engine.plan import store_keys
 from mapreduce.errors import JobError
 from tests.mapreduce.sandboxes import needs_bwrap
 from tests.running import running
@@ -193,6 +196,22 @@ def test_all_reducers_see_the_same_keys_after_pieces_were_lost(cluster, tmp_path
     store.multi_delete(list(store.list("piece:{lost")))
     gate.touch()
     assert list(job.results()) == [("moving:1", 1)]
+
+
+def test_a_second_sample_does_not_replace_the_split_points(cluster, tmp_path):
+    gate = tmp_path / "gate"
+
+    def mapper(key, value):
+        wait_until(gate.exists, "the points of another attempt")
+        yield key, value
+
+    sort = Job("points", mapper=mapper, reducer=Reducer, reducers=2, total_order=True)
+    job = cluster.submit(sort, "scan:user:", output="/points")
+    record = records.read(cluster.store, job.name)
+    cluster.store.put(store_keys.split_points(record.run, 0), pickle.dumps(["zzz"]))
+    gate.touch()
+    job.wait()
+    assert Dataset.read("/points/part-00000*").count(cluster=cluster) == len(USERS)
 
 
 @needs_bwrap

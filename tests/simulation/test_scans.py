@@ -5,11 +5,13 @@ from itertools import count
 
 import pytest
 
+from mapreduce.cluster.master.stored import journal
+from mapreduce.engine.runs.lifecycle import ATTEMPTS_EACH
 from mapreduce.engine.runs.subjob import Subjob
 from mapreduce.engine.scheduling.events import JobState
 from tests import lengths
 from tests.simulation.jobs.plan import BIG_EVERY, JobPlan, Plan, StepPlan, diamond
-from tests.simulation.jobs.world import simulate
+from tests.simulation.jobs.world import World, simulate
 
 
 def scanning(plan: Plan) -> Plan:
@@ -69,3 +71,21 @@ def test_the_simulation_notices_reducers_that_have_read_different_attempts(monke
     monkeypatch.setattr(Subjob, "maps_vary", False)
     violations = (one for seed in range(1, 50) for one in simulate(troubled(seed)).violations)
     assert "differs from a sequential run" in str(next(violations))
+
+
+def test_a_new_leader_runs_the_finished_reduces_of_a_scan_again():
+    world, done = World(one_scan(1, task_s=3.0)), []
+
+    def replace_the_leader() -> None:
+        entries = journal.read(world.keys, "job.1")
+        done.extend(one for one in entries if one.attempt.task.kind == "reduce")
+        if done:
+            world.leader.die()
+            world.elect()
+        else:
+            world.after(0.1, replace_the_leader)
+
+    world.at(0.1, replace_the_leader)
+    world.run()
+    winners = world.records["job"].published["job.1"]
+    assert done and all(one.number > ATTEMPTS_EACH for one in winners)
