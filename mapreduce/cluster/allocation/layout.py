@@ -12,7 +12,7 @@ MASTER = "m1"
 SERVER_BYTES = 256 << 20
 """Memory that is left to each server, and to the command."""
 CPUS_PER_NODE = 8
-"""A node has one thread, which serves about 16 cores in a shuffle, and the load is not even."""
+"""A node has one thread, which limits a shuffle: see the benchmark `cores`."""
 MEMORY_PER_NODE_BYTES = 8 * SERVER_BYTES
 """So further nodes take at most an eighth of their host's memory."""
 MOST_NODES = 32

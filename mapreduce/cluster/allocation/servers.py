@@ -31,6 +31,7 @@ class Server:
     def __init__(
         self, kind: str, name: str, config: Path, logs: Path, variables: Mapping[str, str] = {}
     ) -> None:
+        self._kind = kind
         self._title = f"{kind} {name} on {socket.gethostname()}"
         self._command = [sys.executable, "-P", "-m", *_COMMANDS[kind], name, f"--config={config}"]
         self._environment = {**os.environ, **variables}
@@ -48,7 +49,7 @@ class Server:
                 stdout=log,
                 stderr=log,
                 start_new_session=True,  # Ctrl-C is for the command
-                preexec_fn=_prepare_server,
+                preexec_fn=lambda: _prepare_server(self._kind),
             )
 
     def revive(self) -> None:
@@ -66,10 +67,14 @@ class Server:
         self.process, self._is_missed = self._started(), False
 
 
-def _prepare_server() -> None:
+def _prepare_server(kind: str) -> None:
+    """Some sites send the command's signals to all processes. The command then needs the master and
+    the nodes to end its job. A worker stops on SIGINT, as its tasks would inherit a mask."""
     end_with_parent()
     for number in WARNINGS:
         signal.signal(number, signal.SIG_IGN)
+    if kind != "worker":
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
 
 
 def end_with_parent() -> None:

@@ -39,7 +39,7 @@ def warn(names: Iterable[str]) -> None:
     for module in filter(_is_newly_edited, filter(None, modules)):
         print(
             f"warning: the module {module.__name__} was edited after this program imported it, and "
-            f"since then tasks may run the new {module.__file__}. Reload the module if you want "
+            "tasks of this and all later jobs may run the new file. Reload the module if you want "
             "that; else give modules_by_value=True, or run long programs from a copy of their code",
             file=sys.stderr,
         )

@@ -56,7 +56,7 @@ def _copy_warnings(files: Sequence[Path], views: Sequence[tuple[str, _View]]) ->
         if hosts := dict.fromkeys(host for host, view in views if view[file] != own):
             return [
                 f"the input {file} is missing or has another size or time on {', '.join(hosts)}, "
-                "so tasks that read it fail there and those CPUs stay idle: read it from a shared "
+                "so only the other hosts can run the tasks that read it: read it from a shared "
                 "disk, or copy it to all hosts with its time (cp -p, sbcast --preserve)"
             ]
     return []

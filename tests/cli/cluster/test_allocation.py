@@ -246,12 +246,16 @@ def await_heard(*names):
 
 
 @pytest.mark.slow
-def test_signals_to_the_member_reach_the_command(start):
+def test_signals_to_the_member_reach_the_command_and_the_store_outlives_them(start):
     Path("job.py").write_text(LISTENING)
     member = start("exec python job.py")
     await_heard()
-    member.send_signal(signal.SIGINT)
+    spared = [descendant(member, word) for word in ("serve", "master")]
+    for process in (*spared, member):
+        process.send_signal(signal.SIGINT)
     await_heard("SIGINT")
+    subprocess.run("mapreduce jobs --config .mapreduce-*/cluster.ini", shell=True, check=True)
+    assert [descendant(member, word) for word in ("serve", "master")] == spared
     member.send_signal(signal.SIGUSR1)
     await_heard("SIGINT", "SIGUSR1")
     member.send_signal(signal.SIGUSR2)

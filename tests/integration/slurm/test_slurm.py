@@ -109,6 +109,7 @@ def test_a_signal_that_comes_twice_ends_a_script_in_order(slurm, name):
     slurm.output(f"scancel --signal={name} {job}")
     slurm.await_idle()
     assert "ExitCode=5:0" in slurm.output(f"scontrol show job {job}")
+    assert not re.search("(node|master) .* starts again", slurm.output("cat slurm-*.out"))
     assert (slurm.leftovers(), (slurm.shared / "out").exists()) == ([], False)
 
 
