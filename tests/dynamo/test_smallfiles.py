@@ -82,7 +82,8 @@ def test_they_are_read_together_and_their_checksums_tried(store: FlakyStore) -> 
         read_many(store, manifests)
 
 
-def test_they_take_three_calls_together(store: FlakyStore) -> None:
+def test_they_take_three_calls_together(store: FlakyStore, monkeypatch) -> None:
+    monkeypatch.setattr("dynamo.files.catalog.leases._Held.age_s", 0.0)  # an old lease costs more
     write_many(store, {f"/{number}": TEXT for number in range(100)})
     assert store.calls == 3
 

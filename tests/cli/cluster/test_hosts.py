@@ -1,6 +1,7 @@
 """Servers on several hosts, and any number of workers on one: `mapreduce up` and `down`."""
 
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -262,6 +263,7 @@ def test_what_a_bashrc_prints_is_no_answer(tmp_path: Path) -> None:
                 mapreduce(place / "cluster.ini", "down")
 
 
+@pytest.mark.skipif(not shutil.which("ssh"), reason="needs ssh")
 def test_a_host_that_ssh_cannot_reach_is_one_clear_line(tmp_path: Path) -> None:
     (port,) = free_ports(1)
     options = f"ssh_options = -F none -p {port}\n"

@@ -123,7 +123,8 @@ def test_what_is_sent_during_an_exchange_goes_in_the_next_one(
     assert caller.lost == []
 
 
-def test_a_large_batch_is_cut_into_frames(server: Server, caller: Caller) -> None:
+def test_a_large_batch_is_cut_into_frames(server: Server, caller: Caller, monkeypatch) -> None:
+    monkeypatch.setattr("dynamo.net.transport.link.FRAME_S", 1e9)  # a slow link has smaller frames
     caller.send(*range(1, 11), value=bytes(2 << 20))
     yield_until(lambda: len(caller.replies) == 10, "all replies")
     assert [len(frame) for frame in server.frames] == [3, 3, 3, 1]

@@ -202,7 +202,9 @@ def test_reuse_neither_hides_a_warning_nor_keeps_an_old_one(action, monkeypatch,
 def test_a_checksum_does_not_depend_on_a_value_of_env(action, notebook):
     def compared(token):
         notebook.cell(f"cfg.TOKEN = 'Bearer {token}'; mapper = lambda key, value: cfg.TOKEN")
-        job = Job("job", mapper=notebook.names["mapper"], modules=["cfg.py"], env={"T": token})
+        job = Job(
+            "job", mapper=notebook.names["mapper"], modules=["cfg.py"], env={"CFG_KEY": token}
+        )
         return job.pickled("range:1", output="out", as_objects=True)[0].code.compared.checksums
 
     assert compared("sesame") == compared("open up") != {}
