@@ -25,10 +25,6 @@ from mapreduce.engine.scheduling.events import JobState
 POLL_S = 0.5
 PROGRESS_S = 5.0
 """How often a wait says what it waits for."""
-NOT_COMPARED = (
-    "\nWith very many keys, nodes of 0.4.0 or earlier may never finish a comparison. Their upgrade "
-    f"then needs a stop: see {MANUAL}"
-)
 
 
 class RollingRestart:
@@ -241,11 +237,21 @@ class RollingRestart:
             patience.note(found.backlogs(), now)
             if limit := patience.exhausted(now):
                 lines = "".join(f"\n  {problem}" for problem in problems)
-                advice = NOT_COMPARED if found.awaits_earlier_release else ""
-                raise CommandError(f"{failure} after {limit}:{lines}{advice}")
+                raise CommandError(f"{failure} after {limit}:{lines}{self._advice(found)}")
             if now - told_at >= PROGRESS_S:
                 told_at = now
                 more = f", and {len(problems) - 1} more" if problems[1:] else ""
                 self._say(f"  waiting: {problems[0]}{more}")
             time.sleep(POLL_S)
         return found
+
+    def _advice(self, found: Health) -> str:
+        """A last line for a wait that has ended in vain, or ""."""
+        if not found.awaits_earlier_release:
+            return ""
+        if self._timeout_s is not None:
+            return "\nWithout --timeout, the command waits as long as repair makes progress."
+        return (
+            "\nWith very many keys, nodes of 0.4.0 or earlier may never finish a comparison. Their "
+            f"upgrade then needs a stop: see {MANUAL}"
+        )

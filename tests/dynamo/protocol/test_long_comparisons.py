@@ -6,10 +6,13 @@ import pytest
 
 from dynamo.cli.cluster.restart import patience
 from dynamo.cli.cluster.restart.health import Health
+from dynamo.cli.cluster.restart.rolling import RollingRestart
+from dynamo.cli.errors import CommandError
 from dynamo.cli.views import node_view
 from dynamo.net.server.node_metrics import METRICS
 from dynamo.protocol.messages import GetTreeRoots, ListSegments
 from dynamo.values.hashtree import SEGMENTS
+from mapreduce.cluster.launch.loopback import write_config
 from tests.dynamo.protocol.benches import COMPARING, Benches, version
 
 pytestmark = pytest.mark.slow
@@ -64,6 +67,29 @@ def test_a_timeout_ends_the_wait_despite_progress(mixed):
 def test_a_comparison_that_always_fails_halfway_is_no_progress(mixed):
     mixed.drops = lambda e: isinstance(e.message, ListSegments) and 100 in e.message.segments
     assert wait_as_restart(mixed) == "10 s without progress"
+
+
+@pytest.mark.parametrize(
+    ("release", "timeout_s", "ending"),
+    [
+        ("0.4.0", None, "needs a stop: see docs/operating/upgrading.md"),
+        ("0.4.0", 0.0, "waits as long as repair makes progress."),
+        ("0.5.0", None, "has not compared its data with n1, n2 since it started"),
+    ],
+)
+def test_a_restart_advises_a_stop_only_if_old_nodes_make_no_progress(
+    release, timeout_s, ending, tmp_path, monkeypatch
+):
+    benches, of_server = Benches(), {"overdue_s": 0.0, "process": {"version": release}}
+    found = Health(
+        {("node", name): status_of(benches, name) | of_server for name in benches.benches}
+    )
+    monkeypatch.setattr(patience, "STALLED_S", 0.0)
+    monkeypatch.setattr(RollingRestart, "_observe", lambda self: found)
+    config = write_config(tmp_path, masters=0, workers=0)
+    with pytest.raises(CommandError) as raised:
+        RollingRestart(config, {}, None, None, timeout_s=timeout_s, drain_s=0, say=print).steps()
+    assert str(raised.value).endswith(ending)
 
 
 def test_a_bootstrap_counts_on_nothing_that_was_listed_before_it_began(mixed):
