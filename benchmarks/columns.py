@@ -155,5 +155,5 @@ def main() -> None:
         for name in ("integers", "many_groups", "batches", "sort"):
             compare_question(name, Path(scratch))
         compare_survey(Path(scratch))
-        for width in (100, 600, 2000):
+        for width in (100, 500, 2000):
             compare_width(width, Path(scratch))

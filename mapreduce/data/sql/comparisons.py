@@ -1,4 +1,4 @@
-"""Warns of comparisons that mislead because numbers have come as texts, as all fields of CSV do."""
+"""Warns of comparisons that mislead because numbers and gaps have come as texts, as in CSV."""
 
 from collections.abc import Iterator, Mapping
 
@@ -6,8 +6,10 @@ import pyarrow
 import pyarrow.compute
 
 from mapreduce.data.columnar.tables import Column
+from mapreduce.data.formats.arrow import strings
 from mapreduce.data.formats.arrow.column_types import family
 from mapreduce.data.sql.expression import Expression
+from mapreduce.data.sql.nulls import PRESENCE
 from mapreduce.data.sql.paths import Path, dotted
 
 NUMBER = r"^\s*[+-]?(?:\d+(?:[.,]\d+)*\.?|\.\d+)(?:[eE][+-]?\d+)?\s*$"
@@ -30,6 +32,19 @@ def warnings(expression: Expression, used: Mapping[Path, Column]) -> Iterator[st
                 f"convert {' and '.join(map(dotted, paths))}, as with read(types=...) or ::double; "
                 "if you mean the order of texts, write ::text"
             )
+    for path, rule in expression.null_rules:
+        seeks_null = rule in (PRESENCE, "string") and families.get(path) == "text"
+        if seeks_null and _has_only_empty_gaps(used[path]):
+            yield (
+                f"`{expression}` looks for nulls in {dotted(path)}, whose empty texts are not "
+                f"null: if they are gaps, as in CSV, write nullif({dotted(path)}, '')"
+            )
+
+
+def _has_only_empty_gaps(texts: Column) -> bool:
+    return not texts.null_count and bool(
+        pyarrow.compute.equal(texts, strings.scalar("")).true_count
+    )
 
 
 def _has_number(texts: Column) -> bool:

@@ -29,6 +29,7 @@ def checked(result: Any) -> Any:
         raise JobError(
             f"map_groups got a {type(result).__name__} from its function: return a dict for one "
             "row, a table or a list for several, or None"
+            + ("; to_frame().T makes one row of a Series, and reset_index() several" * is_series)
         )
     return result
 

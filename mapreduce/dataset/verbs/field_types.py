@@ -32,7 +32,7 @@ from mapreduce.errors import JobError
 Types = Mapping[Any, Callable[[str], Any]]
 """The name of a field, or in rows without names its index -> a type, or a function of the text."""
 
-MOST_COLUMNS = 600
+MOST_COLUMNS = 500
 """More convert faster by rows: kernels take 0.2 ms for a column, and wide tables are short."""
 
 _TRUTH = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}

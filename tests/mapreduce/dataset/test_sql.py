@@ -143,6 +143,21 @@ def test_texts_that_look_like_numbers_warn_if_they_are_ordered(text, warnings, c
         assert capsys.readouterr().err.count("orders texts") == warnings
 
 
+@pytest.mark.parametrize(
+    ("text", "warnings"),
+    [
+        ("sex is null", 1),
+        ("coalesce(sex, '?')", 1),
+        ("nullif(sex, '') is null or id is null", 0),
+        ("sex is null or sex = ''", 0),
+    ],
+)
+def test_a_search_for_nulls_among_empty_texts_warns(text, warnings, capsys):
+    Path("a.csv").write_text("id,sex\n1,f\n2,\n")
+    computed(Dataset.read("a.csv"), text)
+    assert capsys.readouterr().err.count("empty texts are not null") == warnings
+
+
 def test_a_difference_has_the_same_parts_in_a_column_as_in_duckdb():
     ends = [None, datetime(2024, 2, 15, 3, 0, 0, 7), datetime(2023, 12, 29, 23), datetime(1, 1, 1)]
     trips = table(a=[datetime(2024, 1, 1)] * 4, b=ends)
