@@ -53,7 +53,7 @@ _PYTHON_NAMES = {
     *("__annotations__", "__builtins__", "__dataclass_fields__", "__dataclass_params__"),
     *("__loader__", "__orig_bases__", "__parameters__", "__path__", "__spec__"),
     *("_member_names_", "_member_map_", "_value2member_map_", "_unhashable_values_"),
-    *("_hashable_values_", "_unhashable_values_map_"),
+    *("_hashable_values_", "_unhashable_values_map_", "__annotate_func__", "__annotations_cache__"),
 }
 """Names that Python itself sets in modules and classes."""
 

@@ -22,7 +22,7 @@ import msgspec
 from mapreduce.api import Step
 from mapreduce.engine.plan import options
 from mapreduce.engine.plan.specs import Code, Compared, StepSpec
-from mapreduce.engine.usercode.shipping import loading, log_levels, structs
+from mapreduce.engine.usercode.shipping import lazy_annotations, loading, log_levels, structs
 from mapreduce.engine.usercode.shipping.imports import codes_in, imported_by, location_of_name
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.engine.usercode.shipping.ownership import installed_folders, is_own_file, location_of
@@ -169,6 +169,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     def __init__(self, file: BinaryIO) -> None:
         super().__init__(file, protocol=5)
         self._by_value = cloudpickle.list_registry_pickle_by_value()
+        self._aliases: set[Any] = set()
+        """Those that it has entered. It meets one again only within that alias itself."""
         self.sources: dict[str, str] = {}
         self.functions: list[FunctionType] = []
         """The functions that are pickled by value."""
@@ -191,6 +193,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return loading.make_code, (name, make, parts)
         if value is os.environ or value is os.environb:  # a copy would have all its secrets
             return getattr, (os, "environ" if value is os.environ else "environb")
+        if lazy := self._reduced_lazy(value):
+            return lazy
         if isinstance(value, _CODE):
             self.code.append(value)
         if isinstance(value, functools._lru_cache_wrapper) and not _goes_by_name(value):
@@ -199,15 +203,31 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return functools.cached_property, (value.func,), {"attrname": value.attrname}
         if isinstance(value, msgspec.Meta):
             return structs.reduced_constraints(value)
-        reduced = super().reducer_override(value)
+        try:
+            reduced = super().reducer_override(value)
+        except NameError:  # cloudpickle evaluates the annotations of a function
+            reduced = super().reducer_override(lazy_annotations.evaluated(value))
         if isinstance(value, type(msgspec.Struct)) and reduced is not NotImplemented:
             return structs.with_fields(value, reduced)
+        if lazy_annotations.ARE_LAZY and isinstance(value, type) and reduced is not NotImplemented:
+            return self._sent_class(value, reduced)
         if type(value) is ModuleType and (copy := self.copy_of(vars(value))):
             names = {name: one for name, one in vars(value).items() if name != "__builtins__"}
             return loading.whole_module, (copy,), names, None, None, loading.fill_module
         if isinstance(value, FunctionType) and reduced is not NotImplemented:
             return self._sent_function(value, reduced)
         return reduced
+
+    def _reduced_lazy(self, value: Any) -> tuple[Any, ...] | None:
+        if type(value) is lazy_annotations.ALIAS and not _goes_by_name(value):
+            is_recursive = value in self._aliases
+            self._aliases.add(value)
+            return lazy_annotations.reduced_alias(value, is_recursive=is_recursive)
+        return lazy_annotations.without_scope(value) if lazy_annotations.ARE_LAZY else None
+
+    def _sent_class(self, kind: type, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
+        can_pickle = functools.partial(_can_pickle, _AnnotationPickler)
+        return lazy_annotations.with_annotations(kind, reduced, can_pickle)
 
     def _sent_function(self, function: FunctionType, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
         self.functions.append(function)
@@ -253,6 +273,13 @@ class _Tracer(_Pickler):
         return reduced
 
 
+class _AnnotationPickler(_Pickler):
+    """Tries one annotation, but not those of its classes, which may lead back to it."""
+
+    def _sent_class(self, kind: type, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
+        return lazy_annotations.with_annotations(kind, reduced, lambda annotation: False)
+
+
 class _DataPickler(_Pickler):
     """Enters no code."""
 
@@ -269,15 +296,15 @@ def _can_pickle(pickler: type[_Pickler], value: Any) -> bool:
     return True
 
 
-def _goes_by_name(cached: Any) -> bool:
-    """True if tasks can import a function with an `lru_cache`. pickle takes that for granted."""
-    module: Any = _module_of(cached)
+def _goes_by_name(value: Any) -> bool:
+    """True if tasks can import an alias or a cached function. pickle takes that for granted."""
+    module: Any = _module_of(value)
     by_value = {"__main__", *cloudpickle.list_registry_pickle_by_value()}
     if module is None or module.__name__ in by_value:
         return False
-    path = getattr(cached, "__qualname__", "").split(".")
+    path = getattr(value, "__qualname__", getattr(value, "__name__", "")).split(".")
     found = functools.reduce(lambda owner, name: getattr(owner, name, None), path, module)
-    return getattr(found, "__func__", found) is cached
+    return getattr(found, "__func__", found) is value
 
 
 def _reduced_cache(cached: Any) -> tuple[Any, ...]:
