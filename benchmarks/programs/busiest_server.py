@@ -17,7 +17,7 @@ import psutil
 from mapreduce import Dataset, RunResult
 
 ROWS_PER_MB = 12_000
-IDLE_S = 5.0
+IDLE_S = 15.0
 
 
 def sort() -> Dataset:
@@ -25,7 +25,8 @@ def sort() -> Dataset:
 
 
 def join() -> Dataset:
-    joined = Dataset.read("orders.parquet").join(Dataset.read("people.parquet"), on="id")
+    orders, people = Dataset.read("orders.parquet"), Dataset.read("people.parquet")
+    joined = orders.join(people, on="id")
     return joined.aggregate("town", total=("price", "sum"), note=("note", "max"))
 
 
@@ -67,7 +68,7 @@ def main() -> None:
     # A job takes longer on few cores than on many, so the cost of mere waiting must not count.
     Dataset.range(4).collect()
     before_s = threads_s(servers)
-    time.sleep(IDLE_S)
+    Dataset.from_items([IDLE_S]).map(time.sleep).collect()
     idle_s = threads_s(servers) - before_s
     for shuffle in SHUFFLES:
         before_s, began_at = threads_s(servers), time.monotonic()
