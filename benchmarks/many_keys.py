@@ -180,7 +180,7 @@ def join(database: Path, keys: int) -> None:
             seconds = serving.timed(partial(serving.run_program, running.folder, "join", 1.0))
             return {
                 "seconds": seconds,
-                "all nodes' processor s": growth.processor_s(running.client),
+                "the old nodes' processor s": growth.processor_s(running.client),
             }
 
         for row, figure in _beside_application(running, keys, "join", work).items():
