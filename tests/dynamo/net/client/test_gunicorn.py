@@ -69,6 +69,7 @@ def fetch(port, path):
         *(pytest.param(kind, 100, marks=pytest.mark.long) for kind in WORKERS),
     ],
 )
+@pytest.mark.timeout(3600)
 def test_starts_and_stops_lose_nothing(cluster, client, tmp_path, kind, starts):
     log = tmp_path / "log"
     for start in range(starts):
