@@ -76,6 +76,11 @@ class TableStream(Iterator[Any]):
         parts = (of_rows(one) if isinstance(one, Iterator) else one for one in self.parts)
         return TableStream(parts, self.context)
 
+    def map_parts(self, of_part: Callable[[Part], Part]) -> "TableStream":
+        """`of_part` must give a table for a table, and rows for rows."""
+        parts = map(of_part, self.parts)
+        return TableStream(parts, self.context, has_rows_last=self._has_rows_last)
+
     def gather(self, share: int, enough_items: float = float("inf")) -> "TableStream":
         """The same items in tables of up to 1/`share` of the task's memory: each call of a kernel
         has a fixed cost."""

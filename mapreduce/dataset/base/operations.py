@@ -104,6 +104,11 @@ class Operation:
         """How many items it may take before it returns a result for the first."""
         return 0
 
+    @property
+    def orders(self) -> tuple[str, ...]:
+        """The fields that the user has named, and whose order decides its results."""
+        return ()
+
     def wanted(self, following: Wanted) -> Wanted:
         """What it needs of each row, if later operations need `following` of its results."""
         return ALL

@@ -7,6 +7,7 @@ from typing import cast
 from mapreduce.api import Context, Step, TaskObject, inputs_in
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.formats.wanted import ALL, Wanted
+from mapreduce.dataset.base import text_order
 from mapreduce.dataset.base.fields import names_in
 from mapreduce.dataset.base.operations import (
     Aliasing,
@@ -141,6 +142,8 @@ def _run(
         items = iter(items)
     if isinstance(operation, ToRows) and table_path.begins_tables(operations, at):
         return operation.in_tables(items, context)
+    if operation.orders:
+        items = text_order.watched(operation, items, context)
     return operation.run(items, types, context)
 
 

@@ -197,6 +197,10 @@ class PartialRows(MakesKeys):
         compared = (one.of for one in self.columns if one.fold != "count")
         return functools.reduce(Wanted.plus, map(used_by, (*self.keys, *compared)), ONLY_NAMES)
 
+    @property
+    def orders(self) -> tuple[str, ...]:
+        return tuple(field for field, fold in self._fields()[1] if field and fold in ("min", "max"))
+
     def columns_after(self, columns: Columns) -> Columns:
         """Those of the final rows."""
         keys = {

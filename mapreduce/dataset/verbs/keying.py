@@ -55,6 +55,10 @@ class KeyBy(KeepsRows, MakesKeys):
     def compares(self) -> Wanted:
         return self.looks_at
 
+    @property
+    def orders(self) -> tuple[str, ...]:
+        return names_in(self.key) if self.method == "sort" else ()
+
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         function = self.key
         for item in items:
