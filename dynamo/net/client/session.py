@@ -16,7 +16,7 @@ from typing import Any
 from uuid import uuid4
 
 import dynamo.keyfiles as keyfiles
-import dynamo.net.client.open_files as open_files
+import dynamo.net.client.file_limit as file_limit
 from dynamo.errors import Unreachable
 from dynamo.interrupts import is_interrupt
 from dynamo.net.client.rounds import Rounds
@@ -44,7 +44,7 @@ class Session:
         cluster: str,
         next_id: Callable[[], int],
     ) -> None:
-        open_files.make_room()
+        file_limit.make_room()
         self.id = f"client-{uuid4().hex}"
         self.rounds = Rounds(next_id)
         self._last_puts: KeyByPut = {}

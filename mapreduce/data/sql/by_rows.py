@@ -16,12 +16,12 @@ from typing import Any
 
 import pyarrow
 
+import mapreduce.data.sql.nulls as nulls
 from mapreduce.api.exact_columns import Columns
 from mapreduce.data.columnar.tables import Column
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.arrow import column_building, columns
 from mapreduce.data.formats.arrow.column_casts import UNFIT
-from mapreduce.data.sql import nulls
 from mapreduce.data.sql.evaluation import Warn, explained
 from mapreduce.data.sql.evaluation import evaluate as evaluate_columns
 from mapreduce.data.sql.expression import Expression

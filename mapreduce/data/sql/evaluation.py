@@ -11,12 +11,13 @@ from typing import Any
 import pyarrow
 from pyarrow import types
 
+import mapreduce.data.sql.comparisons as comparisons
+import mapreduce.data.sql.nulls as nulls
 from mapreduce.api.exact_columns import NO_TYPE, Columns
 from mapreduce.data.columnar.tables import Column, ItemTable
 from mapreduce.data.formats.arrow import intervals
 from mapreduce.data.formats.arrow.column_casts import UNFIT, as_lists, cast, map_leaves
 from mapreduce.data.formats.arrow.column_types import family, schema_of, type_name
-from mapreduce.data.sql import comparisons, nulls
 from mapreduce.data.sql.database import BinderError, Error, cause, table_of
 from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.input_types import FieldType, empty_columns

@@ -6,11 +6,11 @@ from datetime import date
 from decimal import Decimal
 from typing import Any
 
+import mapreduce.data.sql.nulls as nulls
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.arrow import column_building, columns
 from mapreduce.data.formats.arrow.column_casts import UNFIT
 from mapreduce.data.formats.contract import shown
-from mapreduce.data.sql import nulls
 from mapreduce.data.sql.comparisons import NUMBER
 from mapreduce.data.sql.database import (
     TOO_DEEP,

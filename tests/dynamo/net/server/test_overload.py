@@ -126,9 +126,10 @@ def test_a_client_refuses_more_than_it_may_hold_though_no_node_answers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(router, "IN_FLIGHT_LIMIT_BYTES", 4 * MIB)
-    with Client(["127.0.0.1:1"], timeout_s=30) as client:
+    with pytest.raises(KeyboardInterrupt), Client(["127.0.0.1:1"], timeout_s=30) as client:
         futures = [client.put_async(f"key {number}", bytes(MIB)) for number in range(10)]
         with pytest.raises(Overloaded, match=r"this client has .* in progress"):
             futures[-1].result(timeout=DEADLINE_S)
         assert [future.done() for future in futures] == [False] * 3 + [True] * 7
+        raise KeyboardInterrupt  # or `close` would wait for the first three
     assert all(isinstance(future.exception(), DynamoError) for future in futures)

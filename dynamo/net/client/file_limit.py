@@ -3,8 +3,8 @@ they can't open theirs."""
 
 import gc
 import os
-import resource
 
+import dynamo.open_files as open_files
 from dynamo.errors import Unreachable
 
 CLIENT_FILES = 12
@@ -17,7 +17,7 @@ def make_room() -> None:
     Beyond half of the limit, collect garbage: reference cycles, as of a traceback, may hold
     forgotten clients, and Python's collector knows nothing of a shortage of files.
     """
-    limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    limit = open_files.limit()
     try:
         if _open_with_a_client() > limit // 2:
             gc.collect()
