@@ -98,6 +98,8 @@ def wrapped(
     options += ["--bind", scratch, INSIDE, "--chdir", INSIDE]
     for path in _python():
         options += ["--ro-bind", path, path]
+    for link in _links_to_python():
+        options += ["--symlink", str(link.readlink()), str(link)]
     for bind in allowance.binds:
         options += ["--bind" if bind.writable else "--ro-bind", bind.here, bind.inside]
     program = shutil.which(BWRAP) or BWRAP  # searched in the worker's PATH, not the sandbox's
@@ -121,6 +123,17 @@ def _python() -> list[str]:
         if not any(Path(folder).is_relative_to(outer) for outer in (*outermost, "/usr")):
             outermost.append(folder)
     return outermost
+
+
+def _links_to_python() -> Iterator[Path]:
+    """The links from the environment to its Python that are in no folder of the sandbox, as uv
+    makes one in ~/.local/bin."""
+    visible = (*_SYSTEM, *(f"/etc/{name}" for name in _ETC), *_python())
+    path = Path(sys.executable)
+    while path.is_symlink():
+        if not any(map(path.is_relative_to, visible)):
+            yield path
+        path = Path(os.path.normpath(path.parent / path.readlink()))
 
 
 def module_path(path: Iterable[str]) -> list[str]:

@@ -13,7 +13,7 @@ import pytest
 
 import mapreduce
 from mapreduce.engine.processes import killing, sandbox, syscalls
-from mapreduce.engine.processes.worker_limits import WorkerLimits
+from mapreduce.engine.processes.worker_limits import UNLIMITED, WorkerLimits
 from mapreduce.errors import SandboxFailed
 from tests.conftest import child_processes
 from tests.mapreduce.bench import Bench, alive
@@ -440,3 +440,11 @@ def test_variables_reach_bubblewrap_from_a_python_without_memfd_create(monkeypat
     with sandbox.only_inside({"TOKEN": SECRET}) as fd:
         assert os.read(fd, 999).decode() == f"--setenv\0TOKEN\0{SECRET}\0"
         assert os.fstat(fd).st_nlink == 0
+
+
+def test_python_starts_behind_a_link_in_another_folder(tmp_path, monkeypatch) -> None:
+    (link := tmp_path / "python").symlink_to(sys.executable)
+    (scratch := tmp_path / "scratch").mkdir()
+    monkeypatch.setattr(sys, "executable", str(link))
+    command = sandbox.wrapped([str(link), "-c", "print(7)"], str(scratch), UNLIMITED)
+    assert subprocess.check_output(command, env={}) == b"7\n"
