@@ -208,7 +208,8 @@ def test_a_removed_job_leaves_nothing_but_its_output_and_that_only_if_it_may_sta
         with pytest.raises(JobError, match=f"no job '{name}'"):
             cluster.connection.job_status(name)
     kept = {f"/out/kept/{name}" for name in ("_SUCCESS", "part-00000", "part-00001")}
-    assert _names(cluster, "kept", "gone") == kept
+    assert {key for key in _names(cluster, "kept", "gone") if ".servers:" not in key} == kept
+    wait_until(lambda: _names(cluster, "kept", "gone") == kept, "servers to delete their late logs")
     run(cluster, "gone")  # its name and its output are free again
     assert output_of(cluster, "gone") == expected()
 
