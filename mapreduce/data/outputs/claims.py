@@ -12,8 +12,8 @@ process, but a shared disk may not show it to other hosts, as Lustre with `local
     free, of another      either        stay, but block no run: a requeued job must start
     missing               either        stay, and occupy the folder
 
-Claims of 0.4.0 name no host. A standing cluster and earlier releases make none, and some file
-systems have no locks.
+Claims of 0.4.0 name no host, and count as this host's, as they did then. A standing cluster and
+earlier releases make none, and some file systems have no locks.
 """
 
 import contextlib
@@ -46,6 +46,7 @@ def _take(claim: int) -> None:
     fcntl.flock(claim, fcntl.LOCK_EX)  # first, so that a new claim never looks dead
     os.ftruncate(claim, 0)
     os.write(claim, _this_host())
+    os.close(os.dup(claim))  # NFS shows a write to other hosts only after a close
 
 
 def tag_of(entry: str) -> str:
@@ -60,7 +61,7 @@ def is_free(entry: Path) -> bool:
 
 def is_dead(entry: Path) -> bool:
     """True for the folder and the claim of a run that is known to be dead."""
-    return _host_if_free(entry) == _this_host()
+    return _host_if_free(entry) in (_this_host(), b"")
 
 
 def _host_if_free(entry: Path) -> bytes | None:

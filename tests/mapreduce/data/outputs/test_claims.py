@@ -81,11 +81,10 @@ def test_of_two_hosts_that_create_one_output_the_later_commit_fails(tmp_path):
             output.commit([part], {})
 
 
-def test_a_free_claim_without_a_host_keeps_its_files_and_blocks_no_run(tmp_path):
+def test_a_free_claim_of_0_4_has_no_host_and_is_deleted_as_before(tmp_path):
     [claim] = (folder := dead(tmp_path)).rglob("*.lock")
     claim.write_bytes(b"")
-    assert write(folder) == ["_SUCCESS", "_temporary", "part-00000"]
-    assert claim.with_suffix("").is_dir()
+    assert write(folder) == ["_SUCCESS", "part-00000"]
 
 
 def test_without_locks_jobs_run_and_leftovers_are_refused(tmp_path, monkeypatch):
