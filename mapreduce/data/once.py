@@ -121,13 +121,17 @@ def _may_stop(code: CodeType) -> bool:
 
 
 def _breaks(code: CodeType) -> bool:
-    """True if a `for` loop has a `break`: its body jumps past the loop's end, or runs into it."""
+    """True if a `for` loop has a `break`: its body jumps past the loop's end, or runs into it.
+    Python 3.12 may instead copy the function's last lines into the body."""
     instructions = list(dis.get_instructions(code))
     for loop in instructions:
         if loop.opname == "FOR_ITER":
             body = [each for each in instructions if loop.offset < each.offset < loop.argval]
             jumps = (each for each in body if each.opcode in (*dis.hasjrel, *dis.hasjabs))
             if any(each.argval >= loop.argval for each in jumps):
+                return True
+            later = {each.positions for each in instructions if each.offset > loop.argval}
+            if any(each.opname.startswith("RETURN") and each.positions in later for each in body):
                 return True
             if not body[-1].opname.startswith(_NO_FALL_THROUGH):
                 return True
