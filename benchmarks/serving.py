@@ -7,7 +7,8 @@ requests a second, half gets and half puts, for as long as its neighbour works. 
 when it was due. All processes share this machine, so the fair control is `spin`: a busy process for
 each core, which does not touch the store. Three nodes with fsync, a master and a worker.
 
-The store is filled once; each neighbour begins with a copy of it.
+Each neighbour runs three times: alone, beside the application, and the same with yielding off. The
+store is filled once, and each run begins with a copy of it.
 """
 
 import argparse
@@ -66,7 +67,9 @@ class Figures(NamedTuple):
     p99_9_ms: float
     beside_s: float
     """The neighbour's time beside the application."""
-    alone_s: float
+    alone_s: float = 0.0
+    unyielding_p99_ms: float = 0.0
+    """With `latency_target_ms = 0`. The controls have neither this figure nor `alone_s`."""
 
 
 def main(arguments: Sequence[str] = ()) -> None:
@@ -90,32 +93,40 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--missed", type=int, default=MISSED_KEYS, help="keys, for `return`")
     parser.add_argument("--seconds", type=float, default=20.0, help="for `alone` and `spin`")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--target-ms", help="latency_target_ms of cluster.ini; 0 for off")
+    parser.add_argument("--target-ms", help="latency_target_ms of cluster.ini")
     parser.add_argument("--folder", type=Path, help="keeps the filled store for the next run")
     return parser
 
 
 def report(found: dict[str, Figures]) -> None:
-    print("| beside | median, ms | 99% | 99.9% | 99% ÷ busy | its time, s | alone, s | ratio |")
-    print("|---|---:|---:|---:|---:|---:|---:|---:|")
+    print(
+        "| beside | median, ms | 99% | 99.9% | 99% ÷ busy | 99%, yielding off "
+        "| its time, s | alone, s | ratio |"
+    )
+    print("|---|" + "---:|" * 8)
     for name, one in found.items():
         busy = f"{one.p99_ms / found['spin'].p99_ms:.1f}" if "spin" in found else ""
-        cells = [NEIGHBOURS[name], *(f"{ms:,.0f}" for ms in one[:3]), busy, "", "", ""]
-        if one.alone_s:
-            cells[5:] = (f"{s:.1f}" for s in (*one[3:], one.beside_s / one.alone_s))
+        cells = [NEIGHBOURS[name], *(f"{ms:,.0f}" for ms in one[:3]), busy, "", "", "", ""]
+        if name not in CONTROLS:
+            times = (one.beside_s, one.alone_s, one.beside_s / one.alone_s)
+            cells[5:] = (f"{one.unyielding_p99_ms:,.0f}", *(f"{figure:.1f}" for figure in times))
         print(f"| {' | '.join(cells)} |")
     print(f"\n{AIMS}")
 
 
 def measure(folder: Path, name: str, options: argparse.Namespace) -> Figures:
-    alone_s = 0.0
-    if name not in CONTROLS:
-        with neighbour(folder, name, options) as (_, work):
-            alone_s = timed(work)
-    with neighbour(folder, name, options) as (client, work):
-        latencies, beside_s = serve(client, int(KEYS * options.scale), work)
-    median, p99, p99_9 = (1000 * latencies[int(len(latencies) * q)] for q in (0.5, 0.99, 0.999))
-    return Figures(median, p99, p99_9, beside_s, alone_s)
+    def served(target_ms: str | None) -> Figures:
+        with neighbour(folder, name, options, target_ms) as (client, work):
+            latencies, beside_s = serve(client, int(KEYS * options.scale), work)
+        quantiles = (1000 * latencies[int(len(latencies) * q)] for q in (0.5, 0.99, 0.999))
+        return Figures(*quantiles, beside_s)
+
+    figures = served(options.target_ms)
+    if name in CONTROLS:
+        return figures
+    with neighbour(folder, name, options, options.target_ms) as (_, work):
+        alone_s = timed(work)
+    return figures._replace(alone_s=alone_s, unyielding_p99_ms=served("0").p99_ms)
 
 
 def timed(work: Callable[[], object], after_s: float = 0.0) -> float:
@@ -191,14 +202,14 @@ def _started(folder: Path) -> Iterator[Running]:
 
 @contextlib.contextmanager
 def neighbour(
-    folder: Path, name: str, options: argparse.Namespace
+    folder: Path, name: str, options: argparse.Namespace, target_ms: str | None
 ) -> Iterator[tuple[Client, Callable[[], object]]]:
     """A client of a copy of the filled cluster, and the work of a neighbour, ready to begin."""
     shutil.rmtree(folder / "cluster", ignore_errors=True)
     copy = shutil.copytree(folder / "filled", folder / "cluster")
     text = (copy / CONFIG).read_text()
-    if options.target_ms:
-        text = text.replace("[cluster]", f"[cluster]\nlatency_target_ms = {options.target_ms}")
+    if target_ms:
+        text = text.replace("[cluster]", f"[cluster]\nlatency_target_ms = {target_ms}")
     if name == "join":
         text += f"[node {SPARE}]\naddress = 127.0.0.1:{free_ports(1)[0]}\n"
     (copy / CONFIG).write_text(text)
