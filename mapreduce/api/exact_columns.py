@@ -19,6 +19,8 @@ UNREAD = "unread"
 """In the place of a type: nothing uses this column, so the reader has left it blank."""
 ANY_DATETIME, ANY_DECIMAL = "any datetime", "any decimal"
 """In the place of a type: only values tell the zone, or the places. SQL types nulls by them."""
+TEXT, UNTYPED = "string", "utf8"
+"""Two names of one type in Arrow. The second marks the fields of CSV that `types` does not name."""
 OTHERS = "\0others"
 """In the place of a name: rows may have further fields."""
 UNKNOWN: Columns = {OTHERS: NO_TYPE}
@@ -40,8 +42,8 @@ def each_in(text: str, mark: str = ROWS) -> list[Columns]:
 def columns_in(text: str) -> Columns:
     """The columns of all lines together, with only the types that a file can have."""
     columns = unite(each_in(text) or [UNKNOWN])
-    vague = (name for name, kind in columns.items() if kind in (ANY_DATETIME, ANY_DECIMAL))
-    return {**columns, **dict.fromkeys(vague, NO_TYPE)}
+    in_files = {ANY_DATETIME: NO_TYPE, ANY_DECIMAL: NO_TYPE, UNTYPED: TEXT}
+    return {name: in_files.get(kind, kind) for name, kind in columns.items()}
 
 
 def complete_in(text: str) -> Columns:
@@ -55,6 +57,17 @@ def unread_in(text: str) -> list[str]:
     return [name for name, kind in columns.items() if kind == UNREAD]
 
 
+@functools.lru_cache(maxsize=64)
+def untyped_in(text: str) -> tuple[str, ...]:
+    return tuple(name for name, kind in unite(each_in(text)).items() if kind == UNTYPED)
+
+
+def distinct_types(kinds: Iterable[str]) -> set[str]:
+    """The types that several lines give one field, each under a single name."""
+    found = set(kinds) - {NO_TYPE}
+    return found - {TEXT} if UNTYPED in found else found
+
+
 def unite(several: Iterable[Columns]) -> Columns:
     """All fields. One with several types has none here, so the hints decide.
 
@@ -64,10 +77,10 @@ def unite(several: Iterable[Columns]) -> Columns:
     kinds: dict[str, set[str]] = {}
     for columns in several:
         for name, kind in columns.items():
-            kinds.setdefault(name, set()).update({kind} - {NO_TYPE})
+            kinds.setdefault(name, set()).add(kind)
     return {
         name: UNREAD if UNREAD in own else own.pop() if len(own) == 1 else NO_TYPE
-        for name, own in kinds.items()
+        for name, own in zip(kinds, map(distinct_types, kinds.values()))
     }
 
 

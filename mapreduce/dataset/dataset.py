@@ -551,7 +551,7 @@ class Dataset(Computable[T_co]):
         order = function_of(rows.checked_names("sort", [sort])) if sort else None
         call = MapWholeGroups(instances.function_of(function), order, format)
         after = GroupsAsItems() if per_task else keying.Unchanged()
-        around = keying.KeyBy("by", function_of(by)), after
+        around = keying.KeyBy("by", function_of(by), order), after
         grouped = Shuffle((self._node,), *around, {"reducers": reducers}, keeps_tasks=bool(needs))
         return Dataset(grouped)._apply(call, per_task=per_task, needs=needs)
 

@@ -7,7 +7,7 @@ chooses the grammar, because a column has one number of decimal places and one t
 
 import contextlib
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from datetime import date, datetime, time
 from decimal import Decimal
 from typing import Any, NamedTuple
@@ -52,6 +52,14 @@ class _Form(NamedTuple):
 
 def is_text(column: Column) -> bool:
     return bool(pyarrow.types.is_string(column.type))
+
+
+def first_among(column: Column, texts: Iterable[str]) -> str | None:
+    """The first value of the column that is one of these texts."""
+    if not is_text(column):
+        return None
+    is_among = pyarrow.compute.is_in(column, strings.of_texts(list(texts)))
+    return str(column.filter(is_among)[0]) if is_among.true_count else None
 
 
 def with_nulls(texts: Column, nulls: Sequence[str]) -> Column:

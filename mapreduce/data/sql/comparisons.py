@@ -9,7 +9,6 @@ from mapreduce.data.columnar.tables import Column
 from mapreduce.data.formats.arrow import strings
 from mapreduce.data.formats.arrow.column_types import family
 from mapreduce.data.sql.expression import Expression
-from mapreduce.data.sql.nulls import PRESENCE
 from mapreduce.data.sql.paths import Path, dotted
 
 NUMBER = r"^\s*[+-]?(?:\d+(?:[.,]\d+)*\.?|\.\d+)(?:[eE][+-]?\d+)?\s*$"
@@ -32,9 +31,8 @@ def warnings(expression: Expression, used: Mapping[Path, Column]) -> Iterator[st
                 f"convert {' and '.join(map(dotted, paths))}, as with read(types=...) or ::double; "
                 "if you mean the order of texts, write ::text"
             )
-    for path, rule in expression.null_rules:
-        seeks_null = rule in (PRESENCE, "string") and families.get(path) == "text"
-        if seeks_null and _has_only_empty_gaps(used[path]):
+    for path in () if expression.spells("") else expression.null_tests:
+        if families.get(path) == "text" and _has_only_empty_gaps(used[path]):
             yield (
                 f"`{expression}` looks for nulls in {dotted(path)}, whose empty texts are not "
                 f"null: if they are gaps, as in CSV, write nullif({dotted(path)}, '')"

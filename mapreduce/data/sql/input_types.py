@@ -8,7 +8,15 @@ from typing import Any
 import pyarrow
 from pyarrow import types
 
-from mapreduce.api.exact_columns import ANY_DATETIME, ANY_DECIMAL, NO_TYPE, OTHERS, UNREAD, Columns
+from mapreduce.api.exact_columns import (
+    ANY_DATETIME,
+    ANY_DECIMAL,
+    NO_TYPE,
+    OTHERS,
+    UNREAD,
+    Columns,
+    distinct_types,
+)
 from mapreduce.data.columnar.tables import Column, NeedsRows
 from mapreduce.data.formats.arrow.column_building import Fit, array
 from mapreduce.data.formats.arrow.column_casts import UNFIT, cast
@@ -25,7 +33,7 @@ class FieldType:
     """What the schemas that a task has read say of one field."""
 
     def __init__(self, name: str, schemas: Iterable[Columns]) -> None:
-        names = sorted({schema.get(name, NO_TYPE) for schema in schemas} - {NO_TYPE, UNREAD})
+        names = sorted(distinct_types(schema.get(name, NO_TYPE) for schema in schemas) - {UNREAD})
         self._exact = [parse_types(one)[0] for one in names if one not in _OF_NULLS]
         [self.of_nulls] = parse_types(_OF_NULLS.get(names[0], names[0]) if names else NO_TYPE)
         self.only = self._exact[0] if len(names) == len(self._exact) == 1 else None

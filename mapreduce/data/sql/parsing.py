@@ -45,6 +45,7 @@ _BARE_SELECT = {
 }
 _EXTRACTIONS = ("struct_extract", "array_extract", "list_extract")
 _ORDERS = re.compile(r"compare_((less|greater)than(orequalto)?|between)|least|greatest")
+_NULL_TESTS = ("operator_is_null", "operator_is_not_null", "operator_coalesce")
 _CLEANINGS = ("operator_coalesce", "nullif", "trim", "replace")
 """What these make of a number in a text is still that."""
 
@@ -75,6 +76,7 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
     operands = (_operands(node) for node in all_nodes if node["type"].startswith("COMPARE_"))
     comparisons = tuple(tuple(_plain_operand(one, own) for one in sides) for sides in operands)
     orderings = (_ordered_fields(one, own) for one in all_nodes if _ORDERS.fullmatch(_name(one)))
+    tested = (one for node in all_nodes if _name(node) in _NULL_TESTS for one in _operands(node))
     return Expression(
         text,
         paths,
@@ -85,6 +87,7 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
         duckdb_version=VERSION,
         orderings=tuple(dict.fromkeys(filter(None, orderings))),
         null_rules=tuple(nulls.rules_of_fields(uses).items()),
+        null_tests=tuple(dict.fromkeys(filter(None, (_path(one, {}) for one in tested)))),
     )
 
 

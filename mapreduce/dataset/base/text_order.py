@@ -30,7 +30,7 @@ def watched(operation: Operation, items: Items, context: Context) -> Items:
                 context.warnings.append(
                     f"{operation.label} orders the numbers in {name!r} as texts, so '9' is above "
                     f"'10': convert them, as with read(types={{{name!r}: float}}); if you mean the "
-                    "order of texts, give a function instead of the name"
+                    "order of texts, order them by a function instead of the name"
                 )
 
     def of_part(part: Part) -> Part:

@@ -9,6 +9,7 @@ import functools
 import itertools
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import date, timedelta
 from typing import Any, NamedTuple
 
 import mapreduce.values.aggregates as aggregates
@@ -36,9 +37,11 @@ from mapreduce.dataset.base.operations import (
     MakesKeys,
     OnTables,
     Operation,
+    TypesAround,
     check_function,
     fail,
 )
+from mapreduce.dataset.base.untyped_texts import GAPS, NO_GAPS, GapCheck
 from mapreduce.dataset.shuffles import spread
 from mapreduce.dataset.verbs.batches import lists
 from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
@@ -110,6 +113,11 @@ class _Column(NamedTuple):
             raise JobError(
                 f"{self.fold} needs numbers, not {shown(value)}: name a field, and convert the "
                 'texts of a CSV file, as in Dataset.read(path, types={"price": float})'
+            )
+        if self.fold == "mean" and isinstance(value, (date, timedelta)):
+            raise JobError(
+                f"mean needs numbers, not {shown(value)}: make seconds of the field first, as in "
+                'with_columns({"seconds": "epoch(took)"})'
             )
         return value if type(value) in IMMUTABLE else snapshot(value)
 
@@ -213,6 +221,13 @@ class PartialRows(MakesKeys):
         return OnTables.FOLDS.only_if(
             self.wanted(ALL) != ALL and all(one.fold in _IN_TABLES for one in self.columns)
         )
+
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        folded = {field for field, _ in self._fields()[1]}
+        check = GapCheck(
+            self.label, lambda name: GAPS if name in folded else NO_GAPS, types.before, context
+        )
+        return super().run(check.watched(items), types, context)
 
     def of_table(self, table: ItemTable) -> ItemTable:
         keys, results = self._fields()

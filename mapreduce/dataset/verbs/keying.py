@@ -34,6 +34,8 @@ class KeyBy(KeepsRows, MakesKeys):
     method: str
     key: Function | None
     """None: the item is its own key."""
+    sorted_by: Field | None = None
+    """The fields by which `map_groups` sorts each group after the shuffle."""
 
     def __post_init__(self) -> None:
         if self.key is not None:
@@ -57,7 +59,7 @@ class KeyBy(KeepsRows, MakesKeys):
 
     @property
     def orders(self) -> tuple[str, ...]:
-        return names_in(self.key) if self.method == "sort" else ()
+        return names_in(self.key if self.method == "sort" else self.sorted_by)
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         function = self.key

@@ -10,6 +10,9 @@ LARGEST = {
     "max": lambda rows: rows.max("n", **HERE),
     "aggregate": lambda rows: rows.aggregate("k", n=("n", "max")).collect(**HERE)[0]["n"],
     "sort": lambda rows: rows.sort(["k", "n"]).collect(**HERE)[-1]["n"],
+    "map_groups": lambda rows: rows.map_groups(
+        lambda _, group: group[-1], by="k", sort="n"
+    ).collect(**HERE)[0]["n"],
     "top": lambda rows: rows.top(1, "n").collect(**HERE)[0]["n"],
 }
 

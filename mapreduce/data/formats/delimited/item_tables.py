@@ -4,7 +4,7 @@ import functools
 import importlib.util
 from collections.abc import Sequence
 
-from mapreduce.api.exact_columns import UNREAD, Columns
+from mapreduce.api.exact_columns import UNREAD, UNTYPED, Columns
 from mapreduce.data import columnar
 from mapreduce.data.codecs import codec_of
 from mapreduce.data.columnar.stream import has_kernels
@@ -47,8 +47,8 @@ def choose_columns(names: Sequence[str], in_path: Sequence[str], wanted: Wanted)
     """
     has_all = set(wanted.names or ()) <= {*names, *in_path}
     if wanted.keeps_names or not has_all:  # an error then lists the file's names
-        return {name: "string" if wanted.includes(name) else UNREAD for name in names}
-    return dict.fromkeys(filter(wanted.includes, names), "string")
+        return {name: UNTYPED if wanted.includes(name) else UNREAD for name in names}
+    return dict.fromkeys(filter(wanted.includes, names), UNTYPED)
 
 
 def read_names(columns: Columns) -> list[str] | None:

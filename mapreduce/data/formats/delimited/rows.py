@@ -145,7 +145,7 @@ class ReadRows(LineFormat):
         known = ""
         for names, rows, positions in named:
             if names and not known:
-                known = exact_columns.line_for(dict.fromkeys(names, "string"))
+                known = exact_columns.line_for(dict.fromkeys(names, exact_columns.UNTYPED))
             if self.pairs:
                 yield Batch(self._as_pairs(part, list(rows), positions))
             elif keeps_ragged and not _all_fit(rows, names):
