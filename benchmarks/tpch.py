@@ -6,6 +6,7 @@
 import argparse
 import math
 import os
+import statistics
 import time
 from collections.abc import Sequence
 from pathlib import Path
@@ -61,6 +62,7 @@ def main(numbers: Sequence[int] = tuple(TPCH), scale: float = 1.0) -> None:
             raise SystemExit(f"the answers to query {number} differ")
         _print_row(number, *times[-1])
     _print_row("all", *map(sum, zip(*times)))
+    print(f"\nmedian ratio: {statistics.median(ours / theirs for ours, theirs in times):.1f}")
 
 
 def _print_row(name: object, ours_s: float, theirs_s: float) -> None:

@@ -166,7 +166,7 @@ def test_an_application_is_timed_beside_its_neighbours(capsys):
     serving.main([*small, "--only", "spin", "loaders", "return"])
     rows = [line.split(" | ") for line in capsys.readouterr().out.splitlines()[2:5]]
     assert all(float(row[4]) > 0 for row in rows)
-    assert all(float(row[6]) > 0 for row in rows[1:])
+    assert all(float(cell.replace(",", "")) > 0 for row in rows[1:] for cell in row[5:8])
 
 
 @pytest.mark.long

@@ -7,6 +7,13 @@ import pytest
 from benchmarks import questions_data, tpch
 from mapreduce import Cluster
 
+IN_CI = (1, 13, 21)
+"""Sums of decimals; an outer join; and count_distinct with several joins."""
+QUERIES = [
+    pytest.param(number, marks=pytest.mark.slow if number in IN_CI else pytest.mark.long)
+    for number in range(1, 23)
+]
+
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory):
@@ -15,8 +22,7 @@ def folder(tmp_path_factory):
     return folder
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("number", range(1, 23))
+@pytest.mark.parametrize("number", QUERIES)
 def test_our_answer_is_that_of_duckdb(number, folder, common_cluster, capsys):
     expected = tpch.duckdb_answer(number, folder)
     assert expected
