@@ -77,7 +77,7 @@ class Shell:
         raise AssertionError(f"the shell has ended: {printed}")
 
     def close(self) -> None:
-        self.run("mapreduce down --config single.ini; mapreduce down --config cluster.ini")
+        self.run("mapreduce down --config cluster.ini")
         self.run("for there in first second; do (cd $there && mapreduce down); done")
         self.run("test ! -e sshd.pid || kill $(cat sshd.pid)")
         os.killpg(self._process.pid, signal.SIGKILL)
