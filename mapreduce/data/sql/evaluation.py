@@ -124,6 +124,9 @@ def explained(expression: Expression, used: Mapping[Path, Column]) -> Iterator[N
 
 
 def _remedy(error: Exception, used: Mapping[Path, Any]) -> str:
+    has_texts = any(family(kind) == "text" for kind in used.values())
+    if "convert string" in str(error) and not has_texts:  # try(...) would make all rows null
+        return "; the expression has a text where none fits: a typed field needs no nullif(..., '')"
     if not isinstance(error, BinderError):
         return "; try(...) gives null instead" if "Conversion Error" in str(error) else ""
     if "lambda arrow" in str(error):  # its variable was taken for a field
@@ -133,7 +136,7 @@ def _remedy(error: Exception, used: Mapping[Path, Any]) -> str:
             f"; a row lacks {untyped[0]} or has None there, which has no type: check the name, or "
             f"cast it to its type, as in {untyped[0]}::timestamptz; {_OFFSETS}"
         )
-    if any(family(kind) == "text" for kind in used.values()):
+    if has_texts:
         return (
             "; convert strings with read(types=...), ::double or ::timestamptz, and join them "
             f"with ||; {_OFFSETS}"

@@ -8,10 +8,13 @@ from mapreduce.api import Context
 from mapreduce.data.columnar.stream import Part, TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.dataset.base.operations import Items, Operation
+from mapreduce.dataset.base.untyped_texts import GAPS
 
 SAMPLE_ROWS = 1000
 """Each task looks at its first rows only."""
 NUMBER_CHARACTERS = 40
+_WORDS_FOR_GAPS = GAPS - {""}
+"""They sort above all numbers. The empty text sorts first, as None does."""
 
 
 def watched(operation: Operation, items: Items, context: Context) -> Items:
@@ -27,10 +30,11 @@ def watched(operation: Operation, items: Items, context: Context) -> Items:
         while texts:
             name, seen = texts.popitem()
             if _are_misordered(seen):
+                nulls = f", nulls={sorted(gaps)}" if (gaps := seen & _WORDS_FOR_GAPS) else ""
                 context.warnings.append(
                     f"{operation.label} orders the numbers in {name!r} as texts, so '9' is above "
-                    f"'10': convert them, as with read(types={{{name!r}: float}}); if you mean the "
-                    "order of texts, order them by a function instead of the name"
+                    f"'10': convert them, as with read(types={{{name!r}: float}}{nulls}); if you "
+                    "mean the order of texts, order them by a function instead of the name"
                 )
 
     def of_part(part: Part) -> Part:
@@ -53,7 +57,7 @@ def _text_rows(table: ItemTable, names: Iterable[str]) -> Items:
 
 
 def _are_misordered(texts: set[str]) -> bool:
-    """True if most are numbers, and these have another order than their texts.
+    """True if most are numbers, and they or their gaps have another order than their texts.
 
     >>> [_are_misordered(set(one.split())) for one in ("9 10 NA", "09 10", "-1 -2", "9 10 a b")]
     [True, False, True, False]
@@ -62,4 +66,5 @@ def _are_misordered(texts: set[str]) -> bool:
     for text in sorted(texts):
         with contextlib.suppress(ValueError):
             numbers.append(float(text))
-    return 2 * len(numbers) > len(texts) and any(a > b for a, b in itertools.pairwise(numbers))
+    is_wrong = texts & _WORDS_FOR_GAPS or any(a > b for a, b in itertools.pairwise(numbers))
+    return 2 * len(numbers) > len(texts) and bool(is_wrong)

@@ -75,8 +75,8 @@ class GapCheck:
 
     def _warn(self, name: str, gap: str) -> None:
         warning = (
-            f"{self.label} takes the text {gap!r} in {name!r} for a value: if it is a gap, read "
-            f"with types={{{name!r}: str}}, nulls=[{gap!r}]; if not, with types={{{name!r}: str}}"
+            f"{self.label} takes the text {gap!r} in {name!r} for a value: name the file's field "
+            f"in read(types=...), as str or as a number, and add nulls=[{gap!r}] if that is a gap"
         )
         warnings = self.context.warnings
         if warning not in warnings and len(warnings) < MOST_WARNINGS:

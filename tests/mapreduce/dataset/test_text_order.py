@@ -19,7 +19,9 @@ LARGEST = {
 
 @pytest.mark.parametrize("verb", LARGEST)
 @pytest.mark.parametrize("format", ["csv", "parquet"])
-@pytest.mark.parametrize(("texts", "warnings"), [("9 10 NA 11", 1), ("01067 80331 10115", 0)])
+@pytest.mark.parametrize(
+    ("texts", "warnings"), [("9 10 11", 1), ("1 NA 2", 1), ("01067 80331 10115", 0)]
+)
 def test_only_numbers_in_a_wrong_order_warn(tmp_path, capsys, verb, format, texts, warnings):
     frame, path = pandas.DataFrame({"k": "a", "n": texts.split()}), tmp_path / f"in.{format}"
     getattr(frame, f"to_{format}")(path, index=False)

@@ -110,3 +110,9 @@ def test_a_mean_of_durations_names_its_remedy():
     with pytest.raises(JobError, match=r"mean needs numbers.*epoch\(took\)"):
         laps.mean("took", **HERE)
     assert laps.with_columns({"seconds": "epoch(took)"}).mean("seconds", **HERE) == 43_200
+
+
+def test_nullif_of_a_typed_field_is_not_advised_to_try(tmp_path):
+    (path := tmp_path / "in.csv").write_text("n\n3\n")
+    with pytest.raises(JobError, match="a typed field needs no nullif"):
+        Dataset.read(path, types={"n": float}).filter("nullif(n, '') > 2").count(**HERE)

@@ -43,7 +43,7 @@ def choose_columns(names: Sequence[str], in_path: Sequence[str], wanted: Wanted)
     """The exact columns for a file with these `names`, and with partition columns `in_path`.
 
     >>> choose_columns(["id", "note"], ["year"], Wanted(("id", "year"), keeps_names=True))
-    {'id': 'string', 'note': 'unread'}
+    {'id': 'utf8', 'note': 'unread'}
     """
     has_all = set(wanted.names or ()) <= {*names, *in_path}
     if wanted.keeps_names or not has_all:  # an error then lists the file's names
