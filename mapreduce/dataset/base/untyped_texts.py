@@ -27,7 +27,7 @@ SAMPLE_ROWS = 20
 """A column counts as numbers if so many rows of a task's first table are."""
 SHOWN_FIELDS = 5
 
-_NUMBER = re.compile(r"[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?")
+_NUMBER = re.compile(r"[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d+)?")
 
 
 @dataclass(frozen=True)
@@ -49,10 +49,12 @@ class GapCheck:
     def _part(self, part: Part) -> Part:
         if not isinstance(part, ItemTable):
             return itertools.chain.from_iterable(self._runs_of(iter(part)))
-        for name, gaps in self._sought().items():
+        if sought := self._sought():
             with contextlib.suppress(NeedsRows):
-                if (gap := columnar.parsing.first_among(part.row([name])[name], gaps)) is not None:
-                    self._warn(name, gap)
+                for name, column in part.row().items():
+                    gaps = sought.get(name)
+                    if gaps and (gap := columnar.parsing.first_among(column, gaps)) is not None:
+                        self._warn(name, gap)
         return part
 
     def _runs_of(self, rows: Items) -> Iterator[Items]:
