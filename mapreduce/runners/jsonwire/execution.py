@@ -74,12 +74,13 @@ class Guard:
             self._started().write(b"%d\n" % leader)
 
     def close(self) -> None:
-        """Kill what programs have left running, and end the guard."""
+        """Kill what programs have left running, and end the guard until the next program."""
         if self._process and self._process.stdin:
             killing.kill_marked(self._mark)
             self._process.kill()
             self._process.stdin.close()
             self._process.wait()
+            self._process = None
 
     def _started(self) -> IO[bytes]:
         """Start the process if needed. Returns its standard input."""

@@ -184,6 +184,15 @@ class TestRunning:
             wait_until(lambda: ended(Path("child").read_text()), "the end of the child")
 
 
+def test_a_guard_that_was_closed_starts_again() -> None:
+    guard, before = Guard(), child_processes().keys()
+    for _ in range(2):
+        guard.watch(0)
+        wait_until(lambda: child_processes().keys() - before, "the guard")
+        guard.close()
+        assert child_processes().keys() <= before
+
+
 def ended(pid: str) -> bool:
     try:
         state = Path(f"/proc/{pid.strip()}/stat").read_text().rpartition(")")[2].split()[0]
