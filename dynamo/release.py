@@ -46,7 +46,7 @@ on. If no release has had the current number yet, keep the number and add `--unr
 
 from collections.abc import Iterable, Mapping
 
-VERSION = "0.5.0.dev0"
+VERSION = "0.5.0"
 """The only place that has it: pyproject.toml reads it from here."""
 
 PROTOCOLS = {"client": 14, "node": 14, "job": 17, "worker": 17}
