@@ -30,8 +30,9 @@ True
 import struct
 from collections.abc import Iterable, Mapping
 from functools import cache
-from hashlib import blake2b
 from typing import NamedTuple
+
+from dynamo.values.hashing import hash_function
 
 HASH_BYTES = 16
 """Size of each hash in the tree; with 128 bits there are no accidental collisions."""
@@ -39,7 +40,11 @@ SEGMENTS = 1024
 WIDTH = 32
 """Two levels below the root, so a comparison takes few round trips, and each is small."""
 MAX_SEGMENTS = 1 << 20
-NO_KEYS = blake2b(b"", digest_size=HASH_BYTES).digest()
+
+_hash = hash_function(HASH_BYTES)
+_hash_for_segment = hash_function(8, b"segment")
+
+NO_KEYS = _hash(b"")
 """The hash of an empty segment. Releases up to 0.4.0 agree on it, but on no other segment's."""
 
 Hashes = tuple[bytes, ...]
@@ -54,8 +59,7 @@ def segment_of(key: str, segments: int = SEGMENTS) -> int:
     This hashes the whole key, unlike the ring: the keys of a partition, or of an extent, share the
     leading bits of their ring position.
     """
-    encoded = key.encode("utf-8", "surrogatepass")
-    hashed = blake2b(encoded, digest_size=8, person=b"segment").digest()
+    hashed = _hash_for_segment(key.encode("utf-8", "surrogatepass"))
     return int.from_bytes(hashed, "big") * segments >> 64
 
 
@@ -107,7 +111,9 @@ class HashTree:
 
     def toggle(self, segment: int, entries: Iterable[tuple[bytes, bytes]]) -> None:
         """Remove those of `entries` that the segment has, and add the others."""
-        self.put(segment, hash_of(entries, self.get(segment)))
+        hashes = self._levels[self.depth]
+        hashes[segment] = hash_of(entries, hashes[segment])
+        self._dirty.add(segment)
 
     def put(self, segment: int, hash: bytes) -> None:
         """Set the hash of a segment (see `hash_of`). Raises ValueError if it does not exist."""
@@ -234,7 +240,3 @@ def _empty_levels(depth: int, width: int) -> tuple[Hashes, ...]:
 def _check_index(index: int, count: int, what: str) -> None:
     if not 0 <= index < count:
         raise ValueError(f"{what} have numbers from 0 to {count - 1}, not {index}")
-
-
-def _hash(data: bytes) -> bytes:
-    return blake2b(data, digest_size=HASH_BYTES).digest()

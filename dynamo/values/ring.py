@@ -7,7 +7,6 @@ cluster of equal nodes. Such lists can't follow hosts, zones and capacities, so 
 explicit ones: see `rebalance`.
 """
 
-import hashlib
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
@@ -16,7 +15,10 @@ from typing import NamedTuple
 
 from dynamo.values.claim import claim as claim
 from dynamo.values.domains import Domains, Site
+from dynamo.values.hashing import hash_function
 from dynamo.values.rebalance import Lists
+
+_hash = hash_function(8)
 
 
 class Placement(NamedTuple):
@@ -41,15 +43,17 @@ def routing_part(key: str) -> str:
     """
     if key.startswith(RECORDS):
         key = key.partition(":")[2]
+    if "{" not in key:
+        return key
     start = key.find("{")
     end = key.find("}", start + 1)
-    return key[start + 1 : end] if start >= 0 and end > start + 1 else key
+    return key[start + 1 : end] if end > start + 1 else key
 
 
 def position(key: str) -> int:
     """The place of `key` in the hash space, 0 to 2**64 - 1: the hash of its routing part."""
     part = routing_part(key).encode("utf-8", "surrogatepass")
-    return int.from_bytes(hashlib.blake2b(part, digest_size=8).digest(), "big")
+    return int.from_bytes(_hash(part), "big")
 
 
 @lru_cache(maxsize=8192)  # one request needs the partition of its key several times

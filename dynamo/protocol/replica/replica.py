@@ -14,7 +14,8 @@ other blind writes have the same one, on all nodes (see `dynamo.values.contexts`
 import math
 from collections.abc import Callable, Iterable
 from itertools import count
-from typing import NamedTuple
+
+import msgspec
 
 from dynamo.disk import record
 from dynamo.disk.contract import copy_key
@@ -52,7 +53,7 @@ key can still be sent (`dynamo.net.wire.REFUSED_BYTES`). Owners that can't reach
 know the others' siblings, so each accepts puts only up to its share of this."""
 
 
-class StagedWrite(NamedTuple):
+class StagedWrite(msgspec.Struct, frozen=True):
     """What a node has written for one item of a put."""
 
     item: Item
@@ -214,7 +215,7 @@ class Replica:
         ):
             return None
         copy, received = self._load(key, newest_blind(siblings.context)), siblings
-        had = versions.newest_write(copy.siblings)
+        had = 0 if copy is NO_COPY else versions.newest_write(copy.siblings)
         self._acknowledgements.add(key, versions.newest_write(received), had)
         if copy is NO_COPY:
             self._stage(key, Copy("", received), durable, stored=stored)

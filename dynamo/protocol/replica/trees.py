@@ -18,7 +18,6 @@ Purely ephemeral copies are not in the index: anti-entropy doesn't repair them.
 import math
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
-from hashlib import blake2b
 from itertools import groupby
 from operator import itemgetter
 
@@ -37,6 +36,7 @@ from dynamo.protocol.admission.controller import Controller
 from dynamo.protocol.messages import Envelope
 from dynamo.protocol.replica import saved_trees
 from dynamo.values import versions
+from dynamo.values.hashing import hash_function
 from dynamo.values.hashtree import SEGMENTS, HashTree, hash_of, segment_of
 from dynamo.values.versions import Siblings
 
@@ -52,6 +52,7 @@ SLOWDOWN = 4
 """While an application is late, slices are so many times shorter: its requests wait for each."""
 
 _encode = msgspec.msgpack.Encoder().encode
+_hash = hash_function(DIGEST_BYTES)
 
 
 def digest_of(siblings: Siblings) -> bytes:
@@ -64,7 +65,15 @@ def digest_of(siblings: Siblings) -> bytes:
     True
     """
     named = (sorted(siblings.context.items()), [version.dot for version in siblings.versions])
-    return blake2b(_encode(named), digest_size=DIGEST_BYTES).digest()
+    return _hash(_encode(named))
+
+
+class _StagedEntry(msgspec.Struct, frozen=True, gc=False):
+    partition: int
+    segment: int
+    key: bytes
+    digest: bytes | None
+    """None for a deletion."""
 
 
 class Trees:
@@ -78,8 +87,8 @@ class Trees:
         """The partitions whose trees cover all segments."""
         self._hashing: dict[int, int] = {}
         """Partition -> the next segment to hash, in the order of the requests."""
-        self._staged: dict[tuple[int, int, str], bytes | None] = {}
-        """Partition, segment and key -> the digest that this step writes; None for a deletion."""
+        self._staged: dict[bytes, _StagedEntry] = {}
+        """The entries that this step changes, by disk key."""
         self._outdated: set[int] = set()
         self._work_at = -math.inf
         self.idle_until = math.inf
@@ -93,14 +102,16 @@ class Trees:
         if versions.is_ephemeral(siblings):
             return
         segment, digest = segment_of(key), digest_of(siblings)
-        self._staging.put(index_key(partition, segment, key), digest, durable=durable)
-        self._staged[partition, segment, key] = digest
+        disk_key = index_key(partition, segment, key)
+        self._staging.put(disk_key, digest, durable=durable)
+        self._staged[disk_key] = _StagedEntry(partition, segment, key.encode(), digest)
 
     def remove(self, partition: int, key: str) -> None:
         """Stage the deletion of an index entry, in the same step as that of the copy."""
         segment = segment_of(key)
-        self._staging.delete(index_key(partition, segment, key))
-        self._staged[partition, segment, key] = None
+        disk_key = index_key(partition, segment, key)
+        self._staging.delete(disk_key)
+        self._staged[disk_key] = _StagedEntry(partition, segment, key.encode(), None)
 
     def fix_entry(self, partition: int, key: str, siblings: Siblings) -> bool:
         """Correct the entry of `key` for this copy; True if it was wrong."""
@@ -186,21 +197,23 @@ class Trees:
         """Apply the staged entries to the trees. This must follow all writes and scans of a step,
         and precede its commit: until then the disk has the old entries."""
         if not self._staging.read_only:
-            for (partition, segment, key), digest in self._staged.items():
-                if partition in self._complete or segment < self._hashing.get(partition, 0):
-                    self._replace_entry(partition, segment, key, digest)
+            for disk_key, entry in self._staged.items():
+                partition = entry.partition
+                if partition in self._complete or entry.segment < self._hashing.get(partition, 0):
+                    self._replace_entry(disk_key, entry)
         self._staged.clear()
         self._outdated.clear()
 
-    def _replace_entry(self, partition: int, segment: int, key: str, new: bytes | None) -> None:
+    def _replace_entry(self, disk_key: bytes, new: _StagedEntry) -> None:
         try:
-            old = self._staging.disk.get(index_key(partition, segment, key))
+            old_digest = self._staging.disk.get(disk_key)
         except CorruptData:
-            old = None
-            self.hash_anew(partition)
-        if old != new:
-            entries = [(key.encode(), digest) for digest in (old, new) if digest is not None]
-            self._trees[partition].toggle(segment, entries)
+            old_digest = None
+            self.hash_anew(new.partition)
+        if old_digest != new.digest:
+            for digest in old_digest, new.digest:
+                if digest is not None:
+                    self._trees[new.partition].toggle(new.segment, [(new.key, digest)])
 
     def saved(self) -> list[Write]:
         """The last commit of a node that stops. All its steps must have been committed."""

@@ -32,8 +32,8 @@ def actors(siblings: Siblings) -> list[str]:
 def write(
     bench: Bench, key: str, value: bytes | None, context: Context | None, at: float
 ) -> Siblings:
-    [(_, siblings, _, _)] = bench.node.replica.write(Put(1, (Item(key, value, context),), at))
-    return siblings
+    [written] = bench.node.replica.write(Put(1, (Item(key, value, context),), at))
+    return written.siblings
 
 
 def test_a_stored_copy_is_committed_and_acknowledged() -> None:
