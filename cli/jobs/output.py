@@ -19,7 +19,9 @@ from mapreduce.data.outputs.listed import FILES
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.features.report.record import of_reply
 from mapreduce.runners.bars import copy_bar
+from mapreduce.runners.cluster import output_changes
 from mapreduce.runners.output_decoder import OutputDecoder, decoder_for
+from mapreduce.terminal import safe_name
 
 
 @click.command()
@@ -43,6 +45,9 @@ def output(
     size of the output. Jobs with their own sort_key or group_key can't be merged, because their
     code does not run here.
 
+    The command fails if files of the main output were deleted or moved, and warns if another job
+    has written to the folder since.
+
     \b
     Examples:
       mapreduce output wc | sort -k2 -n -r | head
@@ -56,6 +61,7 @@ def output(
         raise RequestError(f"{to} is a folder; name a file for the output")
     master = open_master(config)
     listing = master.output(name)
+    record = of_reply(master.job_status(name))
     start = len(listing["path"]) + 1
     sizes = {file["path"][start:]: file["size_bytes"] for file in listing["files"]}
     if FILES in sizes and not named:
@@ -75,10 +81,13 @@ def output(
 
             spec, _ = read_spec(store, name)
             check_mergeable(spec)
-            record = of_reply(master.job_status(name))
             decoder = decoder_for(store, record, keyfiles.person(), trust)
             decoder.check_names(chosen)
             blocks = partial(_merged, folder, chosen, spec, decoder)
+        if warning := output_changes.later_writer(record, folder):
+            click.echo(f"warning: {safe_name(warning)}", err=True)
+        elif not named and (loss := output_changes.missing_files(record, sizes)):
+            raise RequestError(loss)
         if to is None:
             sys.stdout.buffer.writelines(blocks(lambda moved: None))
             sys.stdout.buffer.flush()

@@ -1,8 +1,10 @@
 """A handle for a job on a cluster, to control it and to read its results at any time."""
 
+import contextlib
 import functools
 import math
 import posixpath
+import sys
 from collections.abc import Iterator
 
 import msgspec
@@ -10,6 +12,7 @@ from msgspec import to_builtins
 from msgspec.structs import replace
 
 from dynamo import files
+from dynamo.errors import DynamoError
 from dynamo.interrupts import OneLineInterrupt
 from mapreduce.cluster import history, inline_output, records
 from mapreduce.cluster.connection import Record
@@ -25,11 +28,12 @@ from mapreduce.engine.scheduling.status import JobStatus
 from mapreduce.engine.usercode.shipping import sidefiles
 from mapreduce.errors import JobFailed
 from mapreduce.features.report.record import as_status, as_summary, of_reply
-from mapreduce.runners.cluster import logs, notebook, polling, transfers
+from mapreduce.runners.cluster import logs, notebook, output_changes, polling, transfers
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.logs import Log
 from mapreduce.runners.output_decoder import decoder_for
 from mapreduce.runners.result import Progress, RunResult
+from mapreduce.terminal import safe_name
 
 
 class JobHandle:
@@ -121,13 +125,28 @@ class JobHandle:
     def results(self, *, trust: bool = False) -> RunResult:
         """Wait for the end of the job and return its output. If the job has no `output`, the pairs
         are the objects that it yielded. Raises `JobFailed` with the task's traceback if the job has
-        not succeeded.
+        not succeeded. If its folder in the store has lost files, or another job has written there
+        since, the call warns or reading raises.
 
         Pickled pairs of another person's job load only if they are plain data. `trust` loads any
         objects, and so lets that person run code in this process. Pickled files that the job did
         not write never load: reading them raises `OutputChanged`.
         """
-        return self._results(self._awaited(progress=False), trust)
+        record = self._awaited(progress=False)
+        result = self._results(record, trust)
+        if record.output.startswith("/") and not record.has_inline_output:
+            with contextlib.suppress(DynamoError):  # counters need no access to the files
+                self._warn_of_changes(record)
+        return result
+
+    def _warn_of_changes(self, record: JobRecord) -> None:
+        folder = outputs.open_output("store", record.output, self._store)
+        # Jobs that update a table share its folder, and never use the same names.
+        change = "" if record.updates_table else output_changes.later_writer(record, folder)
+        if not change and not record.output_parts:  # a missing part with a known name raises
+            change = output_changes.missing_files(record, folder.files())
+        if change:
+            print(f"warning: {safe_name(change)}", file=sys.stderr)
 
     def _results(self, record: JobRecord, trust: bool = False) -> RunResult:
         if record.state != JobState.SUCCEEDED:

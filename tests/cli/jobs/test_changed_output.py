@@ -1,0 +1,89 @@
+"""The output of a job is read after its files were deleted, moved or replaced."""
+
+import pytest
+from msgspec.structs import replace
+
+from dynamo import files
+from dynamo.errors import FileMissing
+from examples import wordcount
+from mapreduce import Cluster, Dataset
+from mapreduce.data import outputs
+from mapreduce.features.report.record import PARTS_LIMIT, of_reply
+from mapreduce.runners.cluster.output_changes import missing_files
+from tests.cli.conftest import done, failed
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def cluster(config):
+    with Cluster(config.path) as cluster:
+        yield cluster
+
+
+def count_words(mapreduce, name, folder, reducers=2):
+    job = wordcount.__file__, "/texts", "-o", folder
+    done(mapreduce("submit", *job, "--name", name, "--reducers", reducers))
+
+
+def delete_folder(store, folder):
+    for path in list(files.paths_under(store, folder)):
+        files.remove(store, path)
+
+
+@pytest.mark.parametrize("reducers", [2, PARTS_LIMIT + 1])
+def test_an_incomplete_output_is_not_printed(mapreduce, cluster, tmp_path, capsys, reducers):
+    name, folder, copy = f"of{reducers}", f"/out/of{reducers}", tmp_path / "copy"
+    count_words(mapreduce, name, folder, reducers)
+    done(mapreduce("output", name, "-o", copy))
+    complete = copy.read_text()
+    result = cluster.job(name).results()
+    assert len(complete.splitlines()) == len(list(result)) == 8
+    assert capsys.readouterr().err == ""
+
+    paths = [f"{folder}/{part}" for part in result.parts]
+    files.remove(cluster.store, max(paths, key=lambda p: files.stat(cluster.store, p).size_bytes))
+    for _ in "one file", "all files":
+        failed(mapreduce("output", name), 2, f"{folder} lacks")
+        failed(mapreduce("output", name, "--merged", "-o", copy), 2, f"{folder} lacks")
+        assert copy.read_text() == complete
+        incomplete = cluster.job(name).results()
+        assert incomplete.counters == result.counters
+        if reducers > PARTS_LIMIT:
+            assert f"{folder} lacks" in capsys.readouterr().err
+        else:
+            with pytest.raises(FileMissing):
+                list(incomplete)
+        delete_folder(cluster.store, folder)
+
+
+def test_readers_are_warned_of_a_later_job_in_the_folder(mapreduce, cluster, capsys):
+    count_words(mapreduce, "earlier", "/out/both")
+    delete_folder(cluster.store, "/out/both")
+    count_words(mapreduce, "later", "/out/both")
+    warning = "warning: job later has written to /out/both after job earlier"
+    assert warning in done(mapreduce("output", "earlier")).stderr
+    assert done(mapreduce("output", "later")).stderr == ""
+    cluster.job("earlier").results()
+    assert warning in capsys.readouterr().err
+
+
+WRITTEN = {
+    "compressed": {"format": "jsonlines:compress=gzip"},
+    "unified": {"format": "parquet"},
+    "partitioned": {"format": "parquet", "partition_by": "odd"},
+    "appended": {"format": "csv", "append": True},
+}
+
+
+@pytest.mark.parametrize("name", WRITTEN)
+def test_an_untouched_output_lacks_no_name_and_no_byte(cluster, name):
+    rows = [{"odd": n % 2, "value": value} for n, value in enumerate([None, 1, 2.5])]
+    some_tasks_empty = Dataset.from_items(rows).repartition(5)
+    result = some_tasks_empty.write(f"/out/{name}", cluster=cluster, **WRITTEN[name])
+    record = of_reply(cluster.job(result.summary["job"]).record())
+    sizes = outputs.open_output("store", record.output, cluster.store).files()
+    largest = max(record.output_parts, key=sizes.get)
+    for one in record, replace(record, output_parts=()):
+        assert not missing_files(one, sizes)
+        assert missing_files(one, {part: size for part, size in sizes.items() if part != largest})
