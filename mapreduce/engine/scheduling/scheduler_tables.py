@@ -74,6 +74,7 @@ class SchedulerTables(StatusViews):
             stage.begin(task, attempt)
             stage.end(attempt, AttemptState.SUCCEEDED)
             stage.win(task, attempt, done.result)
+            stage.restored += 1
 
     def _remember_failure(self, job: ScheduledSubjob, failure: events.FailureCounted) -> None:
         """Record a failure under an earlier leader. If its worker reports it again, it is not

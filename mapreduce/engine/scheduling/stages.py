@@ -36,6 +36,8 @@ class Stage:
         self.running_tasks = 0
         """How many tasks run. With backups this is less than the number of attempts."""
         self.done = 0
+        self.restored = 0
+        """How many tasks were done before this scheduler got the job."""
         self.started_at: float | None = None
         self.ended_at: float | None = None
         self.ended: Counter[AttemptState] = Counter()

@@ -366,7 +366,7 @@ def seconds_left(stage: Stage, rate: float, now: float) -> float | None:
         return None
     underway = _underway(stage)
     if not rate:
-        rate = (stage.done + underway) / max(now - stage.started_at, 1e-3)
+        rate = (max(stage.done - stage.restored, 0) + underway) / max(now - stage.started_at, 1e-3)
     left = len(stage.tasks) - stage.done - underway
     return max(0.0, left) / rate if rate else None
 

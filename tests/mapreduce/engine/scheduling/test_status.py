@@ -6,9 +6,11 @@ from mapreduce.engine.scheduling import stages
 from mapreduce.engine.scheduling.events import (
     AttemptFailed,
     AttemptSucceeded,
+    AttemptWon,
     JobKilled,
     JobPaused,
     JobStarted,
+    Locality,
     Tick,
     WorkerLost,
     WorkerReported,
@@ -111,6 +113,16 @@ class TestRate:
         s.handle(Tick(), 100.0)
         status = s.status("job").map
         assert (status.rate, status.seconds_left) == (0.0, pytest.approx(200.0))
+
+    def test_tasks_that_were_done_before_the_start_do_not_count(self):
+        s = with_workers("w1", policy=PATIENT)
+        done = tuple(AttemptWon(map_attempt(n), "w1", Locality.ANY, None) for n in range(7))
+        s.handle(JobStarted("job", ((),) * 10, (), done=done), 0.0)
+        s.handle(Tick(), 1.0)
+        assert s.status("job").map.seconds_left is None
+        s.handle(AttemptSucceeded(map_attempt(7), "w1"), 50.0)
+        s.handle(Tick(), 100.0)
+        assert s.status("job").map.seconds_left == pytest.approx(200.0)
 
     def test_progress_counts_before_any_task_is_done(self):
         s = with_workers("w1", policy=PATIENT)
