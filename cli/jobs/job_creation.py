@@ -20,6 +20,7 @@ from dynamo.cli.jobs.waiting import Start, wait_and_tell
 from dynamo.cli.views import show
 from dynamo.errors import DynamoError, RequestError
 from mapreduce.cluster import records
+from mapreduce.data.inputs import uploads
 from mapreduce.data.locations import is_uploaded
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.specs import JobSpec
@@ -174,6 +175,12 @@ def described_again(to: Connections, name: str) -> Submission:
         raise RequestError(
             f"job {name!r} was not created by a command, so its files are not known; "
             f"`mapreduce new_job {name} --replace` creates it again"
+        )
+    if any(path.startswith(f"{uploads.FOLDER}/") for path in given.inputs):
+        click.echo(
+            f"job {name} keeps its local inputs as they were uploaded; "
+            "`mapreduce submit --replace` takes the present ones",
+            err=True,
         )
     path = None if given.source is None else Path(given.source)
     source = stored_source.take(to.store, path) if path and given.stored_digest else path

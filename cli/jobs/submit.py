@@ -118,7 +118,7 @@ def _suggest_upload(error: RequestError, given: str) -> None:
 @click.option("--wait", is_flag=True, help="Show progress until the job ends, then a summary.")
 @details_option
 @click.option("--update", is_flag=True,
-              help="Create the job again first, from its files as they are now.")  # fmt: skip
+              help="Create the job again first, from its code as it is now.")  # fmt: skip
 @reuse_flags
 @dry_run_option
 @trust_option
@@ -138,7 +138,8 @@ def run_job(
     The job runs the code that it was created with. If its source, programs, modules or side files
     have changed since, the command reports that and still runs the old ones. With --update it runs
     the new ones, with the same inputs, output and options; a job that has succeeded runs again too,
-    and its output is replaced when the new run succeeds.
+    and its output is replaced when the new run succeeds. Local inputs stay as they were uploaded;
+    `submit --replace` takes the present ones.
 
     The --reuse options apply to this run; a job that was created with --reuse always reuses.
 
@@ -237,9 +238,10 @@ def replay(
             signal.signal(signal.SIGINT, signal.default_int_handler)
             pdb.post_mortem(error.__traceback__)
         raise CommandError(
-            f"task {task} of job {name} raised this error after {count:,} pairs"
+            f"task {task} of job {name} raised this error after {show.number_of(count, 'pair')}"
         ) from error
-    click.echo(f"task {task} of job {name} returned {count:,} pairs without an error", err=True)
+    returned = show.number_of(count, "pair")
+    click.echo(f"task {task} of job {name} returned {returned} without an error", err=True)
 
 
 def _check_own(record: JobRecord, danger: str) -> None:

@@ -201,6 +201,8 @@ def _run(
         say(f"all {checked} have caught up; a restart has these steps:")
         for step in steps:
             say(f"  {step}" + (f" (a pause: {step.pause})" if step.pause else ""))
+        if jobs := _paused_jobs(rolling, steps):
+            say(f"a restart now needs --allow-pause; {jobs}")
         return
     if not allow_pause:
         _refuse_pauses(rolling, steps)
@@ -223,13 +225,19 @@ def _refuse_pauses(rolling: RollingRestart, steps: Sequence[Step]) -> None:
         f"\n  without {step}, {step.pause}" for step in steps if step.pause and not step.is_joint
     ]
     cost = "requests may fail for some seconds, and " if pauses else ""
-    if any(step.is_joint for step in steps) and (jobs := rolling.running_jobs()):
-        pauses.append(f"\n  these jobs would pause, unless you let them end: {', '.join(jobs)}")
+    if jobs := _paused_jobs(rolling, steps):
+        pauses.append(f"\n  {jobs}")
     if pauses:
         raise CommandError(
             f"this cluster can't be restarted without a pause:{''.join(pauses)}\n"
             f"--allow-pause restarts it anyway: {cost}running jobs go on afterwards"
         )
+
+
+def _paused_jobs(rolling: RollingRestart, steps: Sequence[Step]) -> str:
+    """A message with the running jobs that `steps` would pause; "" if there are none."""
+    jobs = rolling.running_jobs() if any(step.is_joint for step in steps) else []
+    return f"these jobs would pause, unless you let them end: {', '.join(jobs)}" if jobs else ""
 
 
 def _say_what_remains(rolling: RollingRestart, say: Say) -> None:

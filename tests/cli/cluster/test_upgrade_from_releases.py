@@ -195,7 +195,8 @@ def test_jobs_that_may_pause_continue_with_the_same_results(old, tmp_path, jobs)
         assert list(store.list("piece:{mean-")) and list(store.list("piece:{aggregate-"))
     refused(config, "unless you let them end: aggregate, ")
     before = pids(config)
-    assert "(a pause: jobs pause" in done(mapreduce(config, "restart", "--check")).stdout
+    checked = done(mapreduce(config, "restart", "--check")).stdout
+    assert "(a pause: jobs pause" in checked and "unless you let them end: aggregate, " in checked
     assert pids(config) == before
 
     report = done(mapreduce(config, "restart", "--allow-pause", "--json")).stdout

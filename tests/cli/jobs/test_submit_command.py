@@ -72,9 +72,9 @@ def test_a_job_with_a_bug_its_correction_and_new_input(folder: Path, mapreduce: 
     Path("first.py").write_text(CORRECT)
     result = mapreduce("run_job", "first", "--wait")
     failed(result, 1, "first.py changed after job first was created; this run uses the old version")
-    assert (
-        "job first: succeeded" in done(mapreduce("run_job", "first", "--wait", "--update")).stdout
-    )
+    result = done(mapreduce("run_job", "first", "--wait", "--update"))
+    assert "job first: succeeded" in result.stdout
+    assert "keeps its local inputs as they were uploaded" in result.stderr
     assert json.loads(done(mapreduce("status", "first", "--json")).stdout)["reduce"]["total"] == 2
 
     failed(mapreduce(*submit), 2, "there is a job 'first' already: replace it with --replace")
