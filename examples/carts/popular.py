@@ -1,6 +1,6 @@
 """For each item, the three that are most often in a cart with it.
 
-    mapreduce submit examples/carts/popular.py scan:cart: -o keys:popular:
+    mapreduce submit examples/carts/popular.py scan:cart: -o keys:popular: --replace
 
 Input: the carts of service.py, which keeps running. Output: a JSON list under popular:ITEM.
 """
