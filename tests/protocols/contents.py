@@ -157,6 +157,7 @@ def _public(cls):
 IN_NO_PROTOCOL = {
     "they stay in one process": """
         dynamo.disk.record.VersionView dynamo.options dynamo.protocol.replica.acknowledgements
+        dynamo.protocol.replica.replica.StagedWrite dynamo.protocol.replica.trees._StagedEntry
         dynamo.simulation.network dynamo.store mapreduce.engine.plan.plan
         mapreduce.runners.jsonwire.actions mapreduce.runners.cluster.input_copies.Copy
         mapreduce.runners.cluster.transfers.Upload mapreduce.engine.runs.subjob.Layout
