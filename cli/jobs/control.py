@@ -258,6 +258,8 @@ def kill_job(name: str, task: str | None, config: ClusterConfig) -> None:
 def pause(name: str, config: ClusterConfig) -> None:
     """Start no new tasks of the job NAME until `mapreduce resume`. Running tasks continue.
 
+    Workers get short tasks in advance, and those count as running.
+
     \b
     Example:
       mapreduce pause wc

@@ -21,7 +21,8 @@ from dynamo import files
 from mapreduce import Cluster, Dataset, Job, Mapper
 
 HOLD, REACHED = Path("hold").absolute(), Path("reached").absolute()
-OPTIONS = {"task_per_file": True, "slow_start": 1.0}
+OPTIONS = {"task_per_file": True, "slow_start": 1.0, "max_running": 1}
+"""Without `max_running` the worker gets short tasks in advance, and runs them despite a pause."""
 
 
 def wait_for(condition):
