@@ -18,6 +18,7 @@ from tests import forks, running
 from tests.waiting import wait_until
 
 pytest_plugins = [
+    "tests.alone",
     "tests.budget",
     "tests.common_cluster",
     "tests.costs",

@@ -114,6 +114,7 @@ def test_an_error_with_any_text_reaches_the_caller(client: Client) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.alone
 def test_a_closed_client_leaves_nothing_to_the_garbage_collector(
     address: str, service: Service
 ) -> None:

@@ -37,6 +37,8 @@ def test_pieces_come_back_all_and_by_partition(seed):
         ]
 
 
+@pytest.mark.slow
+@pytest.mark.alone
 def test_a_piece_costs_the_master_about_twelve_bytes_whatever_its_columns():
     types = ",".join(f"column{number}:int64" for number in range(1000))
     pieces = [

@@ -203,7 +203,7 @@ class Hangs(Mapper):
 
 @pytest.mark.parametrize(("kind", "error"), [("error", ValueError), ("exit", SystemExit)])
 def test_an_error_names_its_record_and_cancels_the_other_calls(kind, error, words, tmp_path):
-    threads = threading.active_count()
+    threads = set(threading.enumerate())
     job = Job("hangs", mapper=Hangs, concurrency=6, params={"log": tmp_path / "log", "kind": kind})
     with pytest.raises(error) as raised:
         job.run(words, runner="inline")
@@ -211,7 +211,7 @@ def test_an_error_names_its_record_and_cancels_the_other_calls(kind, error, word
     assert note.startswith("in Hangs.map (")
     assert note.endswith(f"at the record (30, 'word5') of {str(words)!r}")
     assert sorted((tmp_path / "log").read_text().split()) == WORDS[:5]
-    assert threading.active_count() == threads
+    assert set(threading.enumerate()) <= threads
 
 
 def test_a_wrong_pair_names_its_record_and_cancels_the_other_calls(words):
