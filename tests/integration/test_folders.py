@@ -123,6 +123,7 @@ def test_a_quota_warns_then_refuses_writes_until_files_are_deleted(team):
     for write in (lambda: user.put("/small/c"), lambda: admin.put("/small/c")):
         wait_until(lambda write=write: fails(write, OverQuota, numbers), "the refusal")
     wait_until(lambda: fails(lambda: user.store.put("/small/c", b""), OverQuota, numbers), "nodes")
+    user.store.delete("/small/c")  # a try may have come before the nodes knew of the count
     with pytest.raises(JobError, match=numbers):
         user.runs("/small/out")
     user.types("delete", "-r", "/small")
