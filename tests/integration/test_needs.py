@@ -31,7 +31,9 @@ from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
-SECRET = "correct-horse"
+# Jobs with functions of this file store its text, so it must not spell out what tests search for.
+SECRET = "correct horse".replace(" ", "-")
+PIN = "q7z"
 SOURCE = """\
 import os
 from mapreduce import Mapper
@@ -151,7 +153,7 @@ def test_no_page_of_the_dashboard_and_no_metric_has_a_value(cluster, tmp_path, m
 
     (tmp_path / "job.py").write_text(TALKS)
     given = "--input", "/in", "--output", "/out/talks", "--set", f"gate={tmp_path}/gate"
-    env = "--reducers", "0", "--env", f"TOKEN={SECRET}", "--env", "PIN=q7z"
+    env = "--reducers", "0", "--env", f"TOKEN={SECRET}", "--env", f"PIN={PIN}"
     assert "PIN has" in types(cluster, "new_job", "talks", tmp_path / "job.py", *given, *env).stderr
     assert types(cluster, "run_job", "talks").exit_code == 0
     monkeypatch.setenv("DYNAMO_KEY", f"{cluster.folder}/eve.key")
@@ -166,7 +168,7 @@ def test_no_page_of_the_dashboard_and_no_metric_has_a_value(cluster, tmp_path, m
         seen.append(types(cluster, *words, "--json", person="eve").stdout)
     with as_person(cluster, "eve") as eve:
         seen.append(str(eve.store.multi_get(list(eve.store.list("")))))
-    assert not any(SECRET in text or "PIN=q7z" in text for text in seen)
+    assert not any(SECRET in text or f"PIN={PIN}" in text for text in seen)
 
 
 def test_a_token_is_of_no_use_to_another_user(cluster):

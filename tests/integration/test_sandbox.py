@@ -156,7 +156,7 @@ def test_a_job_gives_the_right_output_from_inside(
     call(dynamo, "put", "words", "/words")
     port = config.nodes[0].address.rpartition(":")[2]
     options = ["--file", "stop", "--module", "helper.py", "--set", f"port={port}"]
-    call(mapreduce, "new_job", "wc", "job.py", "--input", "/words", "--output", "/out", *options)
+    call(mapreduce, "new_job", "wc", "job.py", "--input", "/words", "--output", "/out/wc", *options)
     call(mapreduce, "run_job", "wc", "--wait")
     [record] = json.loads(call(mapreduce, "jobs", "--name", "wc", "--json").stdout)
     assert record["state"] == "succeeded"

@@ -82,13 +82,13 @@ def site_of(folder, **layout):
         yield site
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def old(tmp_path_factory):
     settings = "keys = keys\nkeep_deleted_s = 0"
     yield from site_of(tmp_path_factory.mktemp("old"), nodes=3, settings=settings)
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def new(tmp_path_factory):
     settings = "keys = keys\npartitions = 8\nengine = rocksdb"
     yield from site_of(tmp_path_factory.mktemp("new"), nodes=2, settings=settings)
@@ -172,7 +172,6 @@ def test_a_restore_overwrites_nothing_unasked(old, new, tmp_path):
     write(new.store, "/clash/inside", b"in a folder")
     done(old.dynamo("backup", tmp_path))
     failed(new.dynamo("restore", tmp_path, "--prefix", "/clash"), 2, "is a folder")
-    files.remove(old.store, "/clash")
 
 
 def test_a_job_and_its_output_are_replaced_or_kept_as_a_whole(old, new, tmp_path):
