@@ -47,6 +47,9 @@ settings.register_profile("thorough", settings.get_profile("repeatable"), max_ex
 
 ID_CHARACTERS = 1000
 PARENTS = pytest.StashKey[forks.Parents]()
+LASTING = re.compile(rf"resource_tracker|{re.escape(forks.__file__)}|/common\d+/cluster\.ini")
+"""Command lines of children that any test may start, and that live as long as pytest:
+multiprocessing's tracker, the parents of forks, and the servers of `common_cluster`."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -129,13 +132,12 @@ def pytest_collection_finish() -> None:
 
 
 def child_processes() -> dict[int, str]:
-    """Process id -> command line of this process' children, the interpreter's own helpers apart."""
+    """Process id -> command line of this process' children, except the `LASTING` ones."""
     children: dict[int, str] = {}
     for task in Path("/proc/self/task").glob("*/children"):
         for pid in map(int, _text(task).split()):
             command = _command_line(pid)
-            # multiprocessing's tracker and the parents of forks live as long as the interpreter.
-            if command and "resource_tracker" not in command and forks.__file__ not in command:
+            if command and not LASTING.search(command):
                 children[pid] = command
     return children
 

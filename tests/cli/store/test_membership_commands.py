@@ -6,6 +6,7 @@ import signal
 from collections.abc import Iterator
 from pathlib import Path
 
+import psutil
 import pytest
 
 from dynamo.errors import DynamoError
@@ -273,11 +274,11 @@ def test_the_number_of_partitions_can_not_be_changed_by_a_new_node(restarting: G
     text = restarting.path.read_text()
     restarting.path.write_text(text.replace("[cluster]", "[cluster]\npartitions = 128"))
     restarting.add("n4")
+    before = set(psutil.Process().children())
     with pytest.raises(DynamoError, match="64 partitions, and n4 is configured for 128"):
         restarting.up()
-    for children in Path("/proc/self/task").glob("*/children"):
-        for child in children.read_text().split():
-            assert " Z " not in Path(f"/proc/{child}/stat").read_text()  # it was awaited
+    for child in set(psutil.Process().children()) - before:
+        assert child.status() != psutil.STATUS_ZOMBIE  # it was awaited
 
 
 def test_the_numbers_of_the_cluster_hold_and_a_difference_is_told(restarting: Growing) -> None:
