@@ -46,10 +46,10 @@ on. If no release has had the current number yet, keep the number and add `--unr
 
 from collections.abc import Iterable, Mapping
 
-VERSION = "0.5.0"
+VERSION = "0.6.0.dev0"
 """The only place that has it: pyproject.toml reads it from here."""
 
-PROTOCOLS = {"client": 14, "node": 14, "job": 17, "worker": 17}
+PROTOCOLS = {"client": 14, "node": 14, "job": 18, "worker": 18}
 """Before 0.2.0, one number up to 13 stood for all four."""
 
 # The protocols that each kind of connection needs.

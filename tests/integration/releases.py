@@ -19,7 +19,15 @@ V0_1 = "8ca54fde"
 V0_2 = "54a63b70"
 V0_3 = "37820564"
 V0_4 = "68edd358"
-VERSIONS = {"50c592d7": "0.1.0", V0_1: "0.1.0", V0_2: "0.2.0", V0_3: "0.3.0", V0_4: "0.4.0"}
+V0_5 = "9255173c"
+VERSIONS = {
+    "50c592d7": "0.1.0",
+    V0_1: "0.1.0",
+    V0_2: "0.2.0",
+    V0_3: "0.3.0",
+    V0_4: "0.4.0",
+    V0_5: "0.5.0",
+}
 """The releases that tests run, by commit. All of them have backups and datasets."""
 
 

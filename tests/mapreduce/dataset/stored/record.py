@@ -110,6 +110,13 @@ ACTIONS = {
         Dataset.read("sales.csv", types={"cents": int}).aggregate("shop", **folds("sum"))
         table.sort("cents").write("sorted", format="csv", **HERE)
     """,
+    "0.5.0": """
+        numbers.map(operator.neg, per_task=3).filter(bool, per_task=4)
+        table.map_batches(same, size=2, format="pandas", per_task=2)
+        rows.map_groups(lambda shop, group: [(shop, len(list(group)))], by="shop", per_task=1)
+        Dataset.read("sales.csv").filter("shop > 'a'").sort("shop").top(1, "shop")
+        Dataset.read("sales.csv").aggregate("cents", last=("shop", "max"))
+    """,
 }
 OF_EARLIER_RELEASES = {"Keys"}
 """Operations that remain only for stored jobs."""
