@@ -14,7 +14,8 @@ class _CompleteWriter(io.FileIO):
     """Writes all bytes, or raises."""
 
     def write(self, data: Any, /) -> int:
-        view, written = memoryview(data).cast("B"), 0
+        view = memoryview(data).cast("B")
+        written = 0
         while written < len(view):
             written += os.write(self.fileno(), view[written:])
         return written

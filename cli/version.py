@@ -27,7 +27,8 @@ def parse(lines: Iterable[str]) -> tuple[str, dict[str, int]]:
     >>> parse(["Welcome!", "mapreduce, version 0.3.0", "protocols: client 14, node 15, job 16"])
     ('0.3.0', {'client': 14, 'node': 15, 'job': 16, 'worker': 0})
     """
-    version, numbers = "of an unknown version", dict.fromkeys(release.PROTOCOLS, 0)
+    version = "of an unknown version"
+    numbers = dict.fromkeys(release.PROTOCOLS, 0)
     for line in lines:
         if found := re.search(r", version (\S+)$", line):
             version = found[1]

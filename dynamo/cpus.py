@@ -89,7 +89,8 @@ def _folders(process: Path, controller: str = "cpu") -> list[tuple[str, Path]]:
 
 @functools.lru_cache(maxsize=2)  # each local run asks
 def _folders_in(cgroups: str, mounts: str, controller: str) -> list[tuple[str, Path]]:
-    groups, folders = dict(_groups(cgroups, controller)), []
+    groups = dict(_groups(cgroups, controller))
+    folders = []
     for line in mounts.splitlines():
         mount, _, file_system = line.partition(" - ")
         kind = file_system.partition(" ")[0]

@@ -89,7 +89,8 @@ class FencedStore(Store):
         successor, or of a user whose clock is ahead."""
         done: dict[str, Written] = {}
         failed: calls.Errors = {}
-        left, after = items, 0.0
+        left = items
+        after = 0.0
         for _ in range(TRIES):
             if not left:
                 break
@@ -98,7 +99,8 @@ class FencedStore(Store):
             newer = {key: one.newer_at for key, one in errors.items() if isinstance(one, Overtaken)}
             done |= written
             failed |= {key: error for key, error in errors.items() if key not in newer}
-            left, after = {key: items[key] for key in newer}, max(newer.values(), default=0.0)
+            left = {key: items[key] for key in newer}
+            after = max(newer.values(), default=0.0)
         done |= dict.fromkeys(left, Written(()))
         if len(failed) == len(items) == 1:
             raise next(iter(failed.values()))

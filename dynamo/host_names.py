@@ -29,7 +29,8 @@ class _Lookup:
         self.expires_at = math.inf
         self._backoff_s: float = first_s
         if before and before.problem:
-            self.problem, self._backoff_s = before.problem, min(2 * before._backoff_s, longest_s)
+            self.problem = before.problem
+            self._backoff_s = min(2 * before._backoff_s, longest_s)
         try:
             threading.Thread(target=self._run, args=[host], name="lookup", daemon=True).start()
         except RuntimeError:  # the process is exiting, or can have no further thread

@@ -3,7 +3,8 @@
 import contextlib
 import ctypes
 
-_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
+_M_TRIM_THRESHOLD = -1
+_M_MMAP_THRESHOLD = -3
 _LARGEST_BUFFER_BYTES = 32 << 20
 """Larger buffers still return to the kernel at once."""
 

@@ -195,7 +195,8 @@ class Store:
         if isinstance(if_context, UpdateContext):
             copy = if_context.seen or self._read_with_versions(key)[1]
             ttl_s, was_ephemeral = if_context.lifetime(copy, ttl_s, self._now())
-            if_context, ephemeral = dict(if_context), ephemeral or was_ephemeral
+            if_context = dict(if_context)
+            ephemeral = ephemeral or was_ephemeral
         options = PutOptions(
             context, n, w, timeout_s, durable, ttl_s, ephemeral, if_absent, if_context
         )
@@ -452,7 +453,8 @@ class Store:
         self, items: Mapping[str, bytes | None], options: PutOptions
     ) -> dict[str, Written]:
         """Write all keys that are not overtaken, as a cluster does."""
-        done, overtaken = {}, {}
+        done = {}
+        overtaken = {}
         for key, value in items.items():
             try:
                 done[key] = self._write(key, value, options)

@@ -50,7 +50,8 @@ def update(
     attempt = 0
     while True:
         attempt += 1
-        began_at, read_at = time.monotonic(), time.time()
+        began_at = time.monotonic()
+        read_at = time.time()
         reading, copy = read_with_versions(store, key)
         value = change(reading)
         context = UpdateContext(reading.context, read_at, copy)

@@ -305,7 +305,8 @@ class Job:
         runner = runner or (None if cluster is None else "cluster")
         if runner and runner not in get_args(Runner):
             raise JobError(f"no runner {runner!r}; there are {', '.join(get_args(Runner))}")
-        lists, inputs = [one for one in inputs if isinstance(one, list)], inputs_in(inputs)
+        lists = [one for one in inputs if isinstance(one, list)]
+        inputs = inputs_in(inputs)
         if runner == "cluster":
             # Not before it is needed: it brings gevent and zerorpc.
             from mapreduce.runners.cluster.client import cluster_of
@@ -378,7 +379,8 @@ class Job:
         self, inputs: Iterable[Given], env: Mapping[str, str], *, imports_all: bool
     ) -> tuple[Code, bytes]:
         """With `imports_all`, tasks import all modules of the program except `__main__`."""
-        given, sent = self._inputs(inputs), self._sent_modules()
+        given = self._inputs(inputs)
+        sent = self._sent_modules()
         return pickling.pickle_program(
             self._program(given),
             same_machine=imports_all,

@@ -197,7 +197,8 @@ def s3(
             raise RequestError(STILL_OPEN)
         with open_store(config) as store:
             if buckets:
-                tool, its_role = _new_name(name), Role(role or Role.READER)
+                tool = _new_name(name)
+                its_role = Role(role or Role.READER)
                 issued, key = credentials.issue_for_tool(store, own, tool, its_role, buckets)
             else:
                 issued, key = credentials.issue(store, own, name)
@@ -367,7 +368,8 @@ class Rotation:
 
     def finish(self) -> None:
         """Let all servers use the new key, and then refuse the old one."""
-        old, new = keyfiles.read(self._file), keyfiles.read(self._next)
+        old = keyfiles.read(self._file)
+        new = keyfiles.read(self._next)
         if old.public != new.public:
             self._let_accept(old, new)  # again: the first call may have been interrupted
             self._store(replace(new, servers=(new.public, old.public)))

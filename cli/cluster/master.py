@@ -27,7 +27,8 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
 
     become_server(config)
     ready = say_ready(f"master {name} answers on {me.address}", ready_fd)
-    nodes, description = config.node_addresses.values(), describe(config)
+    nodes = config.node_addresses.values()
+    description = describe(config)
     hosts = {node.name: addresses.host_of(node.address) for node in config.nodes}
     with Client(nodes, silence_s=config.timeout_s, cluster=config.name) as store:
         count_as_task(store)

@@ -113,7 +113,8 @@ def _strikes(count: int, of: int) -> str:
 
 def rule(report: Mapping[str, Any]) -> str:
     """Explains the strikes of workers."""
-    strikes, silent_s = report["strikes"], report["strike_s"]
+    strikes = report["strikes"]
+    silent_s = report["strike_s"]
     return (
         f"one strike for each {silent_s:g} s without a report: with 1 strike a worker gets no "
         f"tasks, with {strikes} it is lost and its tasks run on other workers"

@@ -136,11 +136,14 @@ def _serve(
 
     beside = config.node(me.node)
     if joined_from is not None:
-        node, host = "", joined_from
+        node = ""
+        host = joined_from
     elif beside.host == me.host:
-        node, host = me.node, addresses.host_of(beside.address)
+        node = me.node
+        host = addresses.host_of(beside.address)
     else:
-        node, host = "", me.host
+        node = ""
+        host = me.host
     open_store = partial(
         Client,
         list(config.node_addresses.values()),

@@ -184,7 +184,8 @@ def _with_requirements(given: Mapping[str, Any], load: Callable[[], Any]) -> Any
             raise
     from mapreduce.features.environments import installing  # few jobs need it
 
-    text, env = requirements.read(given["requirements"]), variables.resolved(given.get("env", ()))
+    text = requirements.read(given["requirements"])
+    env = variables.resolved(given.get("env", ()))
     sent = {Path(path).name: path for path in requirements.sent_files(text)}
     needs = JobSpec(name="job", inputs=(), output="", env=env, requirements=text)
     with installing.activated(needs, sent.__getitem__):

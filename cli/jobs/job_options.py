@@ -90,7 +90,8 @@ def reuse_flags(command: Command) -> Command:
 
 def _option(declared: Declared) -> JobOption:
     # Jobs store these names for `run_job --update`.
-    name, about = declared.name.replace("_bytes", "_mib"), declared.about
+    name = declared.name.replace("_bytes", "_mib")
+    about = declared.about
     flag = name.removesuffix("_s").replace("_", "-")
     text = about.help
     settings: dict[str, Any]
@@ -98,11 +99,13 @@ def _option(declared: Declared) -> JobOption:
         settings = {"multiple": True, "callback": name_value_pairs}
     elif declared.kind is bool and declared.default is None:
         settings = {"default": None}
-        flag, text = f"{flag}/--no-{flag}", f"{text}  [default: {about.default_text}]"
+        flag = f"{flag}/--no-{flag}"
+        text = f"{text}  [default: {about.default_text}]"
     elif declared.kind is bool:
         settings = {"is_flag": True, "flag_value": not declared.default, "default": None}
         if declared.default:
-            flag, text = f"no-{flag}", f"Don't {text[0].lower()}{text[1:]}"
+            flag = f"no-{flag}"
+            text = f"Don't {text[0].lower()}{text[1:]}"
     else:
         settings = {"type": _type(declared)}
         if default := _default_text(declared):
@@ -135,7 +138,8 @@ def _type(declared: Declared) -> Any:
     least, most = declared.about.range
     if declared.kind is float:
         return click.FloatRange(least, most if most <= SHOWN_LIMIT else None)
-    least, most = -(-int(least) // _unit(declared)), int(most) // _unit(declared)
+    least = -(-int(least) // _unit(declared))
+    most = int(most) // _unit(declared)
     return _Count(least, most if most <= SHOWN_LIMIT else None, declared.about.word)
 
 

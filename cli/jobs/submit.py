@@ -212,7 +212,8 @@ def replay(
     job_creation.check_local_source(to, name, "replay runs code on this machine, so it")
     if not trust:
         _check_own(record, "replay runs its code in this process, with your key")
-    task_name, count = parse_task(task), 0
+    task_name = parse_task(task)
+    count = 0
     if record.steps > 1 and "/" not in task:
         click.echo(f"this is {task} of step 1; that of step 2 is 2/{task}", err=True)
     env: dict[str, str] = {}

@@ -222,7 +222,8 @@ def _surplus(folder: Folder, keep: int) -> list[int]:
     own, others = upkeep.by_cluster(upkeep.readable(folder))
     if others:
         warn(f"{_of_earlier_cluster(others)}: --keep leaves them, --drop NUMBER drops one")
-    surplus, needed = upkeep.surplus(own, keep), upkeep.last_whole(folder, own)
+    surplus = upkeep.surplus(own, keep)
+    needed = upkeep.last_whole(folder, own)
     for path, number in needed.items():
         if number in surplus:
             warn(f"backup {number} is not dropped: it is the last that has {path} whole")

@@ -101,10 +101,8 @@ def compare_and_set(
         raise click.UsageError("give either a VALUE or --delete")
     if delete and "ttl_s" in request:
         raise click.UsageError("--ttl is for a VALUE, not for --delete")
-    expected, new = (
-        None if version == ABSENT else version,
-        None if value is None else value_of(value),
-    )
+    expected = None if version == ABSENT else version
+    new = None if value is None else value_of(value)
     with open_store(config) as store:
         try:
             written = store.compare_and_set(key, expected, new, **request)

@@ -122,7 +122,8 @@ def _log(store: Store, path: str, count: int, size_bytes: int, purge: bool) -> N
 
 def _delete(store: Store, readings: ByPath[Reading], purge: bool, folder: str) -> int:
     """Returns how many files were purged. All get one time, so they are one state of a folder."""
-    purged, now = 0, time.time()
+    purged = 0
+    now = time.time()
     with counting("deleted") as counter:
         counter.set_size(len(readings))
         for batch in chain.from_iterable(map(batches_of, successes_first(readings))):
@@ -260,7 +261,8 @@ def _present(store: Store, found: Versions, path: str, replace: bool) -> dict[st
 
 def _remove_outputs(store: Store, names: list[str]) -> None:
     """Delete files of outputs, each `_SUCCESS` first."""
-    readings, now = dict(calls.read_all(store, names)), time.time()
+    readings = dict(calls.read_all(store, names))
+    now = time.time()
     for is_first in True, False:
         for batch in calls.in_batches(name for name in readings if is_success(name) == is_first):
             _, failed = naming.remove(store, {p: readings[p] for p in batch}, deleted_at=now)

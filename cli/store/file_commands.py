@@ -143,7 +143,8 @@ def du(path: str, summarize: bool, by_user: bool, as_json: bool, config: Cluster
     entries = [{column: name or None, **_total(found)} for name, found in groups.items()]
     if by_user:
         entries.sort(key=lambda entry: -entry["size_bytes"])
-    total, kept = _total([size_bytes for size_bytes, _ in sizes.values()]), _total(deleted)
+    total = _total([size_bytes for size_bytes, _ in sizes.values()])
+    kept = _total(deleted)
     rows = [*entries, {column: "total", **total}]
     rows += [{column: "deleted, still kept", **kept}] if deleted else []
     cells: show.Cells = {

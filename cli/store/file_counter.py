@@ -21,7 +21,8 @@ class FileCounter:
         self._of = f" of {total:,}"
 
     def relative_update(self, count: int = 1) -> None:
-        thousands, self.done = self.done // 1000, self.done + count
+        thousands = self.done // 1000
+        self.done = self.done + count
         if self.done // 1000 > thousands and sys.stderr.isatty():
             click.echo(f"\r{self.verb} {self.done:,}{self._of} files", err=True, nl=False)
 

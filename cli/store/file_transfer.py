@@ -95,7 +95,8 @@ def plan_downloads(store: Store, folder: str, target: Path) -> list[Download]:
 
 def _published_paths(store: Store, folder: str) -> list[str]:
     """The paths in `folder`. Raises `JobError` if a job is publishing its output there."""
-    paths, base = files.paths_under(store, folder), folder.rstrip("/")
+    paths = files.paths_under(store, folder)
+    base = folder.rstrip("/")
     publishing.check_listing(base, [path[len(base) + 1 :] for path in paths])
     publishing.check_above(base, lambda path: bool(store.get(path).values))
     return [path for path in paths if path == base or Path(path).name != PUBLISHING]

@@ -119,7 +119,9 @@ def _periods(gone: Iterable[_Stay]) -> Iterator[tuple[float, float]]:
         ended[stay.ended_at].append(stay)
     times = sorted(ended)
     while times:
-        last_at, complete_at, folders = times[-1], -math.inf, set[str]()
+        last_at = times[-1]
+        complete_at = -math.inf
+        folders = set[str]()
         while times and times[-1] > complete_at:
             if any(stay.was_gone_before(folders) for stay in ended[times[-1]]):
                 break
@@ -182,7 +184,8 @@ class _Outputs:
 
     def is_outdated(self, stay: _Stay) -> bool:
         """True for a deleted file of an output that has other contents by now."""
-        folder, run = self._folder(stay.path), self._run(stay)
+        folder = self._folder(stay.path)
+        run = self._run(stay)
         if folder not in self._present:
             return False
         has_other_run = run is not None and bool(self._present_runs[folder] - {run, None})

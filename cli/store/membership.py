@@ -132,7 +132,8 @@ def plan(clear: bool, as_json: bool, config: ClusterConfig) -> None:
         return
     running = f"; {table.change} is in progress, see `dynamo transfers`" if table.change else ""
     nothing = f"nothing is planned; see `dynamo join --help`{running}"
-    ring, sites = table.reading, sites_of(found.cluster, table.reading.members)
+    ring = table.reading
+    sites = sites_of(found.cluster, table.reading.members)
     r, w = (ring.quorum(configured) for configured in layout.quorums(config))
     usable = plan_view.usable_space(ring, sites)
     tolerance = tolerance_view.sentence(ring, r, w, sites, config)
@@ -163,7 +164,8 @@ def commit(plan: str | None, timeout_s: float, config: ClusterConfig) -> None:
       dynamo commit 1.2-n1
     """
     found = _look(config)
-    table, wanted = found.cluster.ring_state, plan_of(found.cluster, config)
+    table = found.cluster.ring_state
+    wanted = plan_of(found.cluster, config)
     if not wanted.changes:
         raise RequestError("nothing is planned; see `dynamo join --help` and `dynamo transfers`")
     if plan and plan != wanted.name:
@@ -237,7 +239,8 @@ def _check_joins(found: ClusterReport, name: str, config: ClusterConfig) -> None
             f"{name} does not answer: {found.unreachable[name]}; start it (`dynamo serve {name}`, "
             "`mapreduce up`), then join it"
         )
-    own, table = found.by_node[name].ring_state, found.cluster.ring_state
+    own = found.by_node[name].ring_state
+    table = found.cluster.ring_state
     as_new_node = (
         f"stop it, move its data folder {config.node(name).data} away, start it again and join it "
         "as a new node"
@@ -314,4 +317,5 @@ def _looks(config: ClusterConfig) -> Iterator[dict[str, Any]]:
         if before:
             report = transfers_view.with_rates(report, before, now - looked_at)
         yield report
-        before, looked_at = report, now
+        before = report
+        looked_at = now

@@ -24,7 +24,8 @@ class Plan(NamedTuple):
 
 def plan_of(cluster: ClusterState, config: ClusterConfig) -> Plan:
     state = cluster.ring_state
-    name, staged = str(state.ring_version), [str(change) for change in state.staged]
+    name = str(state.ring_version)
+    staged = [str(change) for change in state.staged]
     if state.phase is not Phase.STABLE or not state.ring_version.epoch:
         return Plan(name, staged, None)
     stay = changes.staying(state, state.staged)
@@ -37,7 +38,8 @@ def plan_of(cluster: ClusterState, config: ClusterConfig) -> Plan:
 
 
 def _differences(cluster: ClusterState, wanted: Layout) -> Iterator[str]:
-    state, ring = cluster.ring_state, cluster.ring_state.final
+    state = cluster.ring_state
+    ring = cluster.ring_state.final
     if wanted.n != state.n:
         yield f"replicas {state.n} -> {wanted.n}"
     given = {site.node: site for site in wanted.sites}

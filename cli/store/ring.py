@@ -108,7 +108,8 @@ def look(config: ClusterConfig) -> dict[str, Any]:
 
 def describe(done: GetRingReply) -> dict[str, Any]:
     """The ring and the share of each member, in plain values."""
-    owned, held = Counter(done.owners), holders(done.ring)
+    owned = Counter(done.owners)
+    held = holders(done.ring)
     members = sorted({*done.addresses, *done.owners}, key=in_natural_order)
     return {
         "epoch": done.epoch,

@@ -86,7 +86,8 @@ def own_keys(store: Store, after: str = "") -> Iterator[str]:
         skipped = False
         for key in store.list("", after=after):
             if others := next((p for p in NOT_BROWSED if key.startswith(p)), ""):
-                after, skipped = f"{others}{chr(0x10FFFF)}", True
+                after = f"{others}{chr(0x10FFFF)}"
+                skipped = True
                 break
             yield key
 

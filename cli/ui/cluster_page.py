@@ -13,7 +13,8 @@ from dynamo.net.server.metrics import SHORT_S
 
 SEGMENTS = 256
 """The picture of a ring with more partitions has only some of them: others would be too narrow."""
-CHART_WIDTH, CHART_HEIGHT = 360.0, 60.0
+CHART_WIDTH = 360.0
+CHART_HEIGHT = 60.0
 
 IDLE = [0, 0, 0.0]
 """Ten seconds without requests, as in `dynamo.net.server.metrics.Metrics.last_hour`."""
@@ -89,7 +90,9 @@ def charts(loads: Mapping[str, Any]) -> list[Chart]:
     known = [load for load in loads.values() if isinstance(load, list)]
     longest = max(map(len, known), default=0)
     padded = ([IDLE] * (longest - len(load)) + load for load in known)
-    puts, gets, latencies = [], [], []
+    puts = []
+    gets = []
+    latencies = []
     for of_nodes in zip(*padded):
         puts.append(sum(load[0] for load in of_nodes) / SHORT_S)
         gets.append(sum(load[1] for load in of_nodes) / SHORT_S)

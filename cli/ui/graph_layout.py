@@ -67,7 +67,8 @@ def draw(reads: Mapping[Hashable, Sequence[Hashable]], heights: Mapping[Hashable
             columns[column[node]].lines.append(f"M{LEAD + WIDTH} {middle[node]}h{TAIL}")
     for stop, next_stops in followers.items():
         for to in dict.fromkeys(next_stops):
-            from_y, y = middle[stop], middle[to]
+            from_y = middle[stop]
+            y = middle[to]
             curve = f"M0 {from_y}C{LEAD // 2} {from_y} {LEAD // 2} {y} {LEAD} {y}"
             if isinstance(to, _Passage):
                 columns[column[to]].lines.append(f"{curve}h{WIDTH + TAIL}")

@@ -123,7 +123,8 @@ class Pages:
 
     def job(self, request: Request) -> Response:
         """One job: its steps, attempts, profile, errors, counters and logs."""
-        name, task = request.path_params["name"], request.query_params.get("task", "")
+        name = request.path_params["name"]
+        task = request.query_params.get("task", "")
         answer = self._ask.job(name)
         record = answer.value
         if record is None:
@@ -174,7 +175,8 @@ class Pages:
         form = parse_qs((await request.body()).decode(errors="replace"))
         if form.get("form_token") != [request.state.form_token]:
             return self._message(request, "This form is old", "Load the page again.", 403)
-        name, action = request.path_params["name"], request.path_params["action"]
+        name = request.path_params["name"]
+        action = request.path_params["action"]
         if action not in ACTIONS:
             return self._message(request, "There is no such page", request.url.path, 404)
 
@@ -191,11 +193,13 @@ class Pages:
     # The cluster ---------------------------------------------------------------------------------
 
     def cluster(self, request: Request) -> Response:
-        ask, config = self._ask, self._ask.config
+        ask = self._ask
+        config = self._ask.config
         nodes, board, leaders, ring, load, quotas = together(
             ask.nodes, ask.scoreboard, ask.leaders, ask.ring, ask.load, ask.quota_warnings
         )
-        found, report = nodes.value or {}, board.value
+        found = nodes.value or {}
+        report = board.value
         silent = node_view.silent(found)
         chosen = request.query_params.get("node", "")
         return self._page(

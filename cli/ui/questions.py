@@ -119,7 +119,8 @@ class Question(Generic[Value]):
 
     def _answer(self) -> None:
         began_at = time.monotonic()
-        pause_s, last = EVERY_S, self._latest.value
+        pause_s = EVERY_S
+        last = self._latest.value
         try:
             value = self._ask()
             answer = Answer(value)
@@ -130,7 +131,8 @@ class Question(Generic[Value]):
         except Exception as failed:  # a page can show it, and the next try may succeed
             answer = Answer(last, f"{type(failed).__name__}: {failed}")
         with self._changed:
-            self._asking, self._latest = False, answer
+            self._asking = False
+            self._latest = answer
             self._next_at = began_at + pause_s if began_at >= self._outdated_at else 0.0
             if not answer.error:
                 self._value_at = began_at
@@ -207,7 +209,8 @@ class Questions:
     def tasks(self, record: JobRecord) -> Answer[list[PastTask]]:
         """The last tasks of a job's latest run: those of earlier steps from the history, those of
         the current step from the master."""
-        name, run = record.name, record.run
+        name = record.name
+        run = record.run
         past = Answer[list[PastTask]]([])
         if record.state.ended:
             past = self.past_tasks(name, run, ended_at=record.ended_at or 0.0)

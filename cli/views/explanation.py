@@ -209,7 +209,8 @@ def hint_lines(explained: Mapping[str, Any]) -> Iterator[str]:
             "anti-entropy and read repair deliver missed writes"
         )
     for hint in explained["hints"]:
-        node, owner = hint["node"], hint["for"]
+        node = hint["node"]
+        owner = hint["for"]
         dots = (("the delete " if v["tombstone"] else "") + v["dot"] for v in hint["versions"])
         yield f"{node} holds a hint for {owner} with {' and '.join(dots)}"
 

@@ -194,7 +194,8 @@ def skipped(record: JobRecord) -> list[str]:
         + f"{one.input or 'the key'} {one.position}: {one.error}"
         for one in record.skipped[:SKIPPED_SHOWN]
     ]
-    count, listed = skipped_count(record), len(record.skipped)
+    count = skipped_count(record)
+    listed = len(record.skipped)
     if listed > len(lines):
         where = f"mapreduce status {record.name} --json" if record.run else "_SUCCESS"
         which = "them" if listed == count else f"the first {listed:,}"

@@ -191,7 +191,8 @@ def _comparison_lines(name: str, compared: Mapping[str, Any]) -> Iterator[str]:
         partitions = show.number_of(len(copying), "partition")
         yield f"{name} is bootstrapping {partitions} and serves no reads of them yet"
     for peer, exchange in compared["peers"].items():
-        reason, age_s = exchange["waits_for"], exchange["age_s"]
+        reason = exchange["waits_for"]
+        age_s = exchange["age_s"]
         if reason and reason != f"{peer} to answer":  # a warning reports nodes that are down
             if age_s is None:
                 yield f"{name} has never finished anti-entropy with {peer}; {reason}"

@@ -36,7 +36,8 @@ def describe(
     """
     planned = changes.commit(cluster, "plan", plan.layout)
     after = planned.ring_state
-    present, target = cluster.ring_state.final, after.final
+    present = cluster.ring_state.final
+    target = after.final
     found = moves.moves(present, target)
     names = {*cluster.ring_state.members, *after.members}
     nodes = _nodes(names, [present, target], found, partition_sizes(statuses, present))
@@ -130,7 +131,8 @@ def headline(plan: Mapping[str, Any]) -> str:
     >>> headline({"plan": "1.1-n1", "changes": ["join n4"], "copies": 48, "bytes": 12 << 20})
     'plan 1.1-n1: join n4; 48 partition copies move, about 12.0 MiB'
     """
-    copies, size = plan["copies"], show.size(plan["bytes"])
+    copies = plan["copies"]
+    size = show.size(plan["bytes"])
     moving = f"{copies} partition copies move, about {size}" if copies else "no data moves"
     return f"plan {plan['plan']}: {', '.join(plan['changes'])}; {moving}"
 

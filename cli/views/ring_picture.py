@@ -12,7 +12,8 @@ from typing import Any
 CENTRE = 300
 OUTER, INNER = 250, 150
 """Radii of the ring, in SVG user units (about a pixel)."""
-LEGEND_LEFT, LEGEND_TOP = 620, 60
+LEGEND_LEFT = 620
+LEGEND_TOP = 60
 ROW_HEIGHT = 22
 ROWS_PER_COLUMN = 22
 LEAST_LETTERS = 7.0
@@ -158,7 +159,8 @@ def _legend(
 ) -> Iterator[str]:
     for place, member in enumerate(members):
         column, row = divmod(place, ROWS_PER_COLUMN)
-        x, y = LEGEND_LEFT + column * column_width, LEGEND_TOP + row * ROW_HEIGHT
+        x = LEGEND_LEFT + column * column_width
+        y = LEGEND_TOP + row * ROW_HEIGHT
         share = f"{member['owned']} owned, {member['share_percent']:.1f} %"
         fill = colours[member["name"]]
         yield (

@@ -72,7 +72,8 @@ def _with_pids(config: ClusterConfig, rows: list[Row]) -> list[tuple[str, ...]]:
 
 
 def _node_rows(config: ClusterConfig, found: Mapping[str, Any]) -> list[Row]:
-    statuses, rows = node_view.answered(found), []
+    statuses = node_view.answered(found)
+    rows = []
     for node in config.nodes:
         if status := statuses.get(node.name):
             cells = "up", status["process"]["version"], _node_details(node.name, statuses)
@@ -207,6 +208,7 @@ def master_row(name: str, address: str, info: Mapping[str, Any] | None) -> Row:
     up = ("master", name, address, "up", info.get("version", release.BEFORE_NUMBERS))
     if info["leads"]:
         return (*up, f"leader, term {info['term']}")
-    leader, trouble = info["leader"], info.get("trouble")
+    leader = info["leader"]
+    trouble = info.get("trouble")
     role = "elected" if leader == name else f"standby of {leader}" if leader else "standby"
     return (*up, f"{role}; {trouble}" if trouble else role)

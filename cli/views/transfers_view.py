@@ -58,7 +58,8 @@ def view(report: Mapping[str, Any]) -> Iterator[str | show.Table]:
 
 def rows(report: Mapping[str, Any]) -> Iterator[tuple[str, ...]]:
     for node in report["nodes"]:
-        left, total = node["filling"]["left"], node["filling"]["total"]
+        left = node["filling"]["left"]
+        total = node["filling"]["total"]
         yield (
             node["name"],
             node["state"],
@@ -127,7 +128,8 @@ def _node(name: str, found: ClusterReport, statuses: Answers) -> dict[str, Any]:
     seen = found.cluster.seen.get(name)
     down_by = seen_as_down_by(name, answers)
     member = name in table.members
-    entropy, transfer = status.get("anti_entropy", {}), status.get("transfer", {})
+    entropy = status.get("anti_entropy", {})
+    transfer = status.get("transfer", {})
     filling = entropy.get("filling", {})
     return {
         "name": name,

@@ -27,7 +27,8 @@ def cells(usage: Usage | None) -> tuple[str, str, str]:
     """For the `COLUMNS` of a table."""
     if not usage:
         return "-", "-", "-"
-    cpu, memory = show.duration(usage.cpu_seconds), show.size(usage.peak_memory_bytes)
+    cpu = show.duration(usage.cpu_seconds)
+    memory = show.size(usage.peak_memory_bytes)
     return cpu, memory, f"{usage.records:,}"
 
 

@@ -92,13 +92,15 @@ class Comparison:
 
     def _read(self, present: Mapping[SavedKey, Manifest]) -> dict[str, Found]:
         """The verdicts on those files in the store that don't have the contents of their entry."""
-        wanted, differing = {}, set()
+        wanted = {}
+        differing = set()
         for entry, file in present.items():
             saved = entry.manifest
             assert saved is not None
             wanted[entry.key] = file
             if not (file.is_sealed and saved.is_sealed):  # else their digests are known to be equal
-                flat, digests = _flat(file, self._from_store), self._digests(entry, saved)
+                flat = _flat(file, self._from_store)
+                digests = self._digests(entry, saved)
                 wanted[entry.key] = msgspec.structs.replace(flat, digests=digests)
                 if flat.size_bytes != saved.size_bytes or (
                     file.is_sealed and flat.digests != digests

@@ -23,7 +23,9 @@ from dynamo.files.paths import is_path
 
 VERSION = 2
 """Version 1 is the same, without files that have an index."""
-BACKUPS, SEGMENTS, EXTENTS = "backups", "segments", "extents"
+BACKUPS = "backups"
+SEGMENTS = "segments"
+EXTENTS = "extents"
 CHECKSUM_BYTES = 32
 
 INLINE_BYTES = 256 << 10
@@ -123,7 +125,8 @@ def in_segments(entries: Iterable[SavedKey]) -> Iterator[list[SavedKey]]:
             or length > LONGEST_SEGMENT
         ):
             yield segment
-            segment, length = [], 0.0
+            segment = []
+            length = 0.0
     if segment:
         yield segment
 

@@ -35,7 +35,8 @@ def incomplete(
 ) -> list[Incomplete]:
     """The outputs in `segments` that are not whole. They were read between `before` and `after`,
     and in that time the outputs `changed` have changed."""
-    unfinished, found = before.unfinished | after.unfinished, []
+    unfinished = before.unfinished | after.unfinished
+    found = []
     for path in sorted({*unfinished, *changed}):
         keys = _keys_in(folder, segments, path)
         if path in unfinished:
@@ -50,7 +51,8 @@ def incomplete(
 
 
 def _of_two_runs(path: str, keys: Collection[str]) -> Incomplete:
-    mark, success = f"{path}/{PUBLISHING}", f"{path}/{SUCCESS}"
+    mark = f"{path}/{PUBLISHING}"
+    success = f"{path}/{SUCCESS}"
     entry = SavedKey(mark, (Value(msgspec.msgpack.encode(of_small_file(b""))),))
     warning = (
         f"{success} is left out, because a job wrote that folder during the backup; its files may "

@@ -91,7 +91,9 @@ class Restore:
     def check(self, seen: Callable[[str, Found], object], progress: Progress = int) -> Plan:
         """Call `seen` for each key that can be restored; change nothing. Raises `RequestError` if
         a file of the backup is a folder in the store, or the reverse."""
-        plan, first_paths, completing = Plan(), dict[bytes, str](), dict[str, Found]()
+        plan = Plan()
+        first_paths = dict[bytes, str]()
+        completing = dict[str, Found]()
         for key, found, stored_bytes, chunks in self._check_all(plan.damage, progress):
             if chunks in first_paths:
                 plan.originals[key] = first_paths[chunks]
@@ -150,7 +152,8 @@ class Restore:
 
     def _protect_units(self, plan: Plan, completing: Mapping[str, Found]) -> None:
         """`completing` has the intact keys that complete a unit."""
-        files, segments = plan.damage.files, plan.damage.segments
+        files = plan.damage.files
+        segments = plan.damage.segments
         folders = {f"{folder}/" for path in files for folder in ("", *parents(path))}
         plan.held_back = {
             key
@@ -166,7 +169,8 @@ class Restore:
 
     def _keys_in_range(self, segment: Segment) -> Iterator[str]:
         """The keys of the store from the first to the last of a segment."""
-        first, last = segment.first, segment.last
+        first = segment.first
+        last = segment.last
         listed = self._store.list(first[:1] if first[0] == last[0] else "", after=first[:-1])
         return (key for key in takewhile(lambda key: key <= last, listed) if key >= first)
 
@@ -190,7 +194,8 @@ class Restore:
             uploaded = [entry for entry in wanted if entry.key not in linked]
             files = len(linked) + writer.write(uploaded, readings)
             progress(_extent_bytes(entries) - _extent_bytes(uploaded))
-            same, kept = len(entries) - len(differing), len(differing) - len(wanted)
+            same = len(entries) - len(differing)
+            kept = len(differing) - len(wanted)
             return Counter(files=files, keys=len(wanted) - files, same=same, kept=kept)
 
         def write_group(group: Sequence[Segment]) -> Counter[str]:

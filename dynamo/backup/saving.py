@@ -36,7 +36,8 @@ from dynamo.files.manifest import Manifest
 from dynamo.store import Store
 from dynamo.values import versions
 
-FILES, JOBS = "/", "job:"
+FILES = "/"
+JOBS = "job:"
 SUCCESS = f"/{publishing.SUCCESS}"
 _MARKS = (publishing.SUCCESS, publishing.PUBLISHING)
 FILE_PASSES = 3
@@ -114,7 +115,8 @@ class _Saver:
         progress: Progress,
         repair: bool,
     ) -> None:
-        self._store, self._r = source.store, source.quorum.r
+        self._store = source.store
+        self._r = source.quorum.r
         self._folder = folder
         self._reading, self._segments, self._extents = pipelines
         self._progress = progress
@@ -136,7 +138,8 @@ class _Saver:
         """Their segments, and the outputs in them that are not whole."""
         after = self._marks()
         for _ in range(FILE_PASSES):
-            before, self._saved_marks = after, {}
+            before = after
+            self._saved_marks = {}
             segments = self._save_twice(FILES, lambda key: True)
             after = self._marks()
             # A commit that was undone leaves the same `_SUCCESS`, but the pass has met its mark.
@@ -254,7 +257,8 @@ class _Saver:
 
     def _save_extent(self, entry: SavedKey, saved: SavedExtent) -> int:
         """Returns the bytes that it has reported as progress."""
-        name, (extent, expected, file_bytes) = saved.name, saved
+        name = saved.name
+        (extent, expected, file_bytes) = saved
         if not self._has(name, lambda: inspection.checked_extent(self._folder, extent, expected)):
             chunks: list[bytes] = []
             for start in range(0, len(expected), files.WINDOW_CHUNKS):

@@ -54,7 +54,8 @@ class Writer:
         inline: Mapping[str, Sequence[bytes]],
         before: Mapping[str, Reading],
     ) -> None:
-        lease, numbers = keys.new_lease(), count()
+        lease = keys.new_lease()
+        numbers = count()
         uploads = {path: keys.upload_name(lease, next(numbers)) for path in manifests}
         new = {
             path: _renamed(one, uploads[path]) for path, one in manifests.items() if not one.depth

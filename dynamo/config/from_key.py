@@ -40,7 +40,8 @@ def _places(servers: Iterable[NodeConfig | MasterConfig]) -> tuple[Place, ...]:
 
 
 def _config_of(key: KeyFile) -> ClusterConfig:
-    path, known = Path(key.path), key.addresses
+    path = Path(key.path)
+    known = key.addresses
     if known is None:
         raise ConfigError(
             f"cluster.ini: no such file, and {path} has no addresses; get a copy of cluster.ini, "

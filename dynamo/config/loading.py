@@ -174,7 +174,8 @@ def _masters(
 
 
 def _gateway(section: Section, is_trusted: bool) -> GatewayConfig:
-    address, listen = section.get("address"), _listen(section)
+    address = section.get("address")
+    listen = _listen(section)
     certificate, private_key = (
         _path(section.path, section.get(key)) if section.has(key) else None
         for key in ("certificate", "private_key")

@@ -43,7 +43,8 @@ class Compaction:
     ) -> tuple[bytes, bytes] | None:
         """Start and stop of the keys to compact now, if any. `sizes` is by partition."""
         if self.has_ended:
-            grown_bytes, self.dead_bytes = dead_bytes - self.dead_bytes, dead_bytes
+            grown_bytes = dead_bytes - self.dead_bytes
+            self.dead_bytes = dead_bytes
             is_worth_it = dead_bytes >= max(MIN_DEAD_BYTES, DEAD_SHARE * database_bytes)
             if not is_worth_it or grown_bytes > QUIET_SHARE * dead_bytes:
                 return None

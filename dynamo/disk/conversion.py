@@ -82,7 +82,8 @@ def _copy(old: Disk, new: Disk, copied: Callable[[int], object]) -> None:
         if size_bytes >= BATCH_BYTES:
             new.commit(writes, sync=True)  # the last sync would not cover ephemeral copies
             copied(size_bytes)
-            writes, size_bytes = [], 0
+            writes = []
+            size_bytes = 0
     new.commit(writes, sync=True)
     copied(size_bytes)
 

@@ -28,7 +28,9 @@ from dynamo.disk.value_files import sync_folder
 from dynamo.errors import NodeFailed
 
 LOCK = "LOCK"
-CONVERTING, CONVERTED, ARRIVING = "converting", "converted", "arriving"
+CONVERTING = "converting"
+CONVERTED = "converted"
+ARRIVING = "arriving"
 DATA_SUFFIXES = (".ldb", ".sst", ".log")
 """Suffixes of an engine's sorted files and logs."""
 _OF_DATABASE = re.compile(
@@ -70,7 +72,8 @@ def adopt_copy(folder: Path) -> None:
 def finish_conversion(folder: Path) -> None:
     """Do what is left of `adopt_copy`, also after a crash. Raises `NodeFailed` if it is in use."""
     _finish_renames(folder)
-    converted, arriving = folder / CONVERTED, folder / ARRIVING
+    converted = folder / CONVERTED
+    arriving = folder / ARRIVING
     if not (converted.exists() or arriving.exists()):
         return
     with _locked(folder):

@@ -174,7 +174,8 @@ class Ledger:
     def drop_incomplete(self, first: int) -> tuple["Change", int | None]:
         """Check a slice of the unsynced files from the number `first` on. Returns the change that
         drops the incomplete ones, and where the next slice begins; None after the last."""
-        change, following = Change(self), None
+        change = Change(self)
+        following = None
         marks = self._scan(_unsynced_key(first), _unsynced_key(self.first_new_file))
         for mark, key in islice(until_corrupt(marks), SLICE_UNSYNCED):
             number = int.from_bytes(mark[len(UNSYNCED) :], "big")
@@ -203,7 +204,8 @@ class Ledger:
     def upgrade(self, *, move: bool) -> "Change":
         """The change that counts the next slice of records. With `move` it also moves the large,
         intact ones to files; the others stay in the database, where they can be read as well."""
-        change, size_bytes = Change(self), 0
+        change = Change(self)
+        size_bytes = 0
         totals = change.totals
         try:
             for number, (key, stored) in enumerate(self._records(totals.counted_to)):
@@ -271,7 +273,9 @@ class Change:
 
     def batch(self) -> list[Write]:
         """What to write to the database."""
-        ledger, sizes, accounts = self._ledger, self.sizes, []
+        ledger = self._ledger
+        sizes = self.sizes
+        accounts = []
         is_first = not ledger.is_stored and self.is_accounted
         if not ledger.has_format:
             accounts.append(Write(FORMAT_KEY, FORMAT))
@@ -295,7 +299,8 @@ class Change:
             old = self._ledger.get(key)
             is_new = old is None
         except CorruptData:
-            old, is_new = None, False
+            old = None
+            is_new = False
         if old is not None:
             reference = reference_in(old)
             if reference and self._has(key, reference, value):

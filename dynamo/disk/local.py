@@ -179,7 +179,8 @@ class LocalDisk(ABC):
 
     def usage(self) -> Usage:
         used_bytes = self._database_bytes() + self._ledger.totals.file_bytes
-        room, is_upgrading = self._room, self._ledger.is_upgrading
+        room = self._room
+        is_upgrading = self._ledger.is_upgrading
         return Usage(used_bytes, room.free_bytes, room.space, is_upgrading, room.free_inodes)
 
     # Writing -------------------------------------------------------------------------------------
@@ -310,7 +311,8 @@ class LocalDisk(ABC):
         return True
 
     def _free_dead_space(self) -> bool:
-        compaction, dead_bytes = self._compaction, self._ledger.totals.dead_bytes
+        compaction = self._compaction
+        dead_bytes = self._ledger.totals.dead_bytes
         if (
             self._room.free_bytes < REOPENING_BYTES
         ):  # it writes new files before it deletes old ones

@@ -127,7 +127,8 @@ class _Scan:
 
     def close(self) -> None:
         if self._iterator is not None:
-            self._iterator, self.error = None, "the disk was closed during a scan"
+            self._iterator = None
+            self.error = "the disk was closed during a scan"
 
 
 def _batch(writes: Sequence[Write]) -> WriteBatch:

@@ -66,5 +66,6 @@ class WriteBatch:
         if not self._staged:
             return [], False
         taken = [Write(*item) for item in self._staged.items()], self._sync
-        self._staged, self._sync = {}, False
+        self._staged = {}
+        self._sync = False
         return taken

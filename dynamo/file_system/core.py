@@ -302,7 +302,8 @@ class DynamoFileSystem(FileTree):
             self.invalidate_cache()
         others, successes = successes_last(pairs, lambda pair: pair.target)
         pairs = others + successes
-        sources, targets = [pair.source for pair in pairs], [pair.target for pair in pairs]
+        sources = [pair.source for pair in pairs]
+        targets = [pair.target for pair in pairs]
         super().put(sources, targets, callback=callback, **options)
 
     def copy(

@@ -21,7 +21,8 @@ def concatenated(store: Store, manifests: Iterable[Manifest]) -> Iterator[Manife
     Publish this one or those, not both, unless by `catalog.moves`: a purge of one file deletes the
     chunks of the other.
     """
-    lease, numbers = keys.new_lease(), count()
+    lease = keys.new_lease()
+    numbers = count()
     waiting: dict[str, bytes] = {}
 
     def keep(section: bytes) -> str:

@@ -62,7 +62,8 @@ def read_blocks(
     store: Store, manifest: Manifest, progress: Progress, retry: Retry
 ) -> Iterator[bytes]:
     """Read a file. If `retry` repeats a read that has failed, it continues where it was."""
-    position, size_bytes = 0, manifest.size_bytes
+    position = 0
+    size_bytes = manifest.size_bytes
     blocks = read_range(store, manifest, position, size_bytes)
 
     def next_block() -> bytes | None:

@@ -66,7 +66,9 @@ class Builder:
         """Move the extents of a level into a section."""
         section = msgspec.structs.replace(self._manifest(depth), modified_at=0.0)
         self._levels[depth] = []
-        data, first, last = msgspec.msgpack.encode(section), section.extents[0], section.extents[-1]
+        data = msgspec.msgpack.encode(section)
+        first = section.extents[0]
+        last = section.extents[-1]
         chunks = (Chunk(len(data), crc32(data)),)
         extent = Extent(
             self._keep(data), first.offset, section.size_bytes, last.ends_record, chunks

@@ -61,7 +61,8 @@ def outdated_successes(targets: Iterable[str]) -> list[str]:
 
 def is_unfinished(folder: str, exists: Callable[[str], bool]) -> bool:
     """`exists` is called with paths in `folder`."""
-    mark, success = posixpath.join(folder, PUBLISHING), posixpath.join(folder, SUCCESS)
+    mark = posixpath.join(folder, PUBLISHING)
+    success = posixpath.join(folder, SUCCESS)
     return exists(mark) and not exists(success)
 
 

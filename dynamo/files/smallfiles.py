@@ -34,7 +34,8 @@ def in_batches(items: Iterable[Item], size_of: Callable[[Item], int]) -> Iterato
         full = len(batch) == BATCH_FILES or batch_bytes + size_bytes > BATCH_BYTES
         if batch and (full or size_bytes >= CHUNK_BYTES):
             yield batch
-            batch, batch_bytes = [], 0
+            batch = []
+            batch_bytes = 0
         batch.append(item)
         batch_bytes += size_bytes
     if batch:

@@ -85,7 +85,8 @@ class _ChunkReader(io.RawIOBase):
         return len(data)
 
     def readall(self) -> bytes:
-        start, self._position = self._position, max(self._position, self._size)
+        start = self._position
+        self._position = max(self._position, self._size)
         return b"".join(files.read_range(self._store, self._manifest, start, self._size))
 
     @property
@@ -95,7 +96,8 @@ class _ChunkReader(io.RawIOBase):
     def _fetch(self) -> None:
         """Make `_block` the chunk at the position, or empty at the end of the file."""
         if self._position != self._offset + len(self._block):
-            self._blocks, self._chunks_ahead = iter(()), 1
+            self._blocks = iter(())
+            self._chunks_ahead = 1
         self._offset, self._block = self._position, b""  # the next line may raise
         self._block = next(self._blocks, b"") or next(self._request(), b"")
 

@@ -234,7 +234,8 @@ class Writer(AbstractContextManager["Writer"]):
 
     def _send(self) -> None:
         if self._window:
-            window, self._window = self._window, {}
+            window = self._window
+            self._window = {}
             if len(self._under_way) == WINDOWS:
                 self._await_oldest()
             try:

@@ -89,7 +89,8 @@ def decode(frame: object) -> Frame:
     if len(frame) > REFUSED_BYTES:
         raise CorruptData(f"a frame of {len(frame):,} bytes is over the limit of {REFUSED_BYTES:,}")
     if frame[:1] != VERSION:
-        theirs, ours = frame[0] if frame else 0, VERSION[0]
+        theirs = frame[0] if frame else 0
+        ours = VERSION[0]
         raise CorruptData(  # callers of earlier releases recognize the first line
             f"the other side uses version {theirs} of the protocol, this one {ours}: "
             f"install dynamo-mapreduce {release.VERSION} on both"

@@ -280,7 +280,8 @@ class Node:
         the iterable when `read_bytes` has grown too much. `wall` is this machine's clock in seconds
         since 1970; it may jump, and be wrong.
         """
-        self.now, self.wall = now, wall
+        self.now = now
+        self.wall = wall
         self.coordinator.ended.clear()
         self.proposer.ended.clear()
         sent: list[Envelope] = []
@@ -356,7 +357,8 @@ class Node:
         }
 
     def _ring_status(self) -> dict[str, Any]:
-        table, ring = self.view.table, self.view.ring
+        table = self.view.table
+        ring = self.view.ring
         return {
             "epoch": ring.epoch,
             "phase": str(table.phase),
@@ -372,7 +374,8 @@ class Node:
     @property
     def misconfigured(self) -> str:
         """How this node's configuration differs from the cluster's ring state; "" if it doesn't."""
-        configured, used = len(self.initial.ring_state.owners), self.view.partitions
+        configured = len(self.initial.ring_state.owners)
+        used = self.view.partitions
         if configured == used:
             return ""
         return (

@@ -39,7 +39,8 @@ class Application:
         self._transfers = Transfers(self._in_thread)
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
-        exchange, status = Exchange(scope, receive, send), 500
+        exchange = Exchange(scope, receive, send)
+        status = 500
         with exchange.connection.serving(), suppress(asyncio.CancelledError):  # the server stops
             try:
                 reply = await self._reply_to(exchange)
@@ -55,7 +56,8 @@ class Application:
     async def _reply_to(self, exchange: Exchange) -> Reply:
         scope = exchange.scope
         head = scope["method"], scope["raw_path"], scope["query_string"], scope["headers"]
-        request, whole = messages.parse(*head), None
+        request = messages.parse(*head)
+        whole = None
         if health.is_asked(request):
             exchange.call = "health"
             return await self._health.reply()

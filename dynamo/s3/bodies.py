@@ -64,7 +64,8 @@ class Body:
     ) -> Steps[None]:
         """Pass all bytes to `write`, and check them. Call it once."""
         hashes = {name: checksums.BY_HEADER[name]() for name in {*self.checksums, *self._trailing}}
-        sha256, size_bytes = hashlib.sha256(), 0
+        sha256 = hashlib.sha256()
+        size_bytes = 0
         every = (self.md5, *hashes.values(), *[sha256] * bool(self._sha256))
 
         def take(arrival: Arrival) -> bool:

@@ -55,7 +55,8 @@ def mark(store: Store, bucket: str) -> None:
 
 def list_all(call: Call) -> Reply:
     """The cluster's own folders, which begin with an underscore, are left out."""
-    query, most = call.request.query, call.request.number("max-buckets", MOST_LISTED)
+    query = call.request.query
+    most = call.request.number("max-buckets", MOST_LISTED)
     folders = filter(files.is_folder, files.names_in(call.store, "/"))
     found = sorted(
         name
@@ -123,7 +124,8 @@ def versioning(call: Call) -> Reply:
 
 
 def delete(call: Call) -> Reply:
-    store, bucket = call.store, call.request.bucket
+    store = call.store
+    bucket = call.request.bucket
     require(store, bucket)
     if entry := next(keys.entries(store, bucket), None):
         raise S3Error("BucketNotEmpty", f"{bucket!r} still has keys, such as {entry.name!r}")

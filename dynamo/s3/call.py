@@ -30,7 +30,8 @@ class Call(NamedTuple):
     def check_access(self, bucket: str) -> None:
         """The error does not tell whether the bucket exists."""
         if not self.may_use(bucket):
-            name, own = self.store.person, ", ".join(self.buckets)
+            name = self.store.person
+            own = ", ".join(self.buckets)
             raise S3Error("AccessDenied", f"{name} may not use the bucket {bucket!r}, only {own}")
 
 

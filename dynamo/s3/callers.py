@@ -89,7 +89,8 @@ class Callers:
 
     def _use(self, servers: KeyFile, grants: dict[str, Grant]) -> None:
         with self._lock:
-            self._servers, self._grants = servers, grants
+            self._servers = servers
+            self._grants = grants
             revoked = [self._clients.pop(one) for one in self._clients.keys() - grants.keys()]
         for client in revoked:
             client.close()

@@ -16,7 +16,8 @@ from dynamo.s3.errors import S3Error, not_implemented
 
 PREFIX = "x-amz-checksum-"
 ALGORITHM, MODE, TYPE = (PREFIX + name for name in ("algorithm", "mode", "type"))
-COMPOSITE, FULL_OBJECT = "COMPOSITE", "FULL_OBJECT"
+COMPOSITE = "COMPOSITE"
+FULL_OBJECT = "FULL_OBJECT"
 
 _model = cache(anycrc.Model)
 

@@ -70,7 +70,8 @@ class Decoder:
         if len(self._line) > LINE_BYTES:
             raise broken_body(f"a line has more than {LINE_BYTES} bytes")
         if self._line.endswith(b"\n"):
-            line, self._line = self._line[:-1].removesuffix(b"\r"), b""
+            line = self._line[:-1].removesuffix(b"\r")
+            self._line = b""
             self._take_line(line.decode("latin-1"))
 
     def _begin_chunk(self, line: str) -> None:

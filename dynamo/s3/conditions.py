@@ -53,9 +53,11 @@ def range_of(text: str, size_bytes: int) -> tuple[int, int]:
     match = re.fullmatch(r"bytes=([0-9]{0,20})-([0-9]{0,20})", text)
     first, last = match.groups() if match else ("", "")
     if first:
-        start, stop = int(first), min(int(last or size_bytes) + 1, size_bytes)
+        start = int(first)
+        stop = min(int(last or size_bytes) + 1, size_bytes)
     else:
-        start, stop = max(size_bytes - int(last or 0), 0), size_bytes
+        start = max(size_bytes - int(last or 0), 0)
+        stop = size_bytes
     if start >= stop:
         message = f"{text!r} is not a range of a file of {size_bytes:,} bytes"
         raise S3Error("InvalidRange", message, {"content-range": f"bytes */{size_bytes}"})

@@ -36,7 +36,8 @@ class Gateway:
         signer = signatures.Signer(claim, self._callers.secret_of(claim.access_key))
         signer.check_request(signed)
         request = _without_signature(signed)
-        route, caller = routes.route_of(request), self._callers.caller(claim.access_key)
+        route = routes.route_of(request)
+        caller = self._callers.caller(claim.access_key)
         if request.method not in ("GET", "HEAD") and not caller.may_write:
             name = caller.store.person
             raise S3Error("AccessDenied", f"{name} may not write: that needs the role user")

@@ -34,7 +34,8 @@ class Piece(NamedTuple):
 
 def pieces_of(store: Store, file: Manifest, start: int, stop: int) -> Iterator[Piece]:
     for extent, digests in files.extents_between(store, file, start, stop):
-        low, high = max(start - extent.offset, 0), min(stop - extent.offset, extent.size_bytes)
+        low = max(start - extent.offset, 0)
+        high = min(stop - extent.offset, extent.size_bytes)
         if low < high:
             alone = msgspec.structs.replace(extent, offset=0, ends_record=False)
             yield Piece(alone, digests, low, high)

@@ -41,14 +41,16 @@ def entries(
     """
     root = f"/{bucket}/"
     page = Listing(root + prefix, "", "/" * (delimiter == "/"), expected + HIDDEN_NAMES, "etag")
-    group, repeats = group_of(after, prefix, delimiter), 0
+    group = group_of(after, prefix, delimiter)
+    repeats = 0
     keys = _keys(store, bucket, page, end_of(group) if group else after)
     while entry := next(keys, None):
         key, summary = entry
         if not (common := group_of(key, prefix, delimiter)):
             yield ListedKey(key, False, summary)
         elif common != group:
-            group, repeats = common, 0
+            group = common
+            repeats = 0
             yield ListedKey(group, True)
         elif (repeats := repeats + 1) == page.expected:
             keys = _keys(store, bucket, page, end_of(group))
@@ -78,7 +80,8 @@ def _marked(
 ) -> Iterator[tuple[str, bytes]]:
     """The key of a folder, if it has a marker. `batch` is a part of the listing that begins before
     that marker, so the store is asked only if it also ends before it."""
-    marker, path = folder + MARKER, names.path_of(bucket, folder)
+    marker = folder + MARKER
+    path = names.path_of(bucket, folder)
     if path and (marker in batch or (next(reversed(batch)) < marker and store.get(path).values)):
         yield folder, batch.get(marker, b"")
 
@@ -95,7 +98,8 @@ def _folders_ahead(key: str) -> list[str]:
 
 def _listed(store: Store, root: str, page: Listing) -> Iterator[tuple[str, bytes]]:
     """What follows `root` in the paths, without the parts of uploads."""
-    uploads, skipped = f"{root}{parts.FOLDER}/", 0
+    uploads = f"{root}{parts.FOLDER}/"
+    skipped = 0
     paths = entries_of(store, page)
     while entry := next(paths, None):
         if not entry[0].startswith(uploads):

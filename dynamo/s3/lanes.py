@@ -32,7 +32,9 @@ class Turn:
 
     async def wait(self, for_client: Callable[[], Awaitable[None]]) -> None:
         """Wait until `for_client` returns, or the turn `is_over`."""
-        began_at, before_s, is_done = time.monotonic(), self._waited_s, False
+        began_at = time.monotonic()
+        before_s = self._waited_s
+        is_done = False
         while not is_done and not self.is_over:
             with suppress(TimeoutError):
                 async with asyncio.timeout(TURN_WAIT_S):

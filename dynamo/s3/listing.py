@@ -24,17 +24,20 @@ BATCH_FILES = 250
 
 
 def first_version(call: Call) -> Reply:
-    encode, after = encoder(call.request), call.request.query.get("marker", "")
+    encode = encoder(call.request)
+    after = call.request.query.get("marker", "")
     page, _, last = _page(call, after, with_owners=True)
     following = encode(last) if last and call.request.query.get("delimiter") else None
     return documents.reply("ListBucketResult", Marker=encode(after), NextMarker=following, **page)
 
 
 def second_version(call: Call) -> Reply:
-    query, encode = call.request.query, encoder(call.request)
+    query = call.request.query
+    encode = encoder(call.request)
     if query["list-type"] != "2":
         raise S3Error("InvalidArgument", "list-type must be 2")
-    token, start = query.get("continuation-token"), query.get("start-after")
+    token = query.get("continuation-token")
+    start = query.get("start-after")
     after = _key_in(token) if token else start or ""
     page, count, last = _page(call, after, with_owners=query.get("fetch-owner") == "true")
     return documents.reply(
@@ -49,8 +52,10 @@ def second_version(call: Call) -> Reply:
 
 def versions(call: Call) -> Reply:
     """Each key has the one version `null`."""
-    query, encode = call.request.query, encoder(call.request)
-    after, version = query.get("key-marker", ""), query.get("version-id-marker", "")
+    query = call.request.query
+    encode = encoder(call.request)
+    after = query.get("key-marker", "")
+    version = query.get("version-id-marker", "")
     if version not in ("", "null"):
         raise S3Error("InvalidArgument", "version-id-marker must be null")
     page, _, last = _page(call, after, with_owners=True)
@@ -83,14 +88,18 @@ def manifests_at(store: Store, paths: Iterable[str]) -> Iterator[tuple[str, Mani
 
 def _page(call: Call, after: str, with_owners: bool) -> tuple[dict[str, object], int, str]:
     """What both versions say, the number of entries, and the last one if more follow."""
-    request, store, encode = call.request, call.store, encoder(call.request)
-    prefix, delimiter = request.query.get("prefix", ""), request.query.get("delimiter", "")
+    request = call.request
+    store = call.store
+    encode = encoder(call.request)
+    prefix = request.query.get("prefix", "")
+    delimiter = request.query.get("delimiter", "")
     asked = request.number("max-keys", PAGE_KEYS)
     most = min(asked, PAGE_KEYS)
     found = _entries(call, prefix, delimiter, after, most + 1)
     if not found:
         buckets.require(store, request.bucket)
-    page, last = found[:most], found[most - 1].name if 0 < most < len(found) else ""
+    page = found[:most]
+    last = found[most - 1].name if 0 < most < len(found) else ""
     contents = _contents(call, [one for one in page if not one.is_group], with_owners)
     groups = [elements(Prefix=encode(one.name)) for one in page if one.is_group]
     # In the first version clients don't decode the prefix. But XML must be able to hold it.
@@ -112,7 +121,8 @@ def _entries(
     call: Call, prefix: str, delimiter: str, after: str, count: int
 ) -> list[keys.ListedKey]:
     """The first entries, after a brief wait for the commits of jobs."""
-    store, bucket = call.store, call.request.bucket
+    store = call.store
+    bucket = call.request.bucket
     root = f"/{bucket}/"
 
     def list_once() -> list[keys.ListedKey]:
@@ -132,7 +142,8 @@ def _entries(
 
 def _contents(call: Call, listed: Sequence[keys.ListedKey], with_owners: bool) -> list[Xml]:
     """Keys whose paths hold no file are left out. `elements` would take most of a page's time."""
-    root, encode = f"/{call.request.bucket}/", encoder(call.request)
+    root = f"/{call.request.bucket}/"
+    encode = encoder(call.request)
     key_at = {root + one.name + MARKER * one.name.endswith("/"): one for one in listed}
     found = summaries(call.store, ((path, one.summary) for path, one in key_at.items()), "etag")
     time_of = cache(documents.timestamp)

@@ -79,7 +79,8 @@ def parse(
     headers: dict[str, str] = {}
     size_bytes = len(raw_path) + len(raw_query)
     for raw_name, raw_value in raw_headers:
-        name, value = raw_name.lower().decode("latin-1"), raw_value.decode("latin-1")
+        name = raw_name.lower().decode("latin-1")
+        value = raw_value.decode("latin-1")
         headers[name] = f"{headers[name]},{value}" if name in headers else value
         size_bytes += len(name) + len(value)
     if size_bytes > HEAD_LIMIT_BYTES:

@@ -44,7 +44,8 @@ class Upload(NamedTuple):
 
 
 def create(call: Call) -> Reply:
-    request, store = call.request, call.store
+    request = call.request
+    store = call.store
     path = names.writable_path(request.bucket, request.key)
     names.check_contents(request.key, LEAST_PART_BYTES)
     wanted = {name: request.headers[name] for name in CHECKSUM if name in request.headers}
@@ -97,7 +98,8 @@ def abort(call: Call) -> Reply:
 
 
 def list_parts(call: Call) -> Reply:
-    request, upload = call.request, require(call)
+    request = call.request
+    upload = require(call)
     after = min(request.number("part-number-marker", 0), MOST_PARTS)
     most = min(request.number("max-parts", PAGE_KEYS), PAGE_KEYS)
     listed = call.store.list(upload.folder, after=upload.path_of(after))
@@ -138,9 +140,12 @@ class _Listed(NamedTuple):
 
 
 def list_uploads(call: Call) -> Reply:
-    request, query, encode = call.request, call.request.query, encoder(call.request)
+    request = call.request
+    query = call.request.query
+    encode = encoder(call.request)
     buckets.require(call.store, request.bucket)
-    key, upload_id = query.get("key-marker", ""), query.get("upload-id-marker", "")
+    key = query.get("key-marker", "")
+    upload_id = query.get("upload-id-marker", "")
     after = key, upload_id or groups.LAST
     found = sorted({one for one in _uploads(call) if one[:2] > after})
     most = min(request.number("max-uploads", PAGE_KEYS), PAGE_KEYS)

@@ -49,10 +49,13 @@ def get(call: Call) -> Reply:
         return Reply(304, {name: headers[name] for name in ("etag", "last-modified")})
     for name in request.query.keys() & OVERRIDES:
         headers.update([header_of(name.removeprefix("response-"), request.query[name])])
-    status, start, stop = 200, 0, file.size_bytes
+    status = 200
+    start = 0
+    stop = file.size_bytes
     is_same = request.headers.get("if-range") in (None, headers["etag"], headers["last-modified"])
     if "range" in request.headers and is_same:
-        status, (start, stop) = 206, conditions.range_of(request.headers["range"], file.size_bytes)
+        status = 206
+        (start, stop) = conditions.range_of(request.headers["range"], file.size_bytes)
         headers["content-range"] = f"bytes {start}-{stop - 1}/{file.size_bytes}"
     elif request.headers.get(checksums.MODE, "").upper() == "ENABLED":
         headers |= checksums.as_headers(checksums.among(file.headers))
@@ -115,7 +118,8 @@ def upload(
 
 
 def copy(call: Call) -> Reply:
-    request, store = call.request, call.store
+    request = call.request
+    store = call.store
     path = names.writable_path(request.bucket, request.key)
     directive = request.headers.get(DIRECTIVE, "COPY")
     if directive not in ("COPY", "REPLACE"):
@@ -147,7 +151,8 @@ def copy(call: Call) -> Reply:
 
 def _checksums_of_copy(call: Call, source: Manifest) -> dict[str, str]:
     """Those of the source, unless the request asks for another: then the bytes are read."""
-    kept, wanted = checksums.among(source.headers), checksums.asked_for(call.request.headers)
+    kept = checksums.among(source.headers)
+    wanted = checksums.asked_for(call.request.headers)
     if not wanted or wanted in kept:
         return kept
     blocks = files.read_range(call.store, source, 0, source.size_bytes)
@@ -202,7 +207,8 @@ def delete_many(call: Call) -> Steps[Reply]:
 
 def _remove(call: Call, keys: Iterable[str]) -> dict[str, S3Error]:
     """The errors by key. `dynamo undelete` restores the files."""
-    store, bucket = call.store, call.request.bucket
+    store = call.store
+    bucket = call.request.bucket
     has_marker = buckets.has_marker(store, bucket)
     if not has_marker:
         buckets.require(store, bucket)

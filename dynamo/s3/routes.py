@@ -45,7 +45,8 @@ _COPY = tuple(f"{_SOURCE}-{name}" for name in conditions.HEADERS)
 _WRITE = write_conditions.HEADERS
 _SUMS = tuple(checksums.BY_HEADER)
 _BODY = (*_SUMS, bodies.TRAILER, bodies.DECODED_LENGTH)
-_ALGORITHM, _TYPE = checksums.ALGORITHM, checksums.TYPE
+_ALGORITHM = checksums.ALGORITHM
+_TYPE = checksums.TYPE
 
 ROUTES = (
     Route("ListBuckets", "GET /", buckets.list_all,

@@ -114,7 +114,8 @@ def claim_of(request: Request, now: float) -> Claim:
 
 
 def _of_header(request: Request, header: str, now: float) -> Claim:
-    code, headers = "AuthorizationHeaderMalformed", request.headers
+    code = "AuthorizationHeaderMalformed"
+    headers = request.headers
     if not (match := _HEADER.fullmatch(header)):
         raise S3Error(code, f"expected {ALGORITHM} Credential=, SignedHeaders= and Signature=")
     date = headers.get("x-amz-date") or headers.get("date", "")

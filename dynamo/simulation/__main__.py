@@ -70,7 +70,8 @@ def _many(
     seeds: range,
     options: argparse.Namespace,
 ) -> int:
-    began, bad = time.monotonic(), 0
+    began = time.monotonic()
+    bad = 0
     printed_at = began
     for done, (seed, is_bad) in enumerate(judged, start=1):
         if is_bad:

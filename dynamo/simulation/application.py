@@ -28,7 +28,8 @@ class Application:
         world.clock.after(0.0, self._send, 0)
 
     def _send(self, number: int) -> None:
-        world, id = self._world, next(self._ids)
+        world = self._world
+        id = next(self._ids)
         key = f"{NAME}{self._random.randrange(KEYS)}"
         request = Get(id, (key,)) if number % 4 else Put(id, (Item(key, b""),), world.wall)
         world.network.send(Envelope(NAME, world.running[0], request, is_application=True))

@@ -142,10 +142,12 @@ def _deleted(
     was written before it, on every replica. A replica need not remember the delete of ephemeral
     data longer than that data would have lived.
     """
-    number_of_put, delete = writes.number.get(version.written_at), writes.all[number]
+    number_of_put = writes.number.get(version.written_at)
+    delete = writes.all[number]
     if number_of_put is None:
         return False
-    put, ended_at = writes.all[number_of_put], get.ended_at or math.inf
+    put = writes.all[number_of_put]
+    ended_at = get.ended_at or math.inf
     if put.ephemeral and writes.may_have_expired(put, delete.began_at, ended_at):
         return False
     if delete.context is not None:

@@ -90,7 +90,8 @@ class ConditionalPuts:
 
     def _seen_by(self, put_number: int) -> int:
         """All writes that a successful put may have seen, and those that they replaced."""
-        writes, put = self._writes, self._writes.all[put_number]
+        writes = self._writes
+        put = self._writes.all[put_number]
         assert put.ended_at is not None
         if put.condition is Condition.ABSENT:
             return writes.with_replaced(writes.absent_for(put_number), put.ended_at)
@@ -99,7 +100,8 @@ class ConditionalPuts:
 
     def _may_conflict(self, put_number: int, number: int, op: Operation) -> bool:
         """True if a put may have been refused because of this write."""
-        writes, put = self._writes, self._writes.all[put_number]
+        writes = self._writes
+        put = self._writes.all[put_number]
         ended_at = put.ended_at if put.ended_at is not None else math.inf
         once = writes.delivered[number] == 1
         refused = op.refusal is ErrorReason.CONFLICT and once

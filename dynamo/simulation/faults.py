@@ -131,7 +131,8 @@ class Faults:
         self._block(one, f"is cut off from {other}", both_ways([one], [other]), random)
 
     def _block(self, name: str, text: str, ways: list[Way], random: Random) -> None:
-        machine, network = self._world.machines[name], self._world.network
+        machine = self._world.machines[name]
+        network = self._world.network
         network.block(ways)
         machine.note(text)
 
@@ -144,8 +145,10 @@ class Faults:
     # Slow machines and wrong clocks ---------------------------------------------------------------
 
     def _slow_link(self, random: Random) -> None:
-        machine, links = self._any_machine(random), self._world.network.slow_links
-        bytes_per_s, delay_s = random.choice((5_000, 50_000)), random.choice((0.0, 0.15))
+        machine = self._any_machine(random)
+        links = self._world.network.slow_links
+        bytes_per_s = random.choice((5_000, 50_000))
+        delay_s = random.choice((0.0, 0.15))
         links[machine.name] = SlowLink(machine.name, bytes_per_s, delay_s)
         machine.note(f"has a link of {bytes_per_s:,} bytes a second, with a delay of {delay_s} s")
 
@@ -255,7 +258,8 @@ class Faults:
         """Give a machine its disk back, also after the faults have ended. That hides what it has
         stored meanwhile, so this waits until no other machine has lost the same data. If the
         machine has rebuilt all its data, the disk is an old copy, and waits as in `_restore`."""
-        losses, name = self._losses, machine.name
+        losses = self._losses
+        name = machine.name
         hidden = stored_copies(machine.disk)
         is_member = name in self._world.cluster.ring_state.live
         is_detected = self._world.would_detect_old_disk(machine, losses.absent[name])
@@ -272,7 +276,8 @@ class Faults:
 
     def _lose_domain(self, random: Random) -> None:
         """Take all disks of a host or zone, as soon as the store promises to survive that."""
-        world, plan = self._world, self._world.plan
+        world = self._world
+        plan = self._world.plan
         kind = random.choice(("host", "zone")) if plan.zones else "host"
         domain = getattr(plan.site(random.choice(self._names)), kind)
         names = [name for name in self._names if getattr(plan.site(name), kind) == domain]
@@ -288,7 +293,8 @@ class Faults:
                 machine.destroy()
 
     def _may_lose(self, names: list[str]) -> bool:
-        world, state = self._world, self._world.cluster.ring_state
+        world = self._world
+        state = self._world.cluster.ring_state
         members = [world.machines[name] for name in names if name in state.live]
         return (
             not state.staged  # a commit may be in flight, whose rings are not known yet
@@ -334,7 +340,8 @@ class Losses:
 
     def unsound(self) -> set[str]:
         """The members that are destroyed, or whose disk is absent or not rebuilt yet."""
-        members, machines = self._world.cluster.ring_state.members, self._world.machines
+        members = self._world.cluster.ring_state.members
+        machines = self._world.machines
         in_doubt = {*self.rebuilding(), *self.absent}
         return {name for name in members if name in in_doubt or machines[name].destroyed}
 

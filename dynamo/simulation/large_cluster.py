@@ -145,7 +145,8 @@ class LargeCluster:
 
     def sharers(self, name: str) -> Collection[str]:
         """The other members that own a partition together with this one."""
-        ring, n = self.table.reading, self.table.n
+        ring = self.table.reading
+        n = self.table.n
         shared = (ring.partition_owners(p, n) for p in ring.held_by(name, n))
         return sorted({owner for owners in shared for owner in owners} - {name})
 

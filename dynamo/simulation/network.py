@@ -86,7 +86,9 @@ class Clock:
 
     def run(self, until: Callable[[], bool] = lambda: False, for_s: float = math.inf) -> None:
         """Process events until there are none, until `until` holds, or for `for_s` seconds."""
-        events, end, limit = self._events, self.now + for_s, self._event_limit
+        events = self._events
+        end = self.now + for_s
+        limit = self._event_limit
         while not until():
             if not events or events[0][0] > end:
                 self.now = end if end < math.inf else self.now
@@ -128,7 +130,8 @@ class Network:
         self._blocked -= Counter(ways)
 
     def send(self, envelope: Envelope) -> None:
-        plan, chance = self._plan, self._chance
+        plan = self._plan
+        chance = self._chance
         if isinstance(envelope.message, Request) and envelope.sender in self.machines:
             if self.machines[envelope.receiver].works_on(envelope):
                 return  # a link does not repeat a request while the receiver works on it

@@ -111,7 +111,8 @@ class Operator:
         )
 
     def _new_layout(self, cluster: ClusterState) -> Layout:
-        plan, random = self._world.plan, self._random
+        plan = self._world.plan
+        random = self._random
         sites = map(plan.site, cluster.ring_state.members)
         weighted = tuple(site._replace(capacity=random.choice((1, 1, 3))) for site in sites)
         return Layout(random.choice(plan.replicas), weighted)
@@ -139,7 +140,8 @@ class Operator:
 
     def _choose(self, cluster: ClusterState) -> Change | None:
         """A change that this cluster allows; None if there is none."""
-        members, plan = cluster.ring_state.members, self._world.plan
+        members = cluster.ring_state.members
+        plan = self._world.plan
         machines = self._world.machines
         used = {*members, *cluster.ring_state.removed}
         spare = [
@@ -152,7 +154,8 @@ class Operator:
                 kinds.append(ChangeKind.REMOVE)
         if not kinds:
             return None
-        kind, node = self._random.choice(kinds), self._random.choice(members)
+        kind = self._random.choice(kinds)
+        node = self._random.choice(members)
         if kind is ChangeKind.JOIN:
             return Change(kind, spare[0], address=spare[0])
         if kind is ChangeKind.REPLACE:

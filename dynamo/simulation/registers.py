@@ -75,7 +75,8 @@ class RegisterClient:
         """Random calls that are still to be made."""
         self.timeout_s, self.patience_s = TIMEOUT_S, world.plan.patience_s
         """Of a call, and of each try."""
-        self._world, self._seen = world, seen
+        self._world = world
+        self._seen = seen
         self._random = world.plan.stream(f"register client {name}")
         self.skew_s = self._random.uniform(-1, 1) * world.plan.clock_skew_s
         self._doubts = Doubts()
@@ -92,7 +93,8 @@ class RegisterClient:
         expires_at = ttl_s and self._wall() + ttl_s
         self._call(Put(0, (Item(key, value),), self._wall(), expires_at=expires_at), version, via)
         if value is not None and ttl_s:
-            plan, now = self._world.plan, self._world.clock.now
+            plan = self._world.plan
+            now = self._world.clock.now
             early_s = 2 * plan.clock_skew_s + plan.settings.clock_slack_s
             self._seen.histories[key].append(Transition(now + ttl_s - early_s, value, None))
 
@@ -114,7 +116,8 @@ class RegisterClient:
     # One call ------------------------------------------------------------------------------------
 
     def _call(self, request: KeyRequest, version: str, via: str) -> None:
-        clock, self.verdict = self._world.clock, None
+        clock = self._world.clock
+        self.verdict = None
         call = Call(request, version, next(self._seen.ids), self._doubts, self._wall, self._now)
         written = request.items[0].value if isinstance(request, Put) else None
         transition = Transition(clock.now, self._seen.values.get(version, b"unknown"), written)
@@ -145,7 +148,9 @@ class RegisterClient:
         send()
 
     def _record(self, request: KeyRequest, transition: Transition, reply: RoundReply) -> None:
-        key, seen, now = request.key, self._seen, self._world.clock.now
+        key = request.key
+        seen = self._seen
+        now = self._world.clock.now
         for settled in [transition, *self._open.pop(key, ())]:
             settled.ended_at = now
         if reply.verdict is Verdict.UNKNOWN:
@@ -200,9 +205,12 @@ def plan_of_seed(seed: int) -> Plan:
 
 def simulate(plan: Plan, node_type: NodeMaker = Node) -> tuple[Registers, list[str]]:
     """What the clients of a plan have seen, and what is wrong with that."""
-    world, seen = World(plan, node_type), Registers()
-    losses, clock = Losses(world), world.clock
-    faults, operator = Faults(world, losses), Operator(world, losses, count(OPERATOR_IDS))
+    world = World(plan, node_type)
+    seen = Registers()
+    losses = Losses(world)
+    clock = world.clock
+    faults = Faults(world, losses)
+    operator = Operator(world, losses, count(OPERATOR_IDS))
     clients = [RegisterClient(name, world, seen) for name in plan.client_names]
     for client in clients:
         client.work(plan.operations)

@@ -57,7 +57,8 @@ class Run:
     @property
     def summary(self) -> str:
         """The size of the run and its faults, in a few lines."""
-        plan, operations = self.plan, self.history.operations
+        plan = self.plan
+        operations = self.history.operations
         passages = [event for event in self.trace if isinstance(event, Passage)]
         failed = sum(not op.succeeded for op in operations)
         not_received = sum(passage.fate != "" for passage in passages)
@@ -93,7 +94,8 @@ def simulate(
         raise
     copies = {key: world.stored_copies(key) for key in plan.key_names}
     owners = {key: world.owners(key) for key in plan.key_names}
-    w, reap_after_s = plan.settings.w, plan.settings.reap_after_s or math.inf
+    w = plan.settings.w
+    reap_after_s = plan.settings.reap_after_s or math.inf
     violations = check(world.history, owners, copies, w, reap_after_s)
     violations += ttl_checks.check(world.history)
     all_keys = _disk_keys(world, (b"", b"\xff"))

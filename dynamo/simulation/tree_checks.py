@@ -31,7 +31,8 @@ def of_all(node: Node, disk: Disk) -> Iterator[Violation]:
 def of_commit(node: Node, disk: Disk, writes: Iterable[Write]) -> Iterator[Violation]:
     """Check the segments that `writes` have just changed."""
     for disk_key in (write.key for write in writes if write.key.startswith(INDEX[0])):
-        partition, (segment, _) = partition_of(disk_key), segment_and_key_of_index(disk_key)
+        partition = partition_of(disk_key)
+        (segment, _) = segment_and_key_of_index(disk_key)
         if tree := node.trees.known_tree(partition):
             entries = _entries(disk, partition, segment, segment + 1).get(segment, [])
             if tree.get(segment) != hash_of(entries):

@@ -90,7 +90,8 @@ class VirtualClient:
         return not self.working
 
     def receive(self, envelope: Envelope) -> bool:
-        operation, message = self._operation, envelope.message
+        operation = self._operation
+        message = envelope.message
         if operation is None or message.id not in self._sent:
             return True  # late, or twice: of no interest any more
         if isinstance(message, Progress):
@@ -136,7 +137,8 @@ class VirtualClient:
 
     def _ask(self, operation: Operation, after: str) -> None:
         """Send the operation, or the request for its next page, to the next node."""
-        now, limit_s = self._world.clock.now, self._world.plan.settings.timeout_s
+        now = self._world.clock.now
+        limit_s = self._world.plan.settings.timeout_s
         remaining_s = operation.began_at + limit_s - now
         if remaining_s <= 0:
             self._end(operation, False)
@@ -228,7 +230,8 @@ class VirtualClient:
     def _end(self, operation: Operation, succeeded: bool) -> None:
         operation.succeeded = succeeded
         operation.ended_at = self._world.clock.now
-        self._operation, self._sent = None, []
+        self._operation = None
+        self._sent = []
         self._rest()
 
 
@@ -295,7 +298,8 @@ def final_script(plan: Plan, state: RingState) -> Iterator[Operation]:
 
 def work(world: World) -> None:
     """Run the clients with faults, then wait until the cluster is at rest."""
-    ids, losses = count(1), Losses(world)
+    ids = count(1)
+    losses = Losses(world)
     faults = Faults(world, losses)
     operator = Operator(world, losses, count(OPERATOR_IDS))
     if world.plan.application:
@@ -305,7 +309,8 @@ def work(world: World) -> None:
     ]
     for client in clients:
         client.follow(random_script(world.plan, client))
-    clock, faults_last_s = world.clock, world.plan.faults_last_s
+    clock = world.clock
+    faults_last_s = world.plan.faults_last_s
     clock.run(until=lambda: clock.now > faults_last_s)
     for client in clients:
         clock.run(until=client.has_ended)

@@ -133,7 +133,8 @@ class Machine:
             self.disk.crash()
         self.node = None
         self._inbox = []
-        self._unanswered, self._arrived_at = {}, {}
+        self._unanswered = {}
+        self._arrived_at = {}
         self._paused = False
         self._forget()
 
@@ -148,7 +149,8 @@ class Machine:
             return
         self._paused = False
         self.note("resumes")
-        committed, self._committed_in_pause = self._committed_in_pause, None
+        committed = self._committed_in_pause
+        self._committed_in_pause = None
         if committed is not None:
             self._committed(self._incarnation, committed)
         else:
@@ -176,7 +178,8 @@ class Machine:
         next call; 0.0 ends it."""
         self._fsync_s = fsync_s
         self.note(f"takes {fsync_s} s for an fsync" if fsync_s else "has a sound disk again")
-        step, self._hung_in = self._hung_in, None
+        step = self._hung_in
+        self._hung_in = None
         if step is not None:
             self._committed(self._incarnation, step)
 
@@ -196,7 +199,8 @@ class Machine:
 
     def free_disk(self) -> None:
         """Let commits succeed again."""
-        self._full, self.disk.full = False, ""
+        self._full = False
+        self.disk.full = ""
         self.note("has free disk space again")
         if self._read_only and self.node is not None:
             self._replace_node()
@@ -296,7 +300,8 @@ class Machine:
     def _step(self) -> None:
         if self.node is None or self._committing is not None or self._paused:
             return
-        envelopes, self._inbox = self._inbox, []
+        envelopes = self._inbox
+        self._inbox = []
         step = self.node.step(envelopes, self._now, self._world.wall + self.wall_error_s)
         if self._watch:
             step = self._watch.with_probe(step, self._now)
@@ -362,7 +367,8 @@ class Machine:
             self._plan_wake()
 
     def send(self, envelopes: Iterable[Envelope]) -> None:
-        send, unanswered = self._world.network.send, self._unanswered
+        send = self._world.network.send
+        unanswered = self._unanswered
         for envelope in envelopes:
             request = envelope.receiver, envelope.message.id
             if type(envelope.message) is not Progress:
@@ -391,7 +397,8 @@ class Machine:
             self._step_in_time()
 
     def _note_members_down(self, node: Node) -> None:
-        before, self._up = self._up, node.members.up
+        before = self._up
+        self._up = node.members.up
         if before is not self._up:
             for name, is_up in node.members.status().items():
                 if name in before and not is_up:
@@ -436,7 +443,8 @@ class World:
 
     def make_node(self, name: str, disk: MemoryDisk, incarnation: int, read_only: str) -> Node:
         """A node on `disk`. `read_only` is the reason why the disk is read-only, or ""."""
-        plan, initial = self.plan, self._initial
+        plan = self.plan
+        initial = self._initial
         if name in plan.spare_names:
             initial = self._initial_state([*plan.node_names, name])
         return self._node_type(name, initial, plan.settings, disk, incarnation, read_only)
@@ -473,7 +481,8 @@ class World:
     def would_detect_old_disk(self, machine: Machine, snapshot: Mapping[bytes, bytes]) -> bool:
         """True if all other members run, and know a later incarnation of a machine than `snapshot`,
         an old copy of its disk."""
-        name, disk = machine.name, MemoryDisk()
+        name = machine.name
+        disk = MemoryDisk()
         disk.restore(snapshot)
         stored = load(WriteBatch(disk))
         version = stored.members[name].version if stored and name in stored.members else 0
@@ -511,7 +520,8 @@ class World:
     def neighbour_of(self, key: str, *, same_partition: bool) -> str:
         """Another key with the same owners, which operations carry and nothing checks. It is of
         another partition, if there is one with these owners."""
-        ring, owners = self.cluster.ring_state.reading, set(self.owners(key))
+        ring = self.cluster.ring_state.reading
+        owners = set(self.owners(key))
         others = (
             () if same_partition else (f"neighbour{number}/{key}" for number in range(NEIGHBOURS))
         )

@@ -135,7 +135,8 @@ def commit(cluster: ClusterState, proposer: str, layout: Layout | None = None) -
         if change.kind in (ChangeKind.LEAVE, ChangeKind.REPLACE)
     }
     members = {**cluster.members, **{name: Member(at) for name, at in joining.items()}}
-    cluster, names = cluster._replace(members=members), sorted({*ring_state.members, *joining})
+    cluster = cluster._replace(members=members)
+    names = sorted({*ring_state.members, *joining})
     n, sites = layout or (ring_state.n, ())
     given = {site.node: site for site in sites}
     wanted = ring_state._replace(
@@ -210,7 +211,8 @@ def _begin(ring_state: RingState, ring_version: RingVersion, n: int, present: Li
 def _target(present: Lists, sites: Sequence[Site], n: int) -> Lists:
     """The lists for the nodes at `sites`. The present ones stay if they are spread, and as balanced
     as a walk around the ring can be: there each partition that a node owns gives it `n` copies."""
-    domains, wanted = Domains(sites, n), shares(present, sites, n)
+    domains = Domains(sites, n)
+    wanted = shares(present, sites, n)
     held = Counter(chain.from_iterable(present))
     is_good = (
         held.keys() == wanted.keys()
@@ -242,7 +244,8 @@ def _check_connected(cluster: ClusterState) -> None:
 
 def _check(cluster: ClusterState, change: Change, proposer: str) -> None:
     """Raise ValueError, with the reason for the operator, if a change can't be made."""
-    ring_state, node = cluster.ring_state, change.node
+    ring_state = cluster.ring_state
+    node = change.node
     _check_connected(cluster)
     if (
         ring_state.phase is not Phase.STABLE or ring_state.leaving

@@ -80,8 +80,12 @@ def _shuffled(order: Sequence[str], number: int) -> list[str]:
 def _spaced(owners: Sequence[str], spacing: int) -> tuple[str, ...]:
     """`owners` after the exchanges that separate partitions with the same owner."""
     assignment = _Assignment(owners, spacing)
-    best, fewest = tuple(owners), spacing_violations(owners, spacing)
-    conflicts, without_gain, turn, partition = fewest, 0, 0, -1
+    best = tuple(owners)
+    fewest = spacing_violations(owners, spacing)
+    conflicts = fewest
+    without_gain = 0
+    turn = 0
+    partition = -1
     tabu: dict[tuple[int, str], int] = {}
     while fewest and without_gain < PATIENCE:
         turn += 1
@@ -94,9 +98,12 @@ def _spaced(owners: Sequence[str], spacing: int) -> tuple[str, ...]:
         for changed in (partition, other):
             tabu[changed, assignment.owners[changed]] = turn + TENURE
         assignment.exchange(partition, other)
-        conflicts, without_gain = conflicts + change, without_gain + 1
+        conflicts = conflicts + change
+        without_gain = without_gain + 1
         if conflicts < fewest:
-            best, fewest, without_gain = tuple(assignment.owners), conflicts, 0
+            best = tuple(assignment.owners)
+            fewest = conflicts
+            without_gain = 0
     return best
 
 
@@ -156,7 +163,8 @@ class _Assignment:
 
     def change(self, one: int, other: int) -> int:
         """How many more conflicts there would be after an exchange; negative for fewer."""
-        mine, theirs = self.owners[one], self.owners[other]
+        mine = self.owners[one]
+        theirs = self.owners[other]
         before = self.conflicts(one, mine) + self.conflicts(other, theirs)
         self.exchange(one, other)
         after = self.conflicts(one, theirs) + self.conflicts(other, mine)

@@ -220,7 +220,8 @@ def initial_state(
     (0, ('n1', 'n2', 'n1', 'n2'))
     """
     members = tuple(sorted(addresses))
-    owners, sites = claim(members, partitions, n), tuple(sorted(sites))
+    owners = claim(members, partitions, n)
+    sites = tuple(sorted(sites))
     lists: Lists = ()
     if Domains(sites, n).matter or len({site.capacity for site in sites}) > 1:
         lists = rebalance(Ring(owners, n=n).preference_lists, sites, n)
@@ -270,7 +271,8 @@ def delta(cluster: ClusterState, known: ClusterState) -> Delta:
 
 def all_have_seen(cluster: ClusterState) -> bool:
     """True if every live member has this ring state, so that none uses an earlier one."""
-    ring_state, seen = cluster.ring_state, cluster.seen
+    ring_state = cluster.ring_state
+    seen = cluster.seen
     return all(
         name in seen and seen[name].ring_version == ring_state.ring_version
         for name in ring_state.live

@@ -57,7 +57,8 @@ def compare(copies: Mapping[str, Siblings]) -> dict[str, Comparison]:
 
 
 def _comparison(copy: Siblings, merged: Siblings, copies: Mapping[str, Siblings]) -> Comparison:
-    own_dots, current_dots = _dots(copy), _dots(merged)
+    own_dots = _dots(copy)
+    current_dots = _dots(merged)
     lacks = tuple(v for v in merged.versions if v.dot not in own_dots)
     replaced = tuple(v for v in copy.versions if v.dot not in current_dots)
     own = copy.versions

@@ -98,7 +98,8 @@ def clock_time(count: int) -> float:
 
 def newest_blind(context: Context) -> int:
     """The `clock_count` of the newest blind write that `context` covers; 0 for none."""
-    lasting, ephemeral = context.get(BLIND, 0), context.get(_EPHEMERAL_BLIND, 0)
+    lasting = context.get(BLIND, 0)
+    ephemeral = context.get(_EPHEMERAL_BLIND, 0)
     return lasting if lasting > ephemeral else ephemeral  # faster than `max`, on a hot path
 
 

@@ -37,7 +37,8 @@ class Domains:
         for site in sites:
             self.zones[site.node], self.hosts[site.node] = site.zone, (site.zone, site.host)
         self.n = n = min(n, len(self.zones))
-        in_zone, on_host = Counter(self.zones.values()), Counter(self.hosts.values())
+        in_zone = Counter(self.zones.values())
+        on_host = Counter(self.hosts.values())
         self.zone_limit = next(z for z in count(1) if self._room(on_host, z, n) >= n)
         self.host_limit = next(h for h in count(1) if self._room(on_host, self.zone_limit, h) >= n)
         self.matter = any(
@@ -58,7 +59,8 @@ class Domains:
     def crowding(self, node: str, others: Iterable[str]) -> tuple[bool, int, int]:
         """Whether `node` would exceed a limit beside `others`, and how many of them are in its zone
         and on its host. The least is the best place for one more replica."""
-        zones, hosts = self.zones, self.hosts
+        zones = self.zones
+        hosts = self.hosts
         in_zone = on_host = 0
         if node in zones:
             for other in others:

@@ -144,7 +144,8 @@ class HashTree:
         if not 0 <= level < self.depth:
             raise ValueError(f"inner nodes have levels from 0 to {self.depth - 1}, not {level}")
         self._rehash()
-        below, width = self._levels[level + 1], self.width
+        below = self._levels[level + 1]
+        width = self.width
         hashes = {}
         for index in indexes:
             _check_index(index, len(self._levels[level]), f"nodes of level {level}")
@@ -216,7 +217,8 @@ def differing_keys(mine: Mapping[str, bytes], theirs: Mapping[str, bytes]) -> Ke
 def _depth(segments: int, width: int) -> int:
     """The number of levels below the root. Raises ValueError if `segments` is not a power of
     `width`, or too large."""
-    depth, nodes = 0, 1
+    depth = 0
+    nodes = 1
     while width > 1 and nodes < segments <= MAX_SEGMENTS:
         nodes *= width
         depth += 1

@@ -81,9 +81,11 @@ def crowding(ring: Ring, sites: Collection[Site]) -> str:
     [(zone, in_zone)] = Counter(site.zone for site in owners).most_common(1)
     [(host, on_host)] = Counter(site.host for site in owners).most_common(1)
     if in_zone > domains.zone_limit:
-        domain, example = "in one zone", f"{in_zone} in {zone or 'the one without a name'}"
+        domain = "in one zone"
+        example = f"{in_zone} in {zone or 'the one without a name'}"
     else:
-        domain, example = "on one host", f"{on_host} on {host}"
+        domain = "on one host"
+        example = f"{on_host} on {host}"
     return (
         f"{len(crowded)} of {len(lists)} partitions have more replicas {domain} than necessary "
         f"(partition {crowded[0]} has {example})"

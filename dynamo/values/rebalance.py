@@ -61,15 +61,19 @@ def shares(present: Lists, sites: Sequence[Site], n: int) -> dict[str, int]:
     >>> shares(((),) * 8, [Site("a", "h1", capacity=3), Site("b", "h2")], n=1)
     {'a': 6, 'b': 2}
     """
-    domains, partitions = Domains(sites, n), len(present)
+    domains = Domains(sites, n)
+    partitions = len(present)
     held = Counter(chain.from_iterable(present))
     given = {site.node: 0 for site in sites}
-    in_zone, on_host = Counter[str](), Counter[tuple[str, str]]()
+    in_zone = Counter[str]()
+    on_host = Counter[tuple[str, str]]()
     queue = sorted((0.0, 0, site) for site in sites)
     remaining = partitions * domains.n
     while remaining:
         site = heapq.heappop(queue)[-1]
-        node, zone, host = site.node, site.zone, domains.hosts[site.node]
+        node = site.node
+        zone = site.zone
+        host = domains.hosts[site.node]
         if (
             given[node] < partitions
             and in_zone[zone] < partitions * domains.zone_limit
@@ -86,7 +90,8 @@ def shares(present: Lists, sites: Sequence[Site], n: int) -> dict[str, int]:
 
 def _ordered(first: str, nodes: Sequence[str], domains: Domains) -> tuple[str, ...]:
     """`nodes` in an order whose beginnings are spread too: a request may ask for fewer replicas."""
-    ordered, rest = [first], [node for node in nodes if node != first]
+    ordered = [first]
+    rest = [node for node in nodes if node != first]
     while domains.matter and len(rest) > 1:
         ordered.append(min(rest, key=lambda node: domains.crowding(node, ordered)))
         rest.remove(ordered[-1])
@@ -173,7 +178,8 @@ class _Table:
         self, partition: int, giver: str, takers: Collection[str], most: float
     ) -> Iterator[_Step]:
         """The ways to give a copy to one of `takers` that cost at most `most`."""
-        present, choices = self._present[partition], self._choices[partition]
+        present = self._present[partition]
+        choices = self._choices[partition]
         saved = giver not in present
         others = [node for node in self.lists[partition] if node != giver]
         for taker in min(takers, choices, key=len) if 1 - saved <= most else present:
@@ -184,7 +190,8 @@ class _Table:
 
     def _move_directly(self, most: float) -> bool:
         """Move at most one copy of each partition to a node below its share; False if none."""
-        surplus, has_moved = self._surplus, False
+        surplus = self._surplus
+        has_moved = False
         takers = {
             node: None for node in sorted(surplus, key=surplus.__getitem__) if surplus[node] < 0
         }
@@ -210,7 +217,8 @@ class _Table:
         while queue:
             giver = queue.popleft()
             cost, path = best[giver]
-            passed, used = {step.giver for step in path}, {step.partition for step in path}
+            passed = {step.giver for step in path}
+            used = {step.partition for step in path}
             takers = {
                 node: None
                 for node in self._held
@@ -230,7 +238,8 @@ class _Table:
     def _move_along(self, path: Sequence[_Step]) -> None:
         """Take the steps of a path, and then others between the same nodes at no higher cost: a
         search for each copy would be slow with many partitions."""
-        first, last = path[0].giver, path[-1].taker
+        first = path[0].giver
+        last = path[-1].taker
         for steps in chain([path], zip(*map(self._steps_like, path))):
             if len({step.partition for step in steps}) == len(steps):
                 for step in steps:

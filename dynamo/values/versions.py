@@ -115,7 +115,8 @@ def update(
             if not (_is_blind(v) or _is_older(v.written_at, dot.counter))
         ]
     else:
-        known, name = join([siblings.context, context]), mark(value, written_at, is_ephemeral)
+        known = join([siblings.context, context])
+        name = mark(value, written_at, is_ephemeral)
         if name in known or _is_older(written_at, newest_blind(known)):
             return siblings
         dot = _next_dot(known, actor)
@@ -225,7 +226,8 @@ def reconcile(copies: Iterable[Siblings]) -> Siblings:
     current: dict[tuple[object, float], Version] = {}
     for copy in copies:
         for version in copy.versions:
-            event, dot = _event(version), version.dot
+            event = _event(version)
+            dot = version.dot
             if all(
                 dot in names or event in names or not knows(other.context, version)
                 for other, names in zip(copies, held)

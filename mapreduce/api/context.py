@@ -113,7 +113,8 @@ class Context:
         that named output of the job. The key and value may be modified afterwards."""
         if not to:
             if type(key) not in IMMUTABLE or type(value) not in IMMUTABLE:
-                key, value = snapshot(key), snapshot(value)
+                key = snapshot(key)
+                value = snapshot(value)
             self.emitted.append((key, value))
         elif self.write_named is None:
             raise JobError(f"the named output {to!r} can't be written here")

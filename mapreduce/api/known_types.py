@@ -40,7 +40,8 @@ class KnownTypes:
     @property
     def text(self) -> str:
         """All lines, in an order that does not depend on when they were added."""
-        chain, text = [self], ""
+        chain = [self]
+        text = ""
         while chain[-1]._sources:  # a chain of operations may be too long for recursion
             chain.append(chain[-1]._sources[0])
         for types in reversed(chain):

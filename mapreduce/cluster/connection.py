@@ -200,9 +200,11 @@ class Connection:
 
     @OneLineInterrupt()
     def _call(self, method: str, *args: object) -> Any:
-        deadline, failure = time.monotonic() + self._timeout_s, Unreachable
+        deadline = time.monotonic() + self._timeout_s
+        failure = Unreachable
         while True:
-            any_listens, refusal = False, ""
+            any_listens = False
+            refusal = ""
             standbys: set[str] = set()
             for route in self._routes(standbys):
                 try:

@@ -106,7 +106,8 @@ def _cut(lines: Iterable[bytes]) -> Iterator[bytes]:
         size += len(line) + 1
         if size >= PART_BYTES:
             yield b"\n".join(part)
-            part, size = [], 0
+            part = []
+            size = 0
     if part:
         yield b"\n".join(part)
 

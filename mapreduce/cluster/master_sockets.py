@@ -209,7 +209,8 @@ class SocketThread:
                 context = SocketContext(self._key, self._cluster)
                 self._sockets = MasterSockets(self._addresses, context)
                 self._thread = HubThread("master-client", context)
-            thread, sockets = self._thread, self._sockets
+            thread = self._thread
+            sockets = self._sockets
         return thread.call(lambda: function(sockets))
 
     def close(self) -> None:
@@ -221,7 +222,8 @@ def _check_release(address: str, info: dict[str, Any]) -> None:
     """Raise `Incompatible` for a master of 0.1.0, by its answer to `leader`. Later ones refuse a
     call themselves, but that one would run a job without the options that it does not know."""
     if "protocols" not in info:
-        who, theirs = f"the master at {address}", dict.fromkeys(release.CLIENT_TO_MASTER, 0)
+        who = f"the master at {address}"
+        theirs = dict.fromkeys(release.CLIENT_TO_MASTER, 0)
         raise Incompatible(release.mismatch(who, release.BEFORE_NUMBERS, theirs, "this client"))
 
 

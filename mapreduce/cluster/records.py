@@ -126,7 +126,9 @@ def storable(record: JobRecord) -> JobRecord:
 
 def since_1970(status: Status) -> Status:
     """A status of the scheduler, with its times in seconds since 1970."""
-    epoch, started_at, ended_at = time.time() - time.monotonic(), status.started_at, status.ended_at
+    epoch = time.time() - time.monotonic()
+    started_at = status.started_at
+    ended_at = status.ended_at
     return msgspec.structs.replace(
         status,
         started_at=None if started_at is None else epoch + started_at,

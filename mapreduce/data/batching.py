@@ -59,7 +59,8 @@ class Batcher:
         self._unmeasured += 1
         if self._unmeasured < self._stride:
             return False
-        count, self._unmeasured = self._unmeasured, 0
+        count = self._unmeasured
+        self._unmeasured = 0
         return self._charge(item, count)
 
     def clear(self) -> None:
@@ -85,7 +86,8 @@ def batches(
     >>> [len(batch) for batch in batches([b"x" * (6 << 20)] * 7, 4)]
     [3, 3, 1]
     """
-    batcher, rest = Batcher(budget_bytes), itertools.chain(items)
+    batcher = Batcher(budget_bytes)
+    rest = itertools.chain(items)
     while batch := batcher.take(rest, count, take):
         yield batch
 
@@ -117,7 +119,8 @@ def size_of(value: Any, visits: int = _VISITS) -> int:
     parts = value if kind is tuple or kind is list else _parts(value)
     if isinstance(parts, int):
         return OBJECT_BYTES + parts
-    size_bytes, nested = OBJECT_BYTES * (1 + len(parts)), []
+    size_bytes = OBJECT_BYTES * (1 + len(parts))
+    nested = []
     if _FLAT.issuperset(map(type, parts)):
         return size_bytes + sum(map(length_hint, parts))
     for part in parts:

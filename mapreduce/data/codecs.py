@@ -139,7 +139,8 @@ def decompress(codec: Codec, blocks: Iterable[bytes], name: str) -> Iterator[byt
         size_bytes += len(data)
         if size_bytes >= OUTPUT_BYTES:
             yield b"".join(ready)
-            ready, size_bytes = [], 0
+            ready = []
+            size_bytes = 0
     if size_bytes:
         yield b"".join(ready)
 
@@ -245,7 +246,8 @@ class Compressor:
         return self._after_header(self._stream.flush())
 
     def _after_header(self, compressed: bytes) -> bytes:
-        header, self._header = self._header, b""
+        header = self._header
+        self._header = b""
         return header + compressed
 
 

@@ -45,7 +45,8 @@ class Hasher:
 
     def _end_block(self) -> None:
         self._digests += _BLOCK.pack(self._block_bytes, self._block.digest())
-        self._block, self._block_bytes = hashlib.sha256(), 0
+        self._block = hashlib.sha256()
+        self._block_bytes = 0
 
 
 class Verifier:
@@ -82,7 +83,8 @@ class Verifier:
             start = offset + len(block)
         if start >= stop:
             return
-        first, end = bisect_right(self._offsets, start) - 1, bisect_left(self._offsets, stop)
+        first = bisect_right(self._offsets, start) - 1
+        end = bisect_left(self._offsets, stop)
         offset = self._offsets[first]
         for block in self._verified(read(offset, self._offsets[end]), self._blocks[first:end]):
             self._latest = offset, block

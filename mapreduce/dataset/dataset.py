@@ -406,7 +406,8 @@ class Dataset(Computable[T_co]):
         Each item is in exactly one part, even if separate jobs compute the parts. Equal items are
         in the same part. To split a part that you have written to files, use another `seed`.
         """
-        bounds, depth = bounds_of(fractions), self._node.depth
+        bounds = bounds_of(fractions)
+        depth = self._node.depth
         return [self._apply(chance.Part(bounds, at, seed, depth)) for at, _ in enumerate(fractions)]
 
     def union(self, *others: Dataset[U]) -> Dataset[T_co | U]:
@@ -531,7 +532,8 @@ class Dataset(Computable[T_co]):
         if needs or per_task is not None or format != "list":
             option = next(iter(needs), "format" if per_task is None else "per_task")
             raise JobError(f'map_groups takes no {option} for pairs: group rows, as with by="shop"')
-        before, after = ExpectPairs("map_groups()"), groups.MapGroups(function)
+        before = ExpectPairs("map_groups()")
+        after = groups.MapGroups(function)
         order = sort if isinstance(sort, bool) else function_of(sort)
         return self._shuffle(before, after, sort_values=order, reducers=reducers)
 
@@ -586,7 +588,8 @@ class Dataset(Computable[T_co]):
             aggregate, combiner = groups.NAMED[function]
             after = groups.Aggregate(function, aggregate)
         else:
-            after, combiner = groups.Fold(function), function
+            after = groups.Fold(function)
+            combiner = function
         before = ExpectPairs(label_of("reduce_by_key", function))
         return self._shuffle(before, after, combiner=combiner, reducers=reducers)
 
@@ -605,19 +608,19 @@ class Dataset(Computable[T_co]):
 
     def count_by(self, key: Any = None, *, reducers: Reducers = "auto") -> Dataset[Any]:
         """Pairs of each `key`, or of each item, and the number of times that it occurs."""
-        before, after = (
-            keying.CountBy("count_by", function_of(key)),
-            groups.Aggregate("sum", sum, names_in(function_of(key))),
-        )
+        before = keying.CountBy("count_by", function_of(key))
+        after = groups.Aggregate("sum", sum, names_in(function_of(key)))
         return self._shuffle(before, after, combiner=operator.add, reducers=reducers)
 
     def distinct(self, key: On[T_co] = None, *, reducers: Reducers = "auto") -> Dataset[T_co]:
         """The first of all equal items, which may be dicts. With `key`, the first of all items with
         equal keys."""
         if key is None:
-            ones, items = rows.DistinctKeys(), rows.DistinctItems()
+            ones = rows.DistinctKeys()
+            items = rows.DistinctItems()
             return self._shuffle(ones, items, combiner=rows.first_of, reducers=reducers)
-        before, after = keying.FirstBy("distinct", function_of(key)), groups.FirstValues()
+        before = keying.FirstBy("distinct", function_of(key))
+        after = groups.FirstValues()
         return self._shuffle(before, after, combiner=groups.KeepFirst, reducers=reducers)
 
     def sort(
@@ -636,14 +639,16 @@ class Dataset(Computable[T_co]):
         >>> Dataset.from_items([2, None, 1]).sort().collect(runner="inline")
         [None, 1, 2]
         """
-        before, after = keying.KeyBy("sort", function_of(key)), groups.AllValues()
+        before = keying.KeyBy("sort", function_of(key))
+        after = groups.AllValues()
         order = directions.options_for(key, reverse)
         return self._shuffle(before, after, total_order=True, **order, reducers=reducers)
 
     def shuffle(self, seed: int = 0, *, reducers: Reducers = "auto") -> Dataset[T_co]:
         """The items in a random order, which follows from `seed`. The places of equal items may
         vary with the splits."""
-        before, after = chance.RandomKeys(seed, self._node.depth), groups.AllValues()
+        before = chance.RandomKeys(seed, self._node.depth)
+        after = groups.AllValues()
         return self._shuffle(before, after, total_order=True, reducers=reducers)
 
     def repartition(self, count: int) -> Dataset[T_co]:
@@ -794,7 +799,9 @@ class Dataset(Computable[T_co]):
         broadcast: bool | None,
         reducers: Reducers,
     ) -> Dataset[Any]:
-        mine, theirs, options = self._node, _node_of(other), {"reducers": reducers}
+        mine = self._node
+        theirs = _node_of(other)
+        options = {"reducers": reducers}
         match how:
             case "right":
                 swapped = Join((theirs, mine), "left", broadcast, options)

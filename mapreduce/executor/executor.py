@@ -316,7 +316,8 @@ class Executor:
             self._inboxes[slot].put(attempt)
 
     def _outcome(self, slot: Slot, task: _Attempt) -> Outcome:
-        subjob, task_spec = task.subjob, task.task_spec
+        subjob = task.subjob
+        task_spec = task.task_spec
         attempt = functools.partial(self._attempt, slot, subjob)
         try:
             if error := self._provide_requirements(slot, task):
@@ -337,7 +338,8 @@ class Executor:
 
     def _provide_requirements(self, slot: Slot, task: _Attempt) -> str:
         """Processes without a sandbox install them themselves. Returns an error, or ""."""
-        spec, id = task.subjob.spec, task.task_spec.attempt
+        spec = task.subjob.spec
+        id = task.task_spec.attempt
         if not (self._config.allowance.is_sandboxed and spec.requirements) or slot.libraries:
             return ""
 

@@ -67,7 +67,8 @@ def _run_map_or_reduce(
 ) -> FullResult:
     """Run the engine's attempt, while the features watch."""
     _refuse_outside(host.allowance, subjob, task_spec)
-    loaded, env = host.load(), subjob.spec.env
+    loaded = host.load()
+    env = subjob.spec.env
     selection = selection or all_records(subjob.spec)
     environment = AttemptEnvironment(
         host.store,

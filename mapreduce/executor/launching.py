@@ -88,7 +88,8 @@ def forks(allowance: WorkerLimits, variables: Mapping[str, str]) -> bool:
 def spawned(fds: list[int], scratch: str, allowance: WorkerLimits, origin: Origin) -> Spawned:
     """Start a process for tasks. It inherits the file descriptors `fds`. `scratch` is its own
     folder. Raises OSError."""
-    mark, variables = secrets.token_hex(8), origin.variables
+    mark = secrets.token_hex(8)
+    variables = origin.variables
     own = {**_ENVIRONMENT, killing.MARK: mark}
     if allowance.is_sandboxed:
         parent = Inheritance(sys.executable, sandbox.module_path(sys.path))

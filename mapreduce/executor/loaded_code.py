@@ -106,7 +106,8 @@ class CodeLoader:
     ) -> Loaded:
         """The code of the subjob's run. Raises `LoadedOnce` if that needs a new process.
         `tell` hears how the job's requirements are installed."""
-        spec, run = subjob.spec, subjob.run
+        spec = subjob.spec
+        run = subjob.run
         if self._loaded and self._loaded.run == run:
             return self._loaded
         self.unload()

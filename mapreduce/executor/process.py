@@ -219,7 +219,9 @@ class TaskProcess:
         self.rested = self._answer()
         if self.rested.kept:
             self._remove_folders()
-            self._is_resting, self._subjob, self.run_id = True, None, ""
+            self._is_resting = True
+            self._subjob = None
+            self.run_id = ""
         return self._is_resting
 
     def resume(self, config: ChildConfig) -> bool:
@@ -227,7 +229,8 @@ class TaskProcess:
         try:
             Path(self.scratch).mkdir(0o700)
             self._scratch_lock = scratch.locked(self.scratch)
-            self._is_resting, self._is_resumed = False, True
+            self._is_resting = False
+            self._is_resumed = True
             self._channel.send([Resume(config)])
         except OSError:
             return False

@@ -81,7 +81,8 @@ class ResourceMonitor:
 
     def _check_cpu(self, trees: dict[TaskProcess, list[int]], now: float) -> None:
         used = {process: self._used_s(process, trees[process]) for process in trees}
-        throttle, was_stopped = self._throttle, self._throttle.stopped
+        throttle = self._throttle
+        was_stopped = self._throttle.stopped
         throttle.spend(sum(used.values()), now - self._measured_at)
         self._measured_at = now
         if throttle.stopped:
@@ -103,7 +104,8 @@ class ResourceMonitor:
     def _used_s(self, process: TaskProcess, tree: list[int]) -> float:
         """The processor time that a process tree has used since the last measurement. The total can
         shrink, as the time of a child that is never waited for is lost when it exits."""
-        total_s, before_s = process_tree.cpu_s(tree), self._cpu_s[process]
+        total_s = process_tree.cpu_s(tree)
+        before_s = self._cpu_s[process]
         self._cpu_s[process] = total_s
         return max(0.0, total_s - before_s)
 

@@ -106,13 +106,16 @@ class Slot:
         for process in self._processes:
             process.kill()
         self._release_libraries()
-        self.setup, self.claim, self.devices = setup, claim, devices
+        self.setup = setup
+        self.claim = claim
+        self.devices = devices
 
     def renew(self, *, scratch_root: str = "", libraries: Installation | None = None) -> None:
         """End the processes. The next ones have their scratch folders in `scratch_root`, if it is
         given, and can read `libraries`."""
         self.end()
-        self._scratch_root, self.libraries = scratch_root, libraries
+        self._scratch_root = scratch_root
+        self.libraries = libraries
 
     def _release_libraries(self) -> None:
         if self.libraries is not None:
@@ -177,7 +180,8 @@ class Slot:
         config = msgspec.structs.replace(self._config, allowance=self._limits())
         if self._spares and (process := self._spares.take(config, origin)):
             return process
-        is_fork, self._must_spawn = self._forks() and not self._must_spawn, False
+        is_fork = self._forks() and not self._must_spawn
+        self._must_spawn = False
         process = TaskProcess(config, origin, self._open_gate, is_fork=is_fork)
         if self._monitor is not None:
             self._monitor.add(process)
@@ -194,7 +198,8 @@ class Slot:
         )
 
     def _variables(self, inherited: Mapping[str, str]) -> dict[str, str]:
-        limits, env = self._config.allowance, self.setup.env
+        limits = self._config.allowance
+        env = self.setup.env
         threads = self.setup.request.cpus or max(1, limits.cpus // limits.slots)
         counts = thread_counts(threads, {**inherited, **env})
         # Jobs that were written before requests existed use GPUs without asking for them.

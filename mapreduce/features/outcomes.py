@@ -109,7 +109,8 @@ class CodePrint(msgspec.Struct, frozen=True, omit_defaults=True):
 
     def changes(self, earlier: "CodePrint") -> list[str]:
         """How this differs from an earlier fingerprint, the likely causes first."""
-        new, old = self.ingredients, earlier.ingredients
+        new = self.ingredients
+        old = earlier.ingredients
         return [
             *(f"{name} changed" for name in new if name in old and new[name] != old[name]),
             *(f"{name} is new" for name in new if name not in old),

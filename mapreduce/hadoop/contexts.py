@@ -159,7 +159,9 @@ class TaskContext:
             self._pair_of = _key_as_value if settings.bare_key else _as_text
 
     def _declare(self, which: str, key: type[Writable], value: type[Writable]) -> None:
-        self._which, self._key_class, self._value_class = which, key, value
+        self._which = which
+        self._key_class = key
+        self._value_class = value
 
     def _raise_wrong_class(self, key: Any, value: Any) -> None:
         for part, written, declared in (

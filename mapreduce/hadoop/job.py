@@ -74,7 +74,8 @@ class Job(JobSetup):
     ) -> None:
         super().__init__(name, configuration, runner or "local")
         self._names_runner = runner is not None
-        self.cluster, self.processes = cluster, processes
+        self.cluster = cluster
+        self.processes = processes
         self.failure = ""
         """The job's error, or "". Set by `wait_for_completion`."""
         self._running: LocalRun | JobHandle | None = None
@@ -99,7 +100,8 @@ class Job(JobSetup):
         """
         if self._running is not None:
             raise JobError(f"the job {self.name!r} was submitted already: create a new Job")
-        job, output = self._checked(self._without_paths()), str(self._output)
+        job = self._checked(self._without_paths())
+        output = str(self._output)
         if self.runner == "cluster":
             # Imported only here, as it imports gevent and zerorpc.
             from mapreduce.runners.cluster.client import cluster_of
@@ -316,7 +318,8 @@ class JobControl:
         it are not started. If the dependencies have a cycle, raises `JobError` before any job
         starts."""
         self._check()
-        waiting, running = list(self.jobs), list[ControlledJob]()
+        waiting = list(self.jobs)
+        running = list[ControlledJob]()
         while waiting or running:
             for entry in [entry for entry in waiting if entry.is_ready or _can_never_run(entry)]:
                 waiting.remove(entry)

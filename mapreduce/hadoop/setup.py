@@ -67,7 +67,8 @@ class JobSetup:
         self._num_reduce_tasks: int | None = None
         self._inputs: list[tuple[str | Path, str | None, Any]] = []
         self._output: str | Path | None = None
-        self._input_format, self._output_format = "text", "text"
+        self._input_format = "text"
+        self._output_format = "text"
 
     # Setters -------------------------------------------------------------------------------------
 
@@ -204,7 +205,8 @@ class JobSetup:
     def _class_errors(self, classes: Mapping[str, Any]) -> list[str]:
         """The errors of classes that have the right base classes."""
         wrong = []
-        key, combiner = classes["map_key"], classes["combiner"]
+        key = classes["map_key"]
+        combiner = classes["combiner"]
         is_sorted = key is not None and self._reducers() != 0
         if is_sorted and not issubclass(key, WritableComparable):
             wrong.append(f"map output keys are sorted: {key.__name__} is not a WritableComparable")

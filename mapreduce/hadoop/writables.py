@@ -76,7 +76,8 @@ class WritableComparable(Writable):
     def compare_to(self, other: Any) -> int:
         """Return a negative number if this key comes before `other`, a positive one if it comes
         after, and 0 if they are equal."""
-        own, others = self.write(), other.write()
+        own = self.write()
+        others = other.write()
         return int(own > others) - int(own < others)
 
     def hash_code(self) -> int:

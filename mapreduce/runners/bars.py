@@ -52,14 +52,16 @@ def job_bars(*, transient: bool = False) -> "Iterator[Progress]":
         TextColumn("{task.fields[left]}"),
         transient=transient,
     ) as progress:
-        bars, time_left = {}, TimeLeft()
+        bars = {}
+        time_left = TimeLeft()
 
         def show(status: "JobStatus") -> None:
             stages = in_progress(status)
             for name, stage in stages.items():
                 if name not in bars:
                     bars[name] = progress.add_task(name, total=stage.total, left="")
-                done, left = stage.done + stage.underway, time_left.of(name, stage, monotonic())
+                done = stage.done + stage.underway
+                left = time_left.of(name, stage, monotonic())
                 progress.update(bars[name], completed=done, total=stage.total, left=left)
             if status.state in ("running", "succeeded"):  # a step may end between two statuses
                 for past in (one for one in progress.tasks if one.description not in stages):

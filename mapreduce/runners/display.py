@@ -90,7 +90,8 @@ class _LogLines:
         self._left = TimeLeft()
 
     def __call__(self, status: JobStatus) -> None:
-        now, stages = monotonic(), in_progress(status)
+        now = monotonic()
+        stages = in_progress(status)
         left = {name: self._left.of(name, stage, now) for name, stage in stages.items()}
         if now < self._printed_at + LINE_INTERVAL_S or status.state.ended:
             return

@@ -184,7 +184,8 @@ class Driver:
     def result(self, late_notes: Sequence[Note] = ()) -> RunResult:
         """The result of the job, which has ended, with further notes in its summary. Raises
         `JobFailed` if it has not succeeded."""
-        run, spec = self.run, self.spec
+        run = self.run
+        spec = self.spec
         assert run.end
         if run.end.state is not JobState.SUCCEEDED:
             raise JobFailed(spec.name, run.end.state.value, run.end.error)

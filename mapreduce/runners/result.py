@@ -142,7 +142,8 @@ class RunResult:
         if not isinstance(index, slice):
             return next(itertools.islice(self, range(len(self))[index], None))
         positions = range(len(self))[index]
-        first, last = min(positions, default=0), max(positions, default=-1)
+        first = min(positions, default=0)
+        last = max(positions, default=-1)
         pairs = list(itertools.islice(self, first, last + 1))
         return [pairs[position - first] for position in positions]
 

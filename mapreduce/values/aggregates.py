@@ -45,7 +45,8 @@ def add(one: Any, other: Any) -> Any:
     >>> add(None, 2), add(Decimal("1e30"), 1)
     (2, Decimal('1000000000000000000000000000001'))
     """
-    one, other = _summand(one), _summand(other)
+    one = _summand(one)
+    other = _summand(other)
     if one is None or other is None:
         return other if one is None else one
     if isinstance(one, Decimal) or isinstance(other, Decimal):
@@ -106,7 +107,8 @@ def _mixed_total(values: Iterable[Any], start: int | None) -> Any:
 
 def partial_total(values: Iterable[Any]) -> PartialTotal:
     """What stands for these values, or partial totals, in `exact_total`."""
-    floats, others = [], None
+    floats = []
+    others = None
     for value in values:
         for term in value.terms if type(value) is PartialTotal else (_summand(value),):
             if type(term) is float and math.isfinite(term):
@@ -213,10 +215,12 @@ def greater(one: Any, other: Any) -> Any:
 
 
 def _extreme(values: Iterable[Any], beats: Callable[[Any, Any], Any]) -> Any:
-    best, best_rank = None, NULL
+    best = None
+    best_rank = NULL
     for value in values:
         is_own_rank = (type(value) is float and value == value) or type(value) in ORDERED
         rank = value if is_own_rank else comparable(value)
         if rank is not NULL and (best_rank is NULL or beats(rank, best_rank)):
-            best, best_rank = value, rank
+            best = value
+            best_rank = rank
     return best

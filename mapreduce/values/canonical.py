@@ -169,7 +169,8 @@ def _of_numpy_time(time: Any, zone: timezone | None = None) -> Any:
     if time.item() is None:  # NaT
         return None
     unit, step = sys.modules["numpy"].datetime_data(time.dtype)
-    count, is_moment = step * int(time.view("int64")), time.dtype.kind == "M"
+    count = step * int(time.view("int64"))
+    is_moment = time.dtype.kind == "M"
     if unit not in _ATTOSECONDS:  # months and years have no fixed length
         months = 12 * count if unit == "Y" else count
         return _of_numpy_time(time.astype("datetime64[D]")) if is_moment else months

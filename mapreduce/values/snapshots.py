@@ -53,7 +53,8 @@ def snapshot(value: Any) -> Any:
 def taken(pairs: Iterator[Any], count: int) -> list[Any]:
     """The next `count` pairs, as they are now. What is not a pair comes as it is."""
     found: list[Any] = []
-    add, immutable = found.append, IMMUTABLE
+    add = found.append
+    immutable = IMMUTABLE
     for pair in itertools.islice(pairs, count):
         try:
             key, value = pair

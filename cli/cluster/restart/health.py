@@ -109,7 +109,8 @@ def _problems_of_node(status: Status) -> Iterator[str]:
         yield f"has hints for {', '.join(status['hints'])}"
     # Where no fallback node has stored hints, only anti-entropy brings the missed writes.
     if peers := _uncompared(status):
-        exchange, left = repair.get("exchange"), ""
+        exchange = repair.get("exchange")
+        left = ""
         if exchange and exchange["peer"] in peers:
             left = f" (partitions left with {exchange['peer']}: {exchange['partitions_left']})"
         yield f"has not compared its data with {', '.join(peers)} since it started{left}"
@@ -120,7 +121,8 @@ def _uncompared(status: Status) -> list[str]:
 
 
 def _backlogs(status: Status) -> Iterator[tuple[str, int]]:
-    repair, uncompared = status["anti_entropy"], _uncompared(status)
+    repair = status["anti_entropy"]
+    uncompared = _uncompared(status)
     yield "peers to compare with", len(uncompared)
     if repair["filling"]:
         yield f"partitions to copy in epoch {status['ring']['epoch']}", len(repair["filling"])

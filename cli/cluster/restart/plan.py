@@ -28,10 +28,8 @@ class Quorums(NamedTuple):
                     f"some keys have {left} of {len(owners)} replicas, and requests need "
                     f"{self.replicas_needed}"
                 )
-        left, needed = (
-            len({*self.masters} - names_of("master", servers)),
-            len(self.masters) // 2 + 1,
-        )
+        left = len({*self.masters} - names_of("master", servers))
+        needed = len(self.masters) // 2 + 1
         if self.masters and left < needed:
             return f"{left} of {len(self.masters)} masters are up, and jobs need {needed}"
         if self.workers and names_of("worker", servers).issuperset(self.workers):

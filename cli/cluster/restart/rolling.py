@@ -43,8 +43,13 @@ class RollingRestart:
         drain_s: float,
         say: Say,
     ) -> None:
-        self._config, self._hosts, self._store, self._masters = config, hosts, store, masters
-        self._timeout_s, self._drain_s, self._say = timeout_s, drain_s, say
+        self._config = config
+        self._hosts = hosts
+        self._store = store
+        self._masters = masters
+        self._timeout_s = timeout_s
+        self._drain_s = drain_s
+        self._say = say
         self.installed: dict[str, Inventory] = {}
         """By host."""
         self.joined_workers: list[str] = []

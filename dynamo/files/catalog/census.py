@@ -35,7 +35,8 @@ def take(store: Store, only: Collection[str] | None = None) -> None:
 
 def _count(store: Store, folder: str) -> tuple[int, set[str]]:
     """The bytes of a folder as `dynamo du` shows them, and the uploads of its files."""
-    size_bytes, uploads = 0, set[str]()
+    size_bytes = 0
+    uploads = set[str]()
     for _, reading in calls.read_all(store, _paths(store, folder)):
         manifests = among(reading.values)
         size_bytes += max(manifests[0].size_bytes, 0) if manifests else len(reading.values[0])

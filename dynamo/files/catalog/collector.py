@@ -95,16 +95,20 @@ class Collector:
         return dropped
 
     def _end_silent_leases(self) -> int:
-        beats, held = self._records(keys.BEATS), self._records(keys.LEASES)
+        beats = self._records(keys.BEATS)
+        held = self._records(keys.LEASES)
         seen = self._store.sightings() if held else Sightings(set(), set())
         now = time.monotonic()
         # In a long gap the cluster may have been down, and no heartbeat could arrive.
-        passed_s, self._looked_at = min(now - self._looked_at, self._lease_s / 2), now
-        before, self._silent = self._silent, {}
+        passed_s = min(now - self._looked_at, self._lease_s / 2)
+        self._looked_at = now
+        before = self._silent
+        self._silent = {}
         ended = set()
         for lease, record in held.items():
             beat = beats.get(lease, record)
-            holder, (last, silent_s) = leases.holder_of(beat), before.get(lease, (None, 0.0))
+            holder = leases.holder_of(beat)
+            (last, silent_s) = before.get(lease, (None, 0.0))
             is_silent = beat.values == last and not self._is_stopped(holder, seen)
             silent_s = silent_s + passed_s if is_silent else 0.0
             self._silent[lease] = beat.values, silent_s
@@ -126,7 +130,8 @@ class Collector:
 
     def _end_leases(self, ended: Collection[str]) -> None:
         """Delete leases on all their owners, so that no uploader finds them afterwards."""
-        store, needed = self._store, calls.replicas(self._store)
+        store = self._store
+        needed = calls.replicas(self._store)
         for batch in calls.in_batches(sorted(keys.LEASES + lease for lease in ended)):
             for key, written in store.multi_delete(batch, w=needed).items():
                 if calls.owners_in(store, key, written) < needed:

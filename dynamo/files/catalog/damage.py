@@ -133,7 +133,8 @@ def _in_batches(chunks: Iterable[tuple[str, Expected]]) -> Iterator[list[tuple[s
         size_bytes += one.chunk.size_bytes
         if size_bytes >= BATCH_BYTES or len(batch) >= calls.BATCH_KEYS:
             yield batch
-            batch, size_bytes = [], 0
+            batch = []
+            size_bytes = 0
     if batch:
         yield batch
 

@@ -96,7 +96,8 @@ class Folders(NamedTuple):
     def over_quota(self, path: str) -> OverQuota | None:
         """Why nothing may be added at `path`."""
         folder = top_of(path)
-        rule, used_bytes = self.rules.get(folder), self.used_bytes.get(folder, 0)
+        rule = self.rules.get(folder)
+        used_bytes = self.used_bytes.get(folder, 0)
         if not rule or rule.quota_bytes is None or used_bytes < rule.quota_bytes:
             return None
         return OverQuota(
@@ -107,7 +108,8 @@ class Folders(NamedTuple):
 
     def rule_left_behind(self, folder: str, target: str) -> str:
         """A warning if `folder` was moved to `target`, where its rule does not hold; else ""."""
-        rule, top = self.rules.get(folder), top_of(target)
+        rule = self.rules.get(folder)
+        top = top_of(target)
         there = self.rules.get(top, Rule())
         if not rule or (rule.people, rule.quota_bytes) == (there.people, there.quota_bytes):
             return ""
@@ -123,7 +125,8 @@ class Folders(NamedTuple):
         """A line for each folder that is near its quota, or has reached it."""
         lines = []
         for folder, rule in sorted(self.rules.items()):
-            used_bytes, quota_bytes = self.used_bytes.get(folder, 0), rule.quota_bytes
+            used_bytes = self.used_bytes.get(folder, 0)
+            quota_bytes = rule.quota_bytes
             if quota_bytes and used_bytes >= WARNING_SHARE * quota_bytes:
                 whose = f" of {rule.owner}" if rule.owner else ""
                 effect = ": writes there fail" if used_bytes >= quota_bytes else ""
@@ -292,7 +295,8 @@ def _ask(store: Store, timeout_s: float | None) -> _Known:
     def values_of(key: str) -> tuple[bytes, ...]:
         return store.get(key, timeout_s=timeout_s).values
 
-    began_at, found = time.monotonic(), load(values_of)
+    began_at = time.monotonic()
+    found = load(values_of)
     everyone = people.decode(values_of(people.KEY)).values() if found.rules else ()
     admins = {one.name for one in everyone if one.role is Role.ADMIN and not one.revoked_at}
     return _Known(found, {*admins, Role.SERVER.value}, began_at)

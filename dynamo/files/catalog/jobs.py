@@ -21,7 +21,8 @@ from dynamo.store import Store
 
 ENDED = ("succeeded", "failed", "killed")
 
-CACHE_ENTRIES, CACHE_USES = "piece:cache:entry:", "piece:cache:use:"
+CACHE_ENTRIES = "piece:cache:entry:"
+CACHE_USES = "piece:cache:use:"
 
 _BACKUP = re.compile(r"job:[^:]+\.backup:.+", re.DOTALL)
 

@@ -139,7 +139,8 @@ class Scan:
 
 def damaged(store: Store, paths: Iterable[str]) -> dict[str, list[str]]:
     """The missing chunks of those of `paths` that lack some and are not being replaced."""
-    found, r = {}, calls.replicas(store)
+    found = {}
+    r = calls.replicas(store)
     for path, reading in calls.read_all(store, paths, r):
         missing = sharing.missing_chunks(store, among(reading.values[:1]), r)
         if missing and store.get(path, r=r).value == reading.value:

@@ -64,7 +64,8 @@ def _marked(store: Store, uploads: Iterable[str]) -> set[str]:
 
 def missing_chunks(store: Store, manifests: Iterable[Manifest], r: int | None = None) -> set[str]:
     """The chunks of these files that the store does not list."""
-    missing, uploads = set[str](), set[str]()
+    missing = set[str]()
+    uploads = set[str]()
     for manifest in contents.with_sections(store, manifests):
         missing.update(manifest.chunk_keys)
         uploads |= keys.uploads_in([manifest])

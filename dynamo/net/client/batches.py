@@ -78,7 +78,9 @@ def windows(batches: Iterable[Batch], size_bytes: SizeBytes) -> Iterator[list[Ba
         window_bytes += sum(map(size_bytes, batch))
         if keys >= WINDOW_KEYS or window_bytes >= WINDOW_BYTES:
             yield window
-            window, keys, window_bytes = [], 0, 0
+            window = []
+            keys = 0
+            window_bytes = 0
     if window:
         yield window
 
@@ -90,7 +92,8 @@ def _cut(keys: Sequence[str], size_bytes: SizeBytes, most_keys: int) -> Iterator
         size = size_bytes(key)
         if batch and (len(batch) >= most_keys or batch_bytes + size > BATCH_BYTES):
             yield batch
-            batch, batch_bytes = [], 0
+            batch = []
+            batch_bytes = 0
         batch.append(key)
         batch_bytes += size
     if batch:
@@ -106,7 +109,8 @@ class CoalescedOperation(Operation):
         first = members[0]
         super().__init__(first.name, first.key, _batch_request(id, members), first.timeout_s)
         self.members = members
-        self.traffic, self.is_strict = first.traffic, first.is_strict
+        self.traffic = first.traffic
+        self.is_strict = first.is_strict
         for member in members:
             member.sent_as, member.sent_at = id, member.began_at
         self.began_at = max(member.began_at for member in members)

@@ -176,14 +176,16 @@ class Operation:
 
     def on_declined(self, refusal: ErrorReply) -> None:
         """The only node that had the request is overloaded, or has given it back."""
-        self.refusal, self.was_delayed = refusal, True
+        self.refusal = refusal
+        self.was_delayed = True
         self.request = with_dots(self.request, refusal)
         if refusal.is_unwritten and isinstance(self.request, Put) and self.request.first_try:
             self.sent_at = 0.0
 
     def renumber(self, id: int) -> None:
         """Take another id, so that no late reply to an earlier request counts."""
-        self.request, self.sent_as = msgspec.structs.replace(self.request, id=id), id
+        self.request = msgspec.structs.replace(self.request, id=id)
+        self.sent_as = id
 
     def on_progress(self, now: float) -> None:
         self.is_moving = True
@@ -208,7 +210,8 @@ class Operation:
         following = rounds.next_round(put, reply, time.monotonic(), time.time())
         if following is not None:
             self.request = msgspec.structs.replace(following, id=id)
-            self.sent_at, self.failed = 0.0, None
+            self.sent_at = 0.0
+            self.failed = None
         return following is not None
 
     def outcome_after(self, last: Outcome) -> Outcome:

@@ -127,7 +127,8 @@ class Client(Store):
         self._in_task = traffic.is_in_task()
         self._ids = count(1)
         self._dropper = dropping.Dropper()
-        chosen, next_id = keyfiles.chosen(key), self._ids.__next__
+        chosen = keyfiles.chosen(key)
+        next_id = self._ids.__next__
         self._sessions = Sessions(
             partial(Session, self._addresses, prefer, relay, chosen, cluster, next_id)
         )
@@ -192,7 +193,8 @@ class Client(Store):
         return self._hub.call(lambda: tell_nodes(*arguments))
 
     def stay_connected(self, is_needed: Callable[[], bool], *, wait: bool) -> str:
-        presence, id = self._router.presence, self._sessions.here().id
+        presence = self._router.presence
+        id = self._sessions.here().id
         self._hub.post(partial(presence.keep, is_needed))
         if wait:
             self._known_ring("connection", id, None)  # raises if no node answers
@@ -360,7 +362,8 @@ class Client(Store):
         timeout_s: float | None,
         settle: bool = False,
     ) -> RoundReply:
-        limit_s, is_strict = timeout_s or self._timeout_s, bool(timeout_s) or self._is_strict
+        limit_s = timeout_s or self._timeout_s
+        is_strict = bool(timeout_s) or self._is_strict
         tried: set[str] = set()
         kind = traffic.of_key(request.key, self._in_task)
 
@@ -392,7 +395,8 @@ class Client(Store):
         def request(batch: Batch) -> ClientRequest:
             return self._get_request(batch, options)
 
-        missing, timeout_s = keys, options.timeout_s
+        missing = keys
+        timeout_s = options.timeout_s
         while missing:  # a reply at its size limit lacks the last keys of the batch
             batches = singly(self._batches("get", missing, _unknown_size, timeout_s))
             self._send_all(tally, batches, _unknown_size, request, timeout_s)
@@ -404,7 +408,9 @@ class Client(Store):
     ) -> dict[str, Written]:
         kind = traffic.of_keys(items, sum(map(len, filter(None, items.values()))), self._in_task)
         tally = _Tally("delete" if None in items.values() else "put", _written, kind)
-        began_at, now, timeout_s = time.monotonic(), _time_of(options), options.timeout_s
+        began_at = time.monotonic()
+        now = _time_of(options)
+        timeout_s = options.timeout_s
 
         def size_bytes(key: str) -> int:
             return len(items[key] or b"")
@@ -513,7 +519,8 @@ class Client(Store):
     ) -> RemoteResult[Result]:
         """Pass requests to the hub, which completes the future by its deadline. Puts need
         `began_at` and `keeps_time`: see `Operation`."""
-        limit_s, is_strict = timeout_s or self._timeout_s, bool(timeout_s) or self._is_strict
+        limit_s = timeout_s or self._timeout_s
+        is_strict = bool(timeout_s) or self._is_strict
         operations = [
             Operation(name, key, request, limit_s, began_at, keeps_time, is_strict, kind)
             for key, request in requests

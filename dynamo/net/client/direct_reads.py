@@ -36,8 +36,11 @@ class DirectReads:
         settle: Callable[[int, Message], None],
         hand_over: Callable[[list[Operation]], None],
     ) -> None:
-        self._client_id, self._nodes, self._next_id = client_id, nodes, next_id
-        self._settle, self._hand_over = settle, hand_over
+        self._client_id = client_id
+        self._nodes = nodes
+        self._next_id = next_id
+        self._settle = settle
+        self._hand_over = hand_over
         self.id: int | None = None
         """That of the requests of the read in progress."""
         self._operation: Operation
@@ -51,16 +54,20 @@ class DirectReads:
         if type(get) is not Get or len(get.keys) > 1 or get.n or get.round or self.id:
             return False
         # An occasional get is in no hurry, and a coordinator would repair all N copies.
-        is_in_loop, self._last_get_at = now - self._last_get_at < LEAST_WAIT_S, now
+        is_in_loop = now - self._last_get_at < LEAST_WAIT_S
+        self._last_get_at = now
         if not is_in_loop or now < self._rests_until:
             return False
-        owners, r = candidates_for(operation, self._nodes, forwards=False), get.r or self._nodes.r
+        owners = candidates_for(operation, self._nodes, forwards=False)
+        r = get.r or self._nodes.r
         if not 2 <= r <= len(owners):
             return False
         first, *others = owners
         turn = next(self._turns) % len(others)  # so that all copies are read now and then
         asked = (first, *(others[turn:] + others[:turn])[: r - 1])
-        self.id, self._operation, self._began_at = self._next_id(), operation, now
+        self.id = self._next_id()
+        self._operation = operation
+        self._began_at = now
         self._replies = dict.fromkeys(asked)
         request = msgspec.structs.replace(get, id=self.id, asked=asked)
         for node in asked:

@@ -23,7 +23,9 @@ def _keeps_order(operation: Operation) -> bool:
 def candidates_for(operation: Operation, nodes: RingRefresh, *, forwards: bool) -> list[str]:
     """The nodes that can still be asked, in the order of preference: the owners of the key, or
     if none is left and with `forwards`, the others."""
-    known, links, request = nodes.known, nodes.links, operation.request
+    known = nodes.known
+    links = nodes.links
+    request = operation.request
     if known is None:
         return []
     ring, n = known
@@ -59,7 +61,8 @@ def choose(
     least busy owner, so that several nodes work at the same time. If no owner is up, another
     node is used, which forwards the request. `chosen` has the requests about to be sent.
     """
-    links, request = nodes.links, operation.request
+    links = nodes.links
+    request = operation.request
     candidates = candidates_for(operation, nodes, forwards=True)
     operation.may_return = len(candidates) > 1
     if not candidates:

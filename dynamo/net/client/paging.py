@@ -14,8 +14,12 @@ def entries(
     ask: Callable[[ListKeys], ListKeysReply], listing: Listing, options: ReadOptions
 ) -> Iterator[tuple[str, bytes]]:
     """As `Store._entries`. `ask` gives a request its id, and returns the reply."""
-    prefix, after, delimiter = listing.prefix, listing.after, listing.delimiter
-    n, r, limit = options.n or 0, options.r or 0, min(listing.expected, PAGE_LIMIT)
+    prefix = listing.prefix
+    after = listing.after
+    delimiter = listing.delimiter
+    n = options.n or 0
+    r = options.r or 0
+    limit = min(listing.expected, PAGE_LIMIT)
     while True:
         page = ask(ListKeys(0, prefix, after, limit, n, r, 0.0, delimiter, listing.summary))
         unsure = set(page.unsure)
@@ -24,4 +28,5 @@ def entries(
                 yield entry
         if not page.after:
             return
-        after, limit = page.after, min(limit * GROWTH, PAGE_KEYS)
+        after = page.after
+        limit = min(limit * GROWTH, PAGE_KEYS)

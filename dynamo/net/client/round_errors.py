@@ -54,7 +54,8 @@ class Setbacks:
     """Why the tries of one call have failed. The latest alone would mislead: it had little time."""
 
     def __init__(self, request: KeyRequest) -> None:
-        self._key, self._is_write = request.key, isinstance(request, Put)
+        self._key = request.key
+        self._is_write = isinstance(request, Put)
         self._began_at = time.monotonic()
         self._outbid = 0
         self._answered_s = 0.0
@@ -92,7 +93,8 @@ class Setbacks:
         )
 
     def raise_error(self, may_have_written: bool) -> NoReturn:
-        cause, key = self.latest, self._key
+        cause = self.latest
+        key = self._key
         if isinstance(cause, RequestError):
             # A node whose reply was lost has had the same reason to refuse.
             if not (may_have_written and self._answered_s):

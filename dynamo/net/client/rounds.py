@@ -54,7 +54,8 @@ class Rounds:
     def _verdict(
         self, call: Call, request: KeyRequest, begin: Begin, timeout_s: float
     ) -> RoundReply:
-        deadline, pause_s = time.monotonic() + timeout_s, FIRST_PAUSE_S
+        deadline = time.monotonic() + timeout_s
+        pause_s = FIRST_PAUSE_S
         setbacks = Setbacks(request)
         while True:
             outcome = self._try(call, begin, max(deadline - time.monotonic(), 0.001))

@@ -238,7 +238,8 @@ class Router:
         now = time.monotonic()
         while True:
             gevent.sleep(TICK_S)
-            before, now = now, time.monotonic()
+            before = now
+            now = time.monotonic()
             if (paused_s := now - before - PAUSE_S) > 0:
                 for op in self._open.values():
                     op.deadline = min(op.deadline + paused_s, now + op.timeout_s)
@@ -363,7 +364,8 @@ class Router:
         again = []
         now = time.monotonic()
         for reply in replies:
-            node, message = reply.sender, reply.message
+            node = reply.sender
+            message = reply.message
             if message.id == self._direct.id:
                 self._direct.on_reply(node, message, now)
             operation = self._open.get(message.id)
@@ -443,7 +445,8 @@ class Router:
     def _on_lost(self, requests: list[Envelope], error: DynamoError) -> None:
         again = []
         for request in requests:
-            id, node = request.message.id, request.receiver
+            id = request.message.id
+            node = request.receiver
             if id == self._direct.id:
                 self._direct.on_reply(node, None, time.monotonic())
             operation = self._open.get(id)

@@ -24,7 +24,9 @@ def scan(ask: Ask, ring: Ring, prefix: str, partition: int) -> Iterator[Scanned]
     while True:
         request = ListKeys(0, prefix, after, PAGE_LIMIT, partition=partition)
         page = cast(ListKeysReply, ask(prefix, request))
-        pairs, lacking, own_keys = [], [], 0
+        pairs = []
+        lacking = []
+        own_keys = 0
         for key, value in zip(page.keys, page.summaries or repeat(b"")):
             if not value and ring.partition_of(key) != partition:
                 continue  # a node before 0.5.0 lists all partitions

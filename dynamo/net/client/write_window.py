@@ -17,7 +17,8 @@ class WriteWindow:
     own, because nodes may keep it waiting."""
 
     def __init__(self) -> None:
-        self._bulk, self._others = _Lane(), _Lane()
+        self._bulk = _Lane()
+        self._others = _Lane()
         self.progress_at = -math.inf
         """When a put has last succeeded or moved. The timeouts of the waiting ones begin then."""
 

@@ -85,7 +85,8 @@ class _Service:
 
     def _look(self) -> None:
         node = self._node()
-        view, up = node.view, node.members.up
+        view = node.view
+        up = node.members.up
         members = view.table.live
         if view.me != min((one for one in members if one in up or one == view.me), default=""):
             return

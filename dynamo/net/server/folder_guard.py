@@ -63,7 +63,8 @@ class FolderGuard:
             if self._known is None or asked_at > self._read_at + folders.FRESH_S:
                 began_at = time.monotonic()
                 try:
-                    self._known, self._read_at = self._load(0, folders.FRESH_S), began_at
+                    self._known = self._load(0, folders.FRESH_S)
+                    self._read_at = began_at
                 except DynamoError:
                     self._known, self._read_at = self._known or self._load(1, 0), time.monotonic()
             return self._known
@@ -82,7 +83,8 @@ def _objection(
     known: Folders, marked: set[str] | None, user: str, put: Put, item: Item
 ) -> RequestError | None:
     """`marked` is None if no folder is guarded."""
-    key, is_delete = item.key, item.value is None
+    key = item.key
+    is_delete = item.value is None
     if key.startswith("/"):
         return known.not_permitted(user, key) or (None if is_delete else known.over_quota(key))
     if key.startswith(keys.DELETED):

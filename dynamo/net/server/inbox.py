@@ -57,7 +57,8 @@ class Inbox:
         while self and limit_bytes > 0 and has_room():
             queue = self._begun or self._new
             has_new |= queue is self._new
-            waited_s, bytes_before = queue.waiting_s, queue.bytes
+            waited_s = queue.waiting_s
+            bytes_before = queue.bytes
             envelopes = queue.take(SLICE_BYTES)
             limit_bytes -= bytes_before - queue.bytes
             yield envelopes, waited_s

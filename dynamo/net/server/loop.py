@@ -371,7 +371,8 @@ class NodeLoop:
 
     def _replace_node(self, read_only: str) -> None:
         """Load a new node from the disk, and give it all unanswered requests."""
-        self.node, self._read_only = self._make_node(read_only), read_only
+        self.node = self._make_node(read_only)
+        self._read_only = read_only
         self._state_log.node_replaced()
         self._watch = DiskWatch()  # a read-only disk can't be probed
         self._inbox.clear()
@@ -481,9 +482,11 @@ class NodeLoop:
     def _admit(self, session: Session, requests: list[Envelope]) -> None:
         if requests and (left_out := self._inbox.put(requests)):
             detail = f"the queue of {self.node.name} is full, {self._inbox.bytes:,} bytes"
-            reason, remedy = ErrorReason.OVERLOADED, "send less"
+            reason = ErrorReason.OVERLOADED
+            remedy = "send less"
             if self._watch.is_hung(time.monotonic()):  # clients wait only for a queue that moves
-                reason, remedy = ErrorReason.OVERDUE, "its disk hangs, see `dynamo status`"
+                reason = ErrorReason.OVERDUE
+                remedy = "its disk hangs, see `dynamo status`"
             for request in left_out:
                 session.answer(request.decline(reason, f"{detail}; {remedy}"))
 

@@ -146,12 +146,14 @@ class NodeService:
     def _write(
         self, operation: str, key: str, value: bytes | None, options: PutOptions
     ) -> dict[str, Any]:
-        began_at, now = time.monotonic(), time.time()
+        began_at = time.monotonic()
+        now = time.time()
         put = Put(0, (Item(key, value),), now, expires_at=options.expires_at(now), first_try=True)
         rounds = OvertakenPut(began_at, random.random)
         reply = self._put(operation, put)
         while following := rounds.next_round(put, reply, time.monotonic(), time.time()):
-            put, reply = following, self._put(operation, following)
+            put = following
+            reply = self._put(operation, following)
         if rounds.unknown:
             raise OutcomeUnknown(operation, key, rounds.unknown[key])
         return {"nodes": list(reply.nodes)}

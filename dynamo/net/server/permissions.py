@@ -79,7 +79,8 @@ def refusal_for(caller: Caller) -> Refusal:
             reserved = [item.key for item in message.items if item.key.startswith(_PREFIXES)]
             for prefix, reserved_for in RESERVED.items() if reserved else ():
                 if any(key.startswith(prefix) for key in reserved):
-                    role, what = reserved_for, f"write keys that begin with {prefix}"
+                    role = reserved_for
+                    what = f"write keys that begin with {prefix}"
         reason = caller.refusal(role, what)
         if role is Role.ADMIN and not reason:
             by = f"{caller.name} ({caller.role})" if caller.name else "someone without a key"
@@ -119,7 +120,8 @@ def filter_frame(frame: Frame, refusal: Refusal) -> tuple[Frame, list[Envelope]]
     requests would fetch the replies to that member."""
     if not frame.address.startswith(CLIENTS):
         raise NotPermitted(f"only members of the cluster can call as {frame.address!r}")
-    permitted, refused = [], []
+    permitted = []
+    refused = []
     for envelope in frame.envelopes:
         if envelope.sender != frame.address:
             reason = "only members of the cluster can send requests in another name"

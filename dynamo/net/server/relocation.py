@@ -29,7 +29,8 @@ def check_address(config: ClusterConfig, name: str, disk: Disk) -> None:
 
     The only node of a cluster may always move; raises `ReadOnly` if it can't store its new address.
     """
-    stored, node = load(WriteBatch(disk)), config.node(name)
+    stored = load(WriteBatch(disk))
+    node = config.node(name)
     if stored is None or name in _in_place(config, stored):
         return
     if stored.members.keys() == {name}:

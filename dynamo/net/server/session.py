@@ -144,7 +144,8 @@ class Session:
         return self._ready.take(wire.FRAME_LIMIT_BYTES)
 
     def take_progress(self) -> list[Envelope]:
-        progress, self._progress = self._progress, {}
+        progress = self._progress
+        self._progress = {}
         return list(progress.values())
 
     def drop(self) -> None:

@@ -129,7 +129,8 @@ class StateLog:
         }
 
     def _check_ring(self, node: Node) -> None:
-        before, ring = self._ring_state or node.view.table, node.view.table
+        before = self._ring_state or node.view.table
+        ring = node.view.table
         self._ring_state = ring
         if (ring.ring_version.epoch, ring.phase) != (before.ring_version.epoch, before.phase):
             self._log(
@@ -193,7 +194,8 @@ class StateLog:
 
     def _check_refusals(self, refused: Mapping[str, int], now: float) -> None:
         for reason, text in REFUSALS.items():
-            before, count = self._refused[reason], refused.get(reason, 0)
+            before = self._refused[reason]
+            count = refused.get(reason, 0)
             if count > before:
                 if reason not in self._refusals:
                     self._refusals[reason] = Episode(now, before)

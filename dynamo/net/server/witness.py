@@ -60,7 +60,8 @@ class Witness:
         elif (watched.client, watched.number) == (client, number):
             if not watched.is_confirmed:
                 tcp.keep_alive(watched.connection, self._timeout_s)
-            watched.heard_at, watched.is_confirmed = time.monotonic(), True
+            watched.heard_at = time.monotonic()
+            watched.is_confirmed = True
         else:
             raise ConnectionError("the connection stands for another client")
 

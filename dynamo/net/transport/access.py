@@ -138,7 +138,8 @@ class AccessControl:
         while True:
             self._context.reload_key()
             if self._context.key is not None:
-                before, self._key = self._key, self._context.key
+                before = self._key
+                self._key = self._context.key
                 if _listens_with(before) != _listens_with(self._key):
                     self.on_new_key()
             try:

@@ -63,7 +63,8 @@ class Unresolved(ConnectionLost):
 
 def resolve(address: str, timeout_s: float) -> str:
     """The IP address of the host in "host:port". Blocks only its greenlet. Raises `Unresolved`."""
-    ip, deadline = look_up(address), time.monotonic() + timeout_s
+    ip = look_up(address)
+    deadline = time.monotonic() + timeout_s
     wait_s, longest_s = LOOKUP_POLL_S
     while not ip.done() and time.monotonic() < deadline:
         gevent.sleep(wait_s)

@@ -15,8 +15,10 @@ from zmq.error import Again
 from zmq.sugar.socket import Socket
 
 # As plain numbers: an operator of pyzmq's enumerations takes longer than a call of ZeroMQ.
-_IN, _OUT = int(POLLIN), int(POLLOUT)
-_NOW, _MORE = int(DONTWAIT), int(DONTWAIT | SNDMORE)
+_IN = int(POLLIN)
+_OUT = int(POLLOUT)
+_NOW = int(DONTWAIT)
+_MORE = int(DONTWAIT | SNDMORE)
 
 
 class GreenSocket(Socket):  # type: ignore[misc]

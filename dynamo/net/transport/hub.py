@@ -71,7 +71,8 @@ class HubThread:
         """Why it is closed, as the message of an error; "" while it is open."""
         self._may_finish = True
         self._polls = 0
-        self._started, self._ended = threading.Event(), threading.Event()
+        self._started = threading.Event()
+        self._ended = threading.Event()
         self._thread: threading.Thread | None = None
         """None if threads are patched."""
         if is_module_patched("threading"):
@@ -162,7 +163,9 @@ class HubThread:
         """In a forked child. Unlike a thread, greenlets survive a fork: they would repeat the
         parent's requests, on the parent's sockets."""
         if self._thread is None:
-            self._posting, self._closed, self._may_finish = _native_lock(), FORKED, False
+            self._posting = _native_lock()
+            self._closed = FORKED
+            self._may_finish = False
             self._posted.clear()
             self.at_fork()
             if self._context:

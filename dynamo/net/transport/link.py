@@ -307,7 +307,8 @@ class Link:
         return frame
 
     def _end_silence(self) -> None:
-        before, self._heard_at = self._heard_at, time.monotonic()
+        before = self._heard_at
+        self._heard_at = time.monotonic()
         self._longest_silence_s = max(self._longest_silence_s, self._heard_at - before)
 
     def _on_progress(self) -> None:

@@ -89,5 +89,6 @@ class Assembly:
         self._data += data
         if len(self._data) < size_bytes:
             return None
-        message, self._data = self._data, bytearray()
+        message = self._data
+        self._data = bytearray()
         return message

@@ -136,7 +136,8 @@ class Server(zerorpc.Server):  # type: ignore[misc]
             event = self._on_part(route, event)
         if event is None:
             return
-        id, call_id = event.header.message_id, event.header.response_to
+        id = event.header.message_id
+        call_id = event.header.response_to
         if call_id:
             if event.name == events.HEARTBEAT and (route[0].bytes, bytes(call_id)) in self._running:
                 self._reply(route, call_id, events.HEARTBEAT, (0,))
@@ -147,7 +148,8 @@ class Server(zerorpc.Server):  # type: ignore[misc]
 
     def _on_part(self, route: Sequence[Any], event: Event) -> Event | None:
         """The call, if this was its last part. After an invalid part the caller gets no answer."""
-        sender, id = route[0].bytes, event.header.message_id
+        sender = route[0].bytes
+        id = event.header.message_id
         assembly = self._assemblies.pop(sender, None) or parts.Assembly()
         with suppress(ValueError, *UNDECODABLE):
             offset, size_bytes, data = events.part_in(event)

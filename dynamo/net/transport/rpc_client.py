@@ -93,7 +93,8 @@ class Client:
             "protocols": release.numbers(protocols),
         }
         message = events.encode(header, method, args)
-        limit_s, began_at = timeout or self._timeout_s, time.monotonic()
+        limit_s = timeout or self._timeout_s
+        began_at = time.monotonic()
         answer = self._answers[bytes(id)] = AsyncResult()
         try:
             # The error is no local variable: its traceback would refer to it, a reference cycle.

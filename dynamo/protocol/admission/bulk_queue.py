@@ -126,7 +126,8 @@ class BulkQueue:
         return sent
 
     def _begin_admitted(self, now: float) -> Iterator[Envelope]:
-        controller, left_bytes = self._controller, STEP_BYTES
+        controller = self._controller
+        left_bytes = STEP_BYTES
         while self._lines and left_bytes > 0:
             client, line = next(iter(self._lines.items()))
             request, cost_bytes = self._costs.fit(line[0].request, controller.window_bytes)

@@ -44,7 +44,8 @@ class Costs:
         elif isinstance(request, Get):
             each = READ_KEY_BYTES + self._value_bytes.get(_kind(request), SMALLEST_WINDOW_BYTES)
             keys = request.keys[: max(int(window_bytes // each), 1)]
-            request, cost_bytes = msgspec.structs.replace(request, keys=keys), len(keys) * each
+            request = msgspec.structs.replace(request, keys=keys)
+            cost_bytes = len(keys) * each
         else:
             limit = min(request.limit, int(window_bytes // LISTED_KEY_BYTES))
             request = msgspec.structs.replace(request, limit=limit)

@@ -98,7 +98,8 @@ class _Heard:
 
     def add(self, latency_s: float, now: float) -> None:
         if latency_s >= self._latency_s or self._at < now - RECENT_S / 8:
-            self._latency_s, self._at = latency_s, now
+            self._latency_s = latency_s
+            self._at = now
 
     def latency_s(self, now: float) -> float:
         return self._latency_s if self._at >= now - RECENT_S else 0.0

@@ -149,7 +149,8 @@ class Gossiper(Requester):
         """Why this node has not settled, for operators; "" if it has."""
         if self.settled:
             return ""
-        me, members = self._view.me, self._members
+        me = self._view.me
+        members = self._members
         awaited = [name for name in members.others if name not in members.up] or members.others
         state = "is starting" if self._view.table.ring_version.epoch else "has an empty folder"
         return f"{me} {state}, and serves nothing while it waits for {listed(awaited)}"
@@ -272,7 +273,8 @@ class Gossiper(Requester):
         )
 
     def _merge_received(self, received: ClusterState | Delta, now: float) -> None:
-        before, me = self._view.cluster, self._view.me
+        before = self._view.cluster
+        me = self._view.me
         joins_again = received.ring_state is not None and me in received.ring_state.members
         if joins_again and me in before.ring_state.removed and self._has_old_copies():
             return
@@ -353,7 +355,8 @@ class Gossiper(Requester):
         The disk may be an old copy. So until another member has sent its state, this node must not
         announce its new incarnation: that would replace the entry which reveals the old disk.
         """
-        me, ring_state = self._view.me, cluster.ring_state
+        me = self._view.me
+        ring_state = cluster.ring_state
         if me not in ring_state.live or self._silent:
             return cluster
         ready = ring_state.phase is not Phase.BOOTSTRAPPING or self._is_ready(cluster)
@@ -367,7 +370,8 @@ class Gossiper(Requester):
 
     def _apply(self, cluster: ClusterState) -> None:
         """Replace this node's cluster state, and save it if necessary."""
-        known, me = self._view.cluster, self._view.me
+        known = self._view.cluster
+        me = self._view.me
         self._view.change(cluster)
         self._digest = None
         same_ring_state = cluster.ring_state is known.ring_state
@@ -399,7 +403,8 @@ class Gossiper(Requester):
         Before that a member may still complete a write with a quorum of the old owners only, which
         the first bootstrap may miss.
         """
-        ring_state, me = cluster.ring_state, self._view.me
+        ring_state = cluster.ring_state
+        me = self._view.me
         if ring_state.phase is not Phase.BOOTSTRAPPING or me not in ring_state.live or self._silent:
             return
         if ring_state.ring_version != self._view.table.ring_version:

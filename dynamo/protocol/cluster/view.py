@@ -25,7 +25,8 @@ class View:
         self._apply(cluster.ring_state)
 
     def change(self, cluster: ClusterState) -> None:
-        before, self.cluster = self.cluster, cluster
+        before = self.cluster
+        self.cluster = cluster
         if cluster.members is not before.members:
             self._addresses = None
         # An unchanged ring state keeps its rings, which cache what they compute.

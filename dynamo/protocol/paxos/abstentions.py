@@ -45,7 +45,8 @@ class Abstentions:
 
     def awaited(self, partition: int) -> list[str]:
         """The owners whose records this node needs before it votes. Removed ones don't count."""
-        synced, view = self._synced.get(partition), self._view
+        synced = self._synced.get(partition)
+        view = self._view
         if synced is None:
             return []
         others = (one for one in view.replicas(partition) if one != view.me and one in view.members)

@@ -87,7 +87,8 @@ class Acceptor:
 
     def obstacle(self, key: str) -> str:
         """Why this node must not speak for `key`, not even in a look, or ""."""
-        view, me = self._view, self._view.me
+        view = self._view
+        me = self._view.me
         partition = view.partition_of(key)
         if me not in view.members or me not in view.replicas(partition):
             return f"{me} is not an owner of the key"

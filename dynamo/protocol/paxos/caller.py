@@ -78,7 +78,8 @@ class Call:
 
     def next_request(self, id: int) -> KeyRequest:
         """The next try. Whoever sends it a second time must mark it as `repeated`."""
-        request, clock = self._request, self._wall()
+        request = self._request
+        clock = self._wall()
         if self._looks:
             return msgspec.structs.replace(request, id=id, round=Round(0, 0, self._id, clock))
         known = max(self._ballot, self._doubts.ballot(request.key), self._ballot_of_others())

@@ -43,7 +43,9 @@ class _Pending:
     """A round, and the votes of its current trip."""
 
     def __init__(self, ctx: RequestContext, request: KeyRequest, round: Round) -> None:
-        self.ctx, self.request, self.round = ctx, request, round
+        self.ctx = ctx
+        self.request = request
+        self.round = round
         self.size_bytes = len(request.items[0].value or b"") if isinstance(request, Put) else 0
         self.trips: rounds.Trips
         self.trip: Trip
@@ -103,14 +105,17 @@ class Proposer(Requester):
 
     def refusal(self, request: KeyRequest, round: Round) -> ErrorReply | None:
         """Why this node can't coordinate a round, or None. It must be an owner that reads use."""
-        view, is_full = self._view, False
+        view = self._view
+        is_full = False
         if view.me not in view.ring.preference_list(request.key, view.ring.n):
             detail = f"{view.me} is not an owner of the key"
         elif round.ballot and self._acceptor.read_only:
-            detail, is_full = self._acceptor.read_only, True
+            detail = self._acceptor.read_only
+            is_full = True
         elif not (detail := self._acceptor.obstacle(request.key)):
             return None
-        reason, is_unwritten = ErrorReason.BOOTSTRAPPING, is_first_try(request)
+        reason = ErrorReason.BOOTSTRAPPING
+        is_unwritten = is_first_try(request)
         return ErrorReply(0, reason, detail, is_unwritten=is_unwritten, is_disk_full=is_full)
 
     def begin(self, ctx: RequestContext, round: Round, now: float) -> list[Envelope]:
@@ -141,7 +146,8 @@ class Proposer(Requester):
     # Trips ---------------------------------------------------------------------------------------
 
     def _start(self, pending: _Pending, now: float) -> list[Envelope]:
-        key, round = pending.request.key, pending.round
+        key = pending.request.key
+        round = pending.round
         if now >= pending.ctx.deadline or self.refusal(pending.request, round):  # after a wait
             return self._end(pending, RoundReply(0, Verdict.AGAIN))
         # One clock that is far ahead deletes nothing.
@@ -264,7 +270,8 @@ class Proposer(Requester):
 
     def _on_wake(self, pending: _Pending, now: float) -> list[Envelope]:
         for ring in pending.rings:
-            missing, silent = pending.missing(ring), set(pending.silent).intersection(ring)
+            missing = pending.missing(ring)
+            silent = set(pending.silent).intersection(ring)
             is_late = missing > 0 and now >= pending.ctx.deadline
             if is_late or pending.ctx.cannot_reach(missing, silent, now):
                 return self._fail(pending, ring, now)

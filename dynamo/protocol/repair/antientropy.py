@@ -147,7 +147,8 @@ class AntiEntropy(Requester):
 
     def _on_ring_state(self, now: float) -> None:
         """Recompute the shared partitions after a change of the ring state."""
-        view, me = self._view, self._view.me
+        view = self._view
+        me = self._view.me
         self._ring_state = view.table
         self._shared = {}
         for partition in sorted(view.local_partitions, key=self._comparison_order):
@@ -234,7 +235,8 @@ class AntiEntropy(Requester):
         if self._must_yield(exchange, now):
             exchange.interrupt(INTERRUPTED)
         sent = exchange.advance(now)
-        compared, exchange.compared = exchange.compared, []
+        compared = exchange.compared
+        exchange.compared = []
         for done in compared:
             if done.complete:
                 self._bootstrap.synced(done.partition, exchange.peer, done.of_peer)

@@ -90,7 +90,8 @@ class CorruptionRepair(Requester):
         if repair is None:
             return []
         repair.on_reply(envelope)
-        message, owner = envelope.message, envelope.sender
+        message = envelope.message
+        owner = envelope.sender
         if isinstance(message, ErrorReply) and message.reason is ErrorReason.BOOTSTRAPPING:
             repair.incomplete.add(owner)
             return [repair.request(owner)]
@@ -142,7 +143,8 @@ class CorruptionRepair(Requester):
     def _on_drop(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         """Drop a corrupt copy that has no intact replica; refuse if it may have one."""
         request: DropCorrupt = envelope.message  # type: ignore[assignment]
-        key, me = request.key, self._view.me
+        key = request.key
+        me = self._view.me
         reason = self._waits_for.get(key)
         if self._replica.read(key) is not None:
             return envelope.refuse(ErrorReason.REQUEST, f"the copy on {me} is not corrupt")
@@ -164,7 +166,8 @@ class CorruptionRepair(Requester):
             self.found -= 1
             return []
         view = self._view
-        partition, is_record = view.partition_of(key), key.startswith(RECORDS)
+        partition = view.partition_of(key)
+        is_record = key.startswith(RECORDS)
         owners = view.ring.partition_owners(partition, view.ring.n)
         needed = self._settings.sources(len(owners))
         if is_record:  # a lost vote: see `dynamo.protocol.paxos.abstentions`

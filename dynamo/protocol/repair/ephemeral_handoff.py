@@ -50,7 +50,8 @@ class EphemeralHandoff(Requester):
 
     def tick(self, now: float) -> Iterable[Envelope]:
         if self._ring is not self._view.ring:
-            before, self._ring = self._ring, self._view.ring
+            before = self._ring
+            self._ring = self._view.ring
             self._begin(before, now)
         if now < self._work_at:
             return []
@@ -63,7 +64,8 @@ class EphemeralHandoff(Requester):
         return list(self._sent.values())
 
     def _begin(self, before: Ring, now: float) -> None:
-        me, ring = self._view.me, self._ring
+        me = self._view.me
+        ring = self._ring
         for partition in ring.held_by(me, ring.n) if before.epoch else ():
             old, new = (one.partition_owners(partition, one.n) for one in (before, ring))
             takers = [node for node in new if node not in old] if len(new) > len(old) else []
@@ -71,7 +73,8 @@ class EphemeralHandoff(Requester):
                 takers.append(new[0])
             if takers and me in old:
                 self._takers.setdefault(partition, {}).update(dict.fromkeys(takers))
-                self._position, self._work_at = EXPIRIES[0], now
+                self._position = EXPIRIES[0]
+                self._work_at = now
 
     def _next_slice(self) -> None:
         """Make the requests for the next entries of the index."""

@@ -190,7 +190,8 @@ class Exchange:
         walk = interrupted._walk
         if walk is not None and walk.segments and walk.partition in self._uncompared:
             del self._uncompared[walk.partition]
-            self._walk, self.differing = walk, 1
+            self._walk = walk
+            self.differing = 1
             self._repairs.continue_from(interrupted._repairs)
 
     def expects(self, id: int) -> bool:
@@ -233,7 +234,8 @@ class Exchange:
 
     def fail(self, reason: str) -> None:
         """End the exchange early."""
-        self.ended, self.failed = True, reason
+        self.ended = True
+        self.failed = reason
 
     def advance(self, now: float) -> list[Envelope]:
         """The requests to send now. Ends the exchange if it is finished or the peer is silent."""
@@ -346,7 +348,8 @@ class Exchange:
         walk.nodes = differing_children(mine, dict(reply.nodes))
         walk.level += 1
         if walk.level == tree.depth:
-            walk.segments, walk.nodes = deque(walk.nodes), []
+            walk.segments = deque(walk.nodes)
+            walk.nodes = []
 
     def _on_segments(self, reply: ListSegmentsReply, now: float) -> None:
         walk = self._walk

@@ -165,7 +165,8 @@ class HintedHandoff(Requester):
     def hints_for(self, owner: str) -> Iterator[tuple[bytes, bytes]]:
         """The disk key and the record of each hint for `owner`, for a batch. The scan begins where
         the last batch began."""
-        disk, start = self._staging.disk, hint_key(owner, "")
+        disk = self._staging.disk
+        start = hint_key(owner, "")
         middle = self._batch_starts.get(owner, start)
         hints = (
             (disk_key, stored)

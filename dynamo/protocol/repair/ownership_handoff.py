@@ -257,7 +257,8 @@ class OwnershipHandoff(Requester):
         empty = True
         for disk_key, outline in islice(self._copies(partition), DROP_BATCH):
             if empty:
-                self._slice_start, empty = disk_key, False
+                self._slice_start = disk_key
+                empty = False
             if self._staging.changes(disk_key):  # the next slice has it as it is now
                 continue
             siblings = record.siblings_in(outline)
@@ -321,7 +322,8 @@ class OwnershipHandoff(Requester):
     ) -> list[Envelope]:
         """Send a copy to the nodes that would get a write of `key` now. The last member of the
         cluster keeps a hint as its own copy."""
-        view, me = self._view, self._view.me
+        view = self._view
+        me = self._view.me
         places = view.placements(key, 0, self._members.up - {me})
         if not places and self._members.others:  # wait until one is up
             return []

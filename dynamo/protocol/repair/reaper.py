@@ -140,7 +140,8 @@ class Reaper(Requester):
 
     def _obstacle(self) -> str:
         """Why no tombstone at all can be reaped now, or ""."""
-        table, up = self._view.table, self._members.up
+        table = self._view.table
+        up = self._members.up
         if table.phase is not Phase.STABLE or table.leaving or table.dead:
             return "the membership change to end"
         down = [member for member in self._participants() if member not in up]
@@ -206,7 +207,8 @@ class Reaper(Requester):
 
     def _begin_check(self, partition: int, items: dict[str, bytes], now: float) -> list[Envelope]:
         """Ask all members, including this node, whether these keys can be reaped."""
-        id, me = self._next_id(), self._view.me
+        id = self._next_id()
+        me = self._view.me
         copies = {key: self._replica.read_outline(key) or EMPTY for key in items}
         expire_at = {key: at for key, copy in copies.items() if (at := expires_at(copy))}
         request = CheckTombstones(

@@ -152,7 +152,9 @@ class Scrub:
         """Read the next slice of a partition. Returns None at its end."""
         if current.named is not None:
             return self._read_named(current, current.named)
-        copies, size_bytes, key = 0, 0, current.after
+        copies = 0
+        size_bytes = 0
+        key = current.after
         try:
             for disk_key, stored in self._staging.disk.scan(
                 *copy_range(current.partition, "", current.after)

@@ -62,7 +62,8 @@ class Acknowledgements:
             if last.at > -math.inf:
                 self._add_replaced(name, last)
         if len(self._newest) >= REMEMBERED:
-            self._newest_earlier, self._newest = self._newest, {}
+            self._newest_earlier = self._newest
+            self._newest = {}
         write, at = (write, self._now()) if write > had else (had, -math.inf)
         self._newest[name] = Acknowledged(write, at, had)
 
@@ -84,6 +85,8 @@ class Acknowledgements:
 
     def _add_replaced(self, name: int, replaced: Acknowledged) -> None:
         if self._replaced_count >= REPLACED:
-            self._replaced_earlier, self._replaced, self._replaced_count = self._replaced, {}, 0
+            self._replaced_earlier = self._replaced
+            self._replaced = {}
+            self._replaced_count = 0
         self._replaced.setdefault(name, []).append(replaced)
         self._replaced_count += 1

@@ -51,7 +51,8 @@ class Bootstrap:
         """Called with a partition and a peer after each full sync, also of a complete partition."""
 
     def _load(self) -> dict[int, Completeness]:
-        behind, lacking = Completeness.BEHIND, Completeness.LACKING
+        behind = Completeness.BEHIND
+        lacking = Completeness.LACKING
         try:
             marks = self._staging.disk.scan(*BOOTSTRAPS)
             return {partition_of(k): behind if v == _MARKS[behind] else lacking for k, v in marks}

@@ -131,7 +131,8 @@ class Drops:
         if disk_key.startswith(contract.HINTS[0]):
             self._hints.drop(disk_key)
         else:
-            partition, key = contract.partition_of(disk_key), contract.key_of_copy(disk_key)
+            partition = contract.partition_of(disk_key)
+            key = contract.key_of_copy(disk_key)
             self._staging.delete(disk_key)
             self._staging.delete(contract.expiry_key(expires_at, partition, key))
         return True

@@ -104,7 +104,8 @@ class Pages:
 
     def _coverage(self) -> tuple[int, tuple[int, ...], str]:
         """The epoch of the ring, the gaps, and their reason."""
-        bootstrap, obstacle = self._bootstrap, ""
+        bootstrap = self._bootstrap
+        obstacle = ""
         if bootstrap.incomplete:
             obstacle = bootstrap.obstacle(min(bootstrap.unknown or bootstrap.incomplete))
         elif self._gaps:
@@ -122,14 +123,16 @@ class Pages:
 
     def _page(self, request: ListCopies) -> tuple[tuple[ListedCopy, ...], str]:
         """The copies, and the key at which the page was cut off, if it was."""
-        prefix, delimiter = request.prefix, request.delimiter
+        prefix = request.prefix
+        delimiter = request.delimiter
         start, stop = _bounds(request)
         heads: list[Head] = []
         for partition in range(self._view.partitions):
             if partition not in self._gaps:
                 _push(heads, partition, self._rows(partition, start, stop))
         copies: list[ListedCopy] = []
-        key, strides = "", 0
+        key = ""
+        strides = 0
         while heads and len(copies) < request.limit and strides < STRIDES_IN_A_PAGE:
             encoded, partition, versions, rows = heapq.heappop(heads)
             key = encoded.decode()
@@ -153,7 +156,9 @@ class Pages:
         """As `_page`, with the values. Owners with equal copies end their pages at the same key."""
         copies: list[ListedCopy] = []
         values: list[bytes] = []
-        strides, size_bytes, limit = 0, 0, request.limit
+        strides = 0
+        size_bytes = 0
+        limit = request.limit
         for encoded, versions in self._rows(partition, *_bounds(request)):
             key = encoded.decode()
             if versions:
@@ -169,7 +174,8 @@ class Pages:
 
     def _rows(self, partition: int, start: bytes, stop: bytes) -> Iterator[Row]:
         """The copies of a partition that have a value, expired or not."""
-        first, tombstones = copy_key(partition, ""), 0
+        first = copy_key(partition, "")
+        tombstones = 0
         for disk_key, stored in self._disk.outlines(first + start, first + stop):
             try:
                 versions = record.view(stored)

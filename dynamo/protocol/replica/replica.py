@@ -214,7 +214,8 @@ class Replica:
             or self._view.me not in self._view.members
         ):
             return None
-        copy, received = self._load(key, newest_blind(siblings.context)), siblings
+        copy = self._load(key, newest_blind(siblings.context))
+        received = siblings
         had = 0 if copy is NO_COPY else versions.newest_write(copy.siblings)
         self._acknowledgements.add(key, versions.newest_write(received), had)
         if copy is NO_COPY:

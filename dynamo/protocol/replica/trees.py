@@ -101,7 +101,8 @@ class Trees:
         """Stage the index entry of a copy, in the same step as the copy itself."""
         if versions.is_ephemeral(siblings):
             return
-        segment, digest = segment_of(key), digest_of(siblings)
+        segment = segment_of(key)
+        digest = digest_of(siblings)
         disk_key = index_key(partition, segment, key)
         self._staging.put(disk_key, digest, durable=durable)
         self._staged[disk_key] = _StagedEntry(partition, segment, key.encode(), digest)
@@ -249,7 +250,9 @@ class Trees:
     def _hash(self, partition: int, limit: int) -> int:
         """Hash the next segments of a partition until `limit` entries have been read. Returns the
         number of entries."""
-        tree, place, read = self._trees[partition], self._hashing[partition], 0
+        tree = self._trees[partition]
+        place = self._hashing[partition]
+        read = 0
         for segment, group in groupby(self._scan(partition, place, SEGMENTS), key=itemgetter(0)):
             if read >= limit:
                 self._hashing[partition] = place
@@ -257,7 +260,8 @@ class Trees:
             entries = [(key, digest) for _, key, digest in group]
             tree.empty(place, segment)
             tree.put(segment, hash_of(entries))
-            place, read = segment + 1, read + len(entries)
+            place = segment + 1
+            read = read + len(entries)
         tree.empty(place, SEGMENTS)
         del self._hashing[partition]
         self._complete.add(partition)

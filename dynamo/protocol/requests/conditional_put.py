@@ -97,7 +97,8 @@ class PendingConditionalPut(PendingRead):
         refusal = self._refusal(current)
         if refusal:
             return self._end(self._ctx.answer(refusal))
-        request, item = self._request, self._item
+        request = self._request
+        item = self._item
         if self._reads.needed > 1:
             self._replica.merge(item.key, current, request.durable)
         if request.condition is not Condition.NONE:
@@ -139,7 +140,8 @@ class PendingConditionalPut(PendingRead):
 
     def _was_replaced(self, current: Siblings) -> bool:
         """True if an earlier try of this put was written, and another write has replaced it."""
-        own, item = self._request, self._item
+        own = self._request
+        item = self._item
         has_dot = item.dot is not None and versions.seen(current.context, item.dot)
         was_written = has_dot or mark(item.value, own.written_at, own.ephemeral) in current.context
         return was_written and not any(map(self._is_own, current.versions))
@@ -152,6 +154,7 @@ class PendingConditionalPut(PendingRead):
     def _is_own(self, version: versions.Version) -> bool:
         """True if an earlier try of this put has written `version`: its value, or the tombstone
         that accompanies an ephemeral one."""
-        own, item = self._request, self._item
+        own = self._request
+        item = self._item
         guards = own.ephemeral and version.value is None
         return version.written_at == own.written_at and (guards or version.value == item.value)

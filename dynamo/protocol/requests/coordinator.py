@@ -123,7 +123,8 @@ class Coordinator(Requester):
         it between steps, when the commit has become overdue. It writes nothing."""
         sent = []
         for pending in (*self.ended, *self._pending.values()):
-            request, wake_at = pending.request, pending.wake_at
+            request = pending.request
+            wake_at = pending.wake_at
             if request.may_return:
                 self._hand_over(request, now)
                 reply = msgspec.structs.replace(pending.give_back(), id=request.message.id)
@@ -149,7 +150,8 @@ class Coordinator(Requester):
         if put.round:
             return self._on_round(envelope, put, put.round, now)
         ring = self._view.ring
-        n, w = put.n or ring.n, put.w or ring.quorum(self._settings.w, put.n)
+        n = put.n or ring.n
+        w = put.w or ring.quorum(self._settings.w, put.n)
         reads_first = needs_read(put)
         if len(put.items) != 1 and (refusal := self._refuse_puts(put, reads_first)):
             return envelope.refuse(*refusal)
@@ -165,7 +167,8 @@ class Coordinator(Requester):
         if get.round:
             return self._on_round(envelope, get, get.round, now)
         ring = self._view.ring
-        n, r = get.n or ring.n, get.r or ring.quorum(self._settings.r, get.n)
+        n = get.n or ring.n
+        r = get.r or ring.quorum(self._settings.r, get.n)
         if get.asked and len(get.keys) == 1:
             return [envelope.reply(own_part(get, n, r, self._node, self._replica))]
         if len(get.keys) != 1 and (refusal := self._refuse_gets(get.keys)):
@@ -271,7 +274,8 @@ class Coordinator(Requester):
             detail = f"partitions are 0 to {self._view.partitions - 1}, not {wanted.partition}"
             return envelope.refuse(ErrorReason.REQUEST, detail)
         ring = self._view.ring
-        n, r = wanted.n or ring.n, wanted.r or ring.quorum(self._settings.r, wanted.n)
+        n = wanted.n or ring.n
+        r = wanted.r or ring.quorum(self._settings.r, wanted.n)
         if not 1 <= r <= min(n, len(ring.members)):
             return envelope.refuse(ErrorReason.REQUEST, self._unmet("r", r, n))
         ctx = self._request_context(envelope, wanted.timeout_s, now)
@@ -283,9 +287,12 @@ class Coordinator(Requester):
         return self._begin(ctx, PendingListing(ctx, self._pages, n, r), now)
 
     def ring_reply(self, envelope: Envelope) -> Envelope:
-        ring, settings = self._view.ring, self._settings
+        ring = self._view.ring
+        settings = self._settings
         numbers = (ring.n, ring.quorum(settings.r), ring.quorum(settings.w), settings.timeout_s)
-        id, addresses, me = envelope.message.id, self._view.addresses, self._view.me
+        id = envelope.message.id
+        addresses = self._view.addresses
+        me = self._view.me
         flags = {"can_drop": True, "has_application": self._admission.latency_s > 0}
         done = GetRingReply(
             id, ring.owners, ring.epoch, addresses, *numbers, ring.lists, me, **flags

@@ -62,7 +62,8 @@ class PendingPage(PendingRequest):
         return self._continue(now)
 
     def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
-        page, is_first_round = envelope.message, isinstance(self._question, ListCopies)
+        page = envelope.message
+        is_first_round = isinstance(self._question, ListCopies)
         is_answer = isinstance(page, ListCopiesReply) == is_first_round
         if isinstance(page, Answer) and is_answer and self._counts(page):
             self._pages[envelope.sender] = page
@@ -83,7 +84,8 @@ class PendingPage(PendingRequest):
 
     def _failure(self, now: float) -> Envelope:
         """The error, with the replicas of the partition that has the fewest."""
-        ring, pages = self._view.ring, self._pages
+        ring = self._view.ring
+        pages = self._pages
         covering = {p: self._covering(p) for p in self._partitions}
         worst = min(covering, key=lambda partition: len(covering[partition]))
         missing = [o for o in ring.partition_owners(worst, self._n) if o not in covering[worst]]

@@ -90,5 +90,6 @@ class Deferred:
         return [self._failure(envelope, obstacle) for envelope in late]
 
     def _failure(self, request: Envelope, obstacle: str) -> Envelope:
-        id, after_s = request.message.id, self._patience_s(request)
+        id = request.message.id
+        after_s = self._patience_s(request)
         return request.reply(ErrorReply(id, ErrorReason.QUORUM, obstacle, 1, after_s=after_s))

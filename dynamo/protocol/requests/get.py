@@ -152,7 +152,8 @@ class PendingGet(PendingRead):
 def own_part(get: Get, n: int, r: int, node: NodeContext, replica: Replica) -> GetReply:
     """The reply to a get that its client coordinates. The client's ring may be old, so each node
     checks the quorum, as a coordinator would."""
-    me, asked = node.view.me, set(get.asked)
+    me = node.view.me
+    asked = set(get.asked)
     is_quorum = len(asked) >= r and asked.issubset(node.view.ring.preference_list(get.key, n))
     may_answer = is_quorum and me in asked and replica.has_complete(get.key)
     copy = replica.read(get.key) if may_answer else None

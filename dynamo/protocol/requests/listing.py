@@ -38,7 +38,8 @@ class PendingListing(PendingPage):
         if isinstance(self._question, OutlineCopies):
             self._drop_deleted(self._question.keys)
         elif disputed := self._merge():
-            self._question, self._pages = OutlineCopies(self._ctx.id, disputed), {}
+            self._question = OutlineCopies(self._ctx.id, disputed)
+            self._pages = {}
             return self._continue(now)
         summaries = tuple(self._found.values()) if self._list.summary else ()
         page = ListKeysReply(0, tuple(self._found), self._after, summaries, tuple(self._unsure))
@@ -53,10 +54,14 @@ class PendingListing(PendingPage):
         """
         pages = {n: page for n, page in self._pages.items() if isinstance(page, ListCopiesReply)}
         end = min((page.end for page in pages.values() if page.end), default="")
-        prefix, delimiter, wall = self._list.prefix, self._list.delimiter, self._ctx.wall()
-        found, disputed = self._found, []
+        prefix = self._list.prefix
+        delimiter = self._list.delimiter
+        wall = self._ctx.wall()
+        found = self._found
+        disputed = []
         for copy, is_settled in self._copies(pages):
-            key, is_live = copy.key, not 0 < copy.expires_at <= wall
+            key = copy.key
+            is_live = not 0 < copy.expires_at <= wall
             if end and key > end:
                 break
             if group := delimiter and group_of(key, prefix, delimiter):

@@ -130,7 +130,8 @@ class PendingRequest:
 
     def remaining_request(self, now: float) -> Envelope:
         """The client's request, with the time that is left."""
-        request, timeout_s = self._ctx.request, max(self._ctx.deadline - now, 1e-3)
+        request = self._ctx.request
+        timeout_s = max(self._ctx.deadline - now, 1e-3)
         message = msgspec.structs.replace(request.message, timeout_s=timeout_s)
         return msgspec.structs.replace(request, message=message)
 

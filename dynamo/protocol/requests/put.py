@@ -188,7 +188,8 @@ class PendingPut(PendingRequest):
     def _cannot_reach(self, now: float) -> bool:
         """True if too few nodes can store the copy: the others have refused it, or have been down
         for long."""
-        quorum, up = self._quorum, self._ctx.members.up
+        quorum = self._quorum
+        up = self._ctx.members.up
         down = [owner for owner in quorum.silent if owner not in up]
         if not down and not self._refusals:
             return False
@@ -259,7 +260,8 @@ class PendingPut(PendingRequest):
         return sent
 
     def _awaits_replicas(self) -> bool:
-        quorum, able = self._quorum, self._writable | self._corrupt
+        quorum = self._quorum
+        able = self._writable | self._corrupt
         awaited = [owner for owner in quorum.silent if owner in able]
         answered = quorum.answered
         awaited += [node for node, hint_for in self._asked if hint_for and node not in answered]

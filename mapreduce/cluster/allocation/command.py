@@ -21,7 +21,8 @@ from mapreduce.engine.processes import inheritance
 
 class Command:
     def __init__(self, meeting: Meeting, watch: Watch) -> None:
-        self._meeting, self._watch = meeting, watch
+        self._meeting = meeting
+        self._watch = watch
         addresses = load(meeting.config).master_addresses.values()
         self._master = Connection(addresses, key=meeting.key, timeout_s=2.0)
 

@@ -22,7 +22,8 @@ from mapreduce.cluster.allocation.meeting import make_private
 class Kept:
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._nodes, self._moving = folder / "nodes", folder / "moving.ini"
+        self._nodes = folder / "nodes"
+        self._moving = folder / "moving.ini"
         self.data = folder / "servers"
         self.lock = folder / "cluster.lock"
 

@@ -88,7 +88,8 @@ class Layout:
 
 def _wanted(shares: Sequence[Share]) -> int:
     """The number of nodes for a host with these members."""
-    cpus, memory_bytes = sum(one.cpus for one in shares), sum(one.memory_bytes for one in shares)
+    cpus = sum(one.cpus for one in shares)
+    memory_bytes = sum(one.memory_bytes for one in shares)
     return max(1, min(cpus // CPUS_PER_NODE, memory_bytes // MEMORY_PER_NODE_BYTES))
 
 

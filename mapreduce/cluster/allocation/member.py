@@ -54,7 +54,9 @@ class Member:
     def __init__(
         self, meeting: Meeting, step: slurm.Step, kept: Kept | None, stack: contextlib.ExitStack
     ) -> None:
-        self._meeting, self._step, self._kept = meeting, step, kept
+        self._meeting = meeting
+        self._step = step
+        self._kept = kept
         self._stack = stack.enter_context(contextlib.ExitStack())
         self._watch = Watch(meeting, step)
         self._scratch = self._stack.enter_context(
@@ -62,7 +64,8 @@ class Member:
         )
 
     def lead(self, words: Sequence[str], interface: str | None) -> int:
-        meeting, kept = self._meeting, self._kept
+        meeting = self._meeting
+        kept = self._kept
         shares = self._shares()
         if not shutil.which(words[0]):
             raise RequestError(f"{words[0]!r} is no program: write, for example, `python job.py`")
@@ -112,7 +115,8 @@ class Member:
 
     def _gather(self, topic: Topic, own: object) -> list[Any]:
         """Post a message, and return those of all members."""
-        meeting, size = self._meeting, self._step.size
+        meeting = self._meeting
+        size = self._step.size
         meeting.post(topic, self._step.rank, own)
         self._watch.until(
             lambda: len(meeting.names(topic)) == size,
@@ -141,7 +145,8 @@ class Member:
             self._watch.servers.append(Server(kind, name, self._meeting.config, self._meeting.logs))
 
     def _start_worker(self, layout: Layout, ip: str) -> None:
-        meeting, rank = self._meeting, self._step.rank
+        meeting = self._meeting
+        rank = self._step.rank
         config = meeting.folder / f"worker-{rank}.ini"
         config.write_text(meeting.config.read_text() + layout.worker_section(rank, ip))
         variables = {"TMPDIR": self._scratch, **slurm.gpu_variables()}
@@ -152,7 +157,8 @@ class Member:
     @contextlib.contextmanager
     def attending(self) -> Iterator[None]:
         """The meeting folder exists during the block. When one member leaves it, all do."""
-        meeting, rank = self._meeting, self._step.rank
+        meeting = self._meeting
+        rank = self._step.rank
         make_private(meeting.folder)
         if str(rank) in meeting.names("hosts"):
             raise RequestError(f"{meeting.folder} is left from another cluster: remove it")
@@ -167,7 +173,8 @@ class Member:
                 self._leave()
 
     def _leave(self) -> None:
-        meeting, rank = self._meeting, self._step.rank
+        meeting = self._meeting
+        rank = self._step.rank
         with contextlib.suppress(OSError):  # the disk may be full
             meeting.post("stages", "end")
         servers.stop(*(server.process for server in self._watch.servers))

@@ -64,7 +64,8 @@ class Server:
             raise NodeFailed(f"{ended} after {RESTARTS} restarts; its log ends with: {last_line}")
         print(f"warning: {ended}, and starts again", file=sys.stderr)
         self._restarts += 1
-        self.process, self._is_missed = self._started(), False
+        self.process = self._started()
+        self._is_missed = False
 
 
 def _prepare_server(kind: str) -> None:

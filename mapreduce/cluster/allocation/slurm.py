@@ -64,7 +64,8 @@ def memory_variables(reserved_bytes: int) -> dict[str, str]:
 
 def gpu_variables() -> dict[str, str]:
     """Gives a worker its part of the GPUs, if Slurm shows all members of a host the same ones."""
-    devices, members = machine.gpu_devices(), slurm_tasks_here()
+    devices = machine.gpu_devices()
+    members = slurm_tasks_here()
     if members == 1 or not devices or len(devices) < slurm_number("GPUS_ON_NODE"):
         return {}
     return {machine.VISIBLE_DEVICES: ",".join(devices[slurm_number("LOCALID") :: members])}

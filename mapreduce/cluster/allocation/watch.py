@@ -24,7 +24,8 @@ class Ended(Exception):
 
 class Watch:
     def __init__(self, meeting: Meeting, step: Step) -> None:
-        self._meeting, self._step = meeting, step
+        self._meeting = meeting
+        self._step = step
         self.servers: list[Server] = []
         self._answered: list[str] = []
         self._beat_at = -math.inf
@@ -35,7 +36,8 @@ class Watch:
     def until(self, condition: Callable[[], object], what: str = "") -> None:
         """Wait for a condition; if `what` describes it, only for `SILENCE_S`. Raises `NodeFailed`
         and `Ended`."""
-        began_at, has_told = time.monotonic(), False
+        began_at = time.monotonic()
+        has_told = False
         while not condition():
             waited_s = time.monotonic() - began_at if what else 0.0
             if waited_s > SILENCE_S:

@@ -251,11 +251,14 @@ class Election:
             self._lost = False
             log.warning("master %s has caught up and votes again", self._name)
         if self._successor is not None:
-            successor, self._successor = self._successor, None
+            successor = self._successor
+            self._successor = None
             self._raft.transferLeadership(successor or None)
         leads = self._term > 0 and self._decisions.term == self._term
         if not self._raft._isLeader():
-            self._term, self._is_raising, leads = 0, False, False
+            self._term = 0
+            self._is_raising = False
+            leads = False
         elif not leads and not self._is_raising:
             self._is_raising = True
             self._decisions.raise_term(self._name, self._lowest_term, callback=self._raised)

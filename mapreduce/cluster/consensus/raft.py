@@ -151,7 +151,8 @@ class _StickyTransport(RaftTransport):
         """Become a candidate soon if the leader has ended, without waiting for the timeout."""
         super()._on_tick()
         if self._leader and self.disconnected_s(self._leader) > LEADER_GONE_S * self._rank:
-            leader, self._leader = self._leader, None
+            leader = self._leader
+            self._leader = None
             super()._onMessageReceived(leader, {"type": "timeout_now", "term": self._leader_term})
 
     @property

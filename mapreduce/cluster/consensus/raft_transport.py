@@ -113,7 +113,8 @@ class _Peer:
     def connect_if_resolved(self, key: KeyFile | None) -> None:
         if self._ip is None or not self._ip.done():
             return
-        ip, self._ip = self._ip.result(), None
+        ip = self._ip.result()
+        self._ip = None
         if not ip and self._had_ip:
             log.warning("a master can't be reached: %s", host_names.problems([self.node.address]))
         self._had_ip = bool(ip)

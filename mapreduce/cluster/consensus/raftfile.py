@@ -106,7 +106,8 @@ def read(data: bytes) -> Contents:
     if not data.startswith(MAGIC):
         return Contents([], damage="it is not a Raft log" if data else "it is empty")
     entries: list[RaftEntry] = []
-    vote, number = Vote(), 0
+    vote = Vote()
+    number = 0
     place = len(MAGIC)
     while True:
         head = data[place : place + HEAD_BYTES]
@@ -114,7 +115,8 @@ def read(data: bytes) -> Contents:
         if len(head) < HEAD_BYTES or zlib.crc32(head[:8]) != _HEAD.unpack(head)[2]:
             break
         length, checksum, _ = _HEAD.unpack(head)
-        body, end = data[end : end + length], end + length + 1
+        body = data[end : end + length]
+        end = end + length + 1
         if zlib.crc32(body) != checksum or data[end - 1 : end] != b"\n":
             break
         match _decoded(body):
@@ -147,7 +149,8 @@ def read_old(data: bytes, meta: dict[str, Any] | None) -> Contents:
     entries; each entry has its length before and after it. `meta` is the content of its second
     file; None if that is corrupt."""
     entries: list[RaftEntry] = []
-    place, end = 40, int.from_bytes(data[36:40], "little")
+    place = 40
+    end = int.from_bytes(data[36:40], "little")
     while place < end:
         length = int.from_bytes(data[place : place + 4], "little")
         entry_end = place + 4 + length
@@ -166,7 +169,8 @@ def read_old(data: bytes, meta: dict[str, Any] | None) -> Contents:
 def load(folder: Path) -> Contents:
     """Read the log in a folder. Corrupt files are renamed, never deleted. Raises
     `UnknownFormat`, and `OSError` if a file can't be read."""
-    path, dump = folder / "raft.journal", folder / "raft.dump"
+    path = folder / "raft.journal"
+    dump = folder / "raft.dump"
     if path.exists():
         data = path.read_bytes()
         old = data.startswith(b"PYSYNCOBJ")

@@ -59,7 +59,9 @@ class RaftLog:
         self._unwritten = bytearray()
         self._trouble = ""
         contents = load(folder)
-        self._entries, self._vote, self.damage = contents.entries, contents.vote, contents.damage
+        self._entries = contents.entries
+        self._vote = contents.vote
+        self.damage = contents.damage
         if self.damage:
             joined = max(self._vote.term + 1, time.time_ns() // 1_000_000)
             self._vote = Vote(joined, None, joined)
@@ -254,4 +256,5 @@ def _write_at(file: int, data: bytes | bytearray, offset: int) -> None:
     left = memoryview(data)
     while left:
         written = os.pwrite(file, left, offset)
-        left, offset = left[written:], offset + written
+        left = left[written:]
+        offset = offset + written

@@ -26,7 +26,8 @@ def declared(
     beyond = machine.beyond
     most = _part(me, here, machine.cpus + beyond.cpus, machine.memory_bytes + beyond.memory_bytes)
     gpus = _shares(len(machine.gpu_devices), [_gpus(worker) for worker in here])
-    first, last = sum(gpus[:index]), sum(gpus[: index + 1])
+    first = sum(gpus[:index])
+    last = sum(gpus[: index + 1])
     if gpu_restriction and gpus[index] and last > len(machine.gpu_devices):
         raise ConfigError(
             f"worker {me.name} does not start: the workers of its machine declare {sum(gpus)} "

@@ -264,7 +264,8 @@ class Dispatcher:
         while True:
             gevent.sleep(FORGET_S)
             self._drivers = {run.id: self._drivers[run.id] for run in self.tracker.runs()}
-            keys, self._unneeded = self._unneeded, []
+            keys = self._unneeded
+            self._unneeded = []
             if keys:
                 with contextlib.suppress(DynamoError):  # they go with the job
                     self.threads.call(self.store.multi_delete, keys, durable=False)
@@ -311,7 +312,8 @@ class Dispatcher:
     def handle(self, event: events.Event | RunEvent) -> None:
         """Pass an event to the tracker, and perform the actions that it returns."""
         now = time.monotonic()
-        paused_s, self._handled_at = now - self._handled_at - TICK_S, now
+        paused_s = now - self._handled_at - TICK_S
+        self._handled_at = now
         if paused_s > PAUSE_S:  # reports that arrived during the pause have not been read yet
             self.handle(events.ProcessPaused(paused_s))
         for action in self.tracker.handle(event, now):

@@ -68,7 +68,9 @@ class Errands:
     ) -> list[FullResult]:
         """Wait for the results of one or more tasks. There are none if it `gives_up` first. Raises
         `JobError` if a task fails."""
-        leader, name, anywhere = self._leader, subjob.name, ((),) * len(tasks)
+        leader = self._leader
+        name = subjob.name
+        anywhere = ((),) * len(tasks)
         errand = self._running[name] = _Errand(subjob, tasks)
         started = events.JobStarted(name, anywhere, (), max_attempts, backups=False, person=person)
         leader.handle(replace(started, max_running=subjob.spec.max_running))

@@ -230,7 +230,8 @@ class Leadership:
 
     def _end(self) -> None:
         if self._term:
-            ended, self._term = self._term, None
+            ended = self._term
+            self._term = None
             ended.dispatcher.stop()
             self._log(f"lost leadership of term {ended.dispatcher.term}")
 

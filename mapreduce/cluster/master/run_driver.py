@@ -117,7 +117,8 @@ class RunDriver:
         return not isinstance(request, _OPTIONAL)
 
     def _perform(self, request: Request[Any]) -> Any:
-        leader, run = self._leader, self._run
+        leader = self._leader
+        run = self._run
         match request:
             case requests.PlanSplits(subjob):
                 return self._call(effects.plan_splits, subjob)
@@ -176,7 +177,8 @@ class RunDriver:
         return self._leader.decisions.decide(subjob.name, proposal)
 
     def _unify_schemas(self, parts: Sequence[Part]) -> bytes:
-        leader, run = self._leader, self._run
+        leader = self._leader
+        run = self._run
         errand = leader.errands.new_name(run.id)
         written, tasks = self._call(rewritten_parts.begin, parts, errand, leader.sandboxed)
         if tasks:
@@ -193,7 +195,8 @@ class RunDriver:
         return self._call(rewritten_parts.write, written) if written else b""
 
     def _reuse(self, request: Request[Any]) -> Any:
-        leader, run = self._leader, self._run
+        leader = self._leader
+        run = self._run
         match request:
             case FingerprintCode():
                 return leader.fingerprinter.of(run, self._gives_up())
@@ -242,7 +245,8 @@ class RunDriver:
         return None
 
     def _save_end(self) -> None:
-        leader, run = self._leader, self._run
+        leader = self._leader
+        run = self._run
         if self._record.has_inline_output:
             leader.threads.call(inline_output.save, leader.store, run.id, run.visible)
         if not leader.save(self._name):  # another master has removed the job
@@ -250,7 +254,8 @@ class RunDriver:
 
     def ended(self) -> None:
         """Give the job its final record, as the run has ended."""
-        run, master_log = self._run, self._leader.master_log
+        run = self._run
+        master_log = self._leader.master_log
         assert run.end
         tasks = {subjob.name: self._note_tasks(subjob) for subjob in run.unfinished()}
         record = replace(
@@ -281,7 +286,8 @@ class RunDriver:
         return tasks
 
     def _save_result(self, subjob: Subjob, result: SubjobResult) -> None:
-        store, call = self._leader.store, self._leader.threads.call
+        store = self._leader.store
+        call = self._leader.threads.call
         tasks = self._note_tasks(subjob)
         call(history.keep_tasks, store, self._name, self._run.id, subjob.name, tasks)
         call(saved_subjobs.save_result, store, subjob, result)

@@ -27,7 +27,8 @@ from mapreduce.errors import JobError
 from mapreduce.features.environments import variables
 from mapreduce.features.outcomes import CodePrint
 
-_VALUES, _KEY = "env:", "env-key"
+_VALUES = "env:"
+_KEY = "env-key"
 _TOKEN = "hidden-by-the-master:"
 
 

@@ -41,7 +41,8 @@ def joined(
     of its section. Raises `DynamoError` if no master answers, or if a setting is wrong."""
     with closing(Connection(masters, key=key.path if key else "")) as connection:
         address, answer = connection.describe()
-    version, theirs = answer.get("version", release.BEFORE_NUMBERS), {"worker": answer["protocol"]}
+    version = answer.get("version", release.BEFORE_NUMBERS)
+    theirs = {"worker": answer["protocol"]}
     if reason := release.mismatch(f"the master at {address}", version, theirs, "this worker"):
         raise Incompatible(reason)
     cluster = msgspec.convert(answer, Description)

@@ -76,7 +76,8 @@ class LogAggregator:
         while not self._stopping or self._ended:
             self._changed.wait(max(self._server_log_due_at - time.monotonic(), 0.0))
             self._changed.clear()
-            ended, self._ended = self._ended, {}
+            ended = self._ended
+            self._ended = {}
             texts = {**self._changed_output(), **ended}
             logs = {
                 store_keys.log(attempt): text.encode("utf-8", "replace")

@@ -131,7 +131,10 @@ class TaskServer:
         open_store_inside: Callable[[], Store] | None = None,
         open_gate: OpenEndpoint | None = None,
     ) -> None:
-        self._name, self._node, self._slots, self._host = name, node, slots, host
+        self._name = name
+        self._node = node
+        self._slots = slots
+        self._host = host
         self._masters = deque(masters)
         """Their addresses; the first is called next."""
         self._failed_calls = 0
@@ -295,7 +298,8 @@ class TaskServer:
 
     def _report(self) -> None:
         """Send a report and carry out the reply. What no master accepted is sent again."""
-        report, address = self._next_report(), self._masters[0]
+        report = self._next_report()
+        address = self._masters[0]
         answered_before = list(self._unconfirmed)
         self._results_in_flight[report.number] = report.finished
         relayed = self._is_relayed or self._tries_standby
@@ -315,7 +319,9 @@ class TaskServer:
             if reply.term < self._term:
                 self._not_accepted(report, address, f"the master at {address} no longer leads")
             else:
-                self._last_problem, self._failed_calls, self._is_relayed = "", 0, relayed
+                self._last_problem = ""
+                self._failed_calls = 0
+                self._is_relayed = relayed
                 self._silent.discard(address)
                 self._accepted(report, reply, answered_before)
                 self._carry_out(reply)
@@ -348,7 +354,8 @@ class TaskServer:
         if report.finished:
             self._unconfirmed[report.number] = list(report.finished)
         if self._ready:
-            ready, self._ready = self._ready, None
+            ready = self._ready
+            self._ready = None
             ready()
 
     def _not_accepted(self, report: Report, address: str, reason: str) -> None:
@@ -358,7 +365,8 @@ class TaskServer:
         self._unanswered.append(report.number)
         self._missed_updates.update(self._executor.early)
         self._log_once(reason)
-        self._failed_calls, self._is_relayed = self._failed_calls + 1, False
+        self._failed_calls = self._failed_calls + 1
+        self._is_relayed = False
         if self._masters[0] == address:
             self._masters.rotate(-1)
             self._replace_client(address, self._client)
@@ -368,7 +376,8 @@ class TaskServer:
         self._number += 1
         finished = for_one_report(self._unsent)
         del self._unsent[: len(finished)]
-        returned, self._returned = self._returned, []
+        returned = self._returned
+        self._returned = []
         missed_updates = self._missed_updates.intersection(self._executor.early)
         self._missed_updates = set()
         return Report(

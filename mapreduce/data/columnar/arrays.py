@@ -104,7 +104,8 @@ def convert(name: str, column: Column, function: Callable[[Any], Any]) -> Column
 
 def layout_of(items: Sequence[Any]) -> Layout:
     """Columns for some items that are alike. Raises `NeedsRows` unless they hold them exactly."""
-    first, classes = items[0], set(map(type, items))
+    first = items[0]
+    classes = set(map(type, items))
     if classes == {tuple} and len(set(map(len, items))) == 1:
         return tuple(map(layout_of, zip(*items)))
     if classes == {dict} and len(set(map(tuple, items))) == 1 and set(map(type, first)) <= {str}:

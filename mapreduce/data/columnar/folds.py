@@ -83,7 +83,8 @@ def _extreme(column: Column, groups: Groups, *, is_greatest: bool) -> Column:
 
 def total(column: Column, groups: Groups) -> Column:
     """The exact sums; null for a group without values. Those of floats are lists of terms."""
-    kind, has_values = column.type, _has_values(column, groups)
+    kind = column.type
+    has_values = _has_values(column, groups)
     if types.is_null(kind):
         return pyarrow.nulls(groups.count)
     if types.is_floating(kind):
@@ -118,12 +119,14 @@ def _check_sums(column: Column, groups: Groups, limit: int | Fraction) -> None:
 
 def _total_of_decimals(column: Column, groups: Groups, has_values: Vector) -> Column:
     """Long addition, digit by digit."""
-    scale, is_wide = column.type.scale, types.is_decimal256(column.type)
+    scale = column.type.scale
+    is_wide = types.is_decimal256(column.type)
     kind = pyarrow.decimal256(76, scale) if is_wide else pyarrow.decimal128(38, scale)
     if 10**column.type.precision * len(column) > 10**kind.precision:
         _check_sums(column, groups, Fraction(10) ** (kind.precision - scale))
     digits = vector_of(column)
-    sums, carries = numpy.empty((groups.count, digits.shape[1]), "<u4"), numpy.zeros(1, "int64")
+    sums = numpy.empty((groups.count, digits.shape[1]), "<u4")
+    carries = numpy.zeros(1, "int64")
     for place, of_place in enumerate(digits.T):
         carries = carries + _add(of_place.astype("int64"), groups)
         sums[:, place] = carries & 0xFFFFFFFF
@@ -139,7 +142,8 @@ def _terms(floats: Vector, numbers: Vector, has_values: Vector) -> Column:
         owners = numpy.flatnonzero(sums)
         layers.append((owners, lengths[owners], sums[owners]))
         lengths[owners] += 1
-    starts, terms = vectors.starts_of(lengths), numpy.empty(lengths.sum())
+    starts = vectors.starts_of(lengths)
+    terms = numpy.empty(lengths.sum())
     for owners, places, sums in layers:
         terms[starts[owners] + places] = sums
     return vectors.lists_of(lengths, terms, has_values)
@@ -153,7 +157,8 @@ def _sums_of_layers(floats: Vector, numbers: Vector, groups: int) -> Iterator[Ve
     """
     if not (is_finite := numpy.isfinite(floats)).all():
         yield numpy.bincount(numbers[~is_finite], floats[~is_finite], groups)
-        floats, numbers = floats[is_finite], numbers[is_finite]
+        floats = floats[is_finite]
+        numbers = numbers[is_finite]
     carry_bits = (len(floats) + 2).bit_length()
     while largest := max(floats.max(initial=0), -floats.min(initial=0)):
         if largest > _FLOAT_LIMIT:
@@ -164,7 +169,8 @@ def _sums_of_layers(floats: Vector, numbers: Vector, groups: int) -> Iterator[Ve
         yield numpy.bincount(numbers, high, groups)
         floats = numpy.subtract(floats, high, out=high)
         if 2 * numpy.count_nonzero(is_left := floats != 0) < len(floats):
-            floats, numbers = floats[is_left], numbers[is_left]
+            floats = floats[is_left]
+            numbers = numbers[is_left]
 
 
 def _final_total(totals: Column, groups: Groups) -> Column:

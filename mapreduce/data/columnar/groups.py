@@ -19,7 +19,8 @@ from mapreduce.data.columnar.vectors import Vector, column_of, starts_of, validi
 
 Directions = Iterable[bool] | None
 """For each part of a key, True if it descends. None: any order will do."""
-ASCENDING, DESCENDING = itertools.repeat(False), itertools.repeat(True)
+ASCENDING = itertools.repeat(False)
+DESCENDING = itertools.repeat(True)
 
 _SPAN_LIMIT = 1 << 62
 _PLACES_PER_ROW = 4
@@ -63,7 +64,8 @@ class Codes(NamedTuple):
             return _ranks(self.numbers)
         is_used = numpy.zeros(self.span, bool)
         is_used[self.numbers] = True
-        used, numbers = numpy.flatnonzero(is_used), self.numbers
+        used = numpy.flatnonzero(is_used)
+        numbers = self.numbers
         if len(used) < self.span:
             ranks = numpy.empty(self.span, "int32")
             ranks[used] = numpy.arange(len(used), dtype="int32")
@@ -106,7 +108,8 @@ def codes_of_column(column: Column, *, is_ordered: bool = True) -> Codes:
 
 def _by_hashing(column: Column, *, is_ordered: bool) -> Codes:
     encoded = column.dictionary_encode()
-    places, span = vector_of(encoded.indices), len(encoded.dictionary)
+    places = vector_of(encoded.indices)
+    span = len(encoded.dictionary)
     if not is_ordered:
         return Codes(places.astype("int64"), span, is_dense=True)
     ranks = numpy.empty(span, "int64")
@@ -119,7 +122,8 @@ def _of_numbers(numbers: Vector) -> Codes:
         # The bits of a float are a sign and a magnitude, and magnitudes sort like integers.
         bits = numpy.where(numpy.isnan(numbers), numpy.nan, numbers).astype("float64").view("int64")
         numbers = numpy.where(bits < 0, -(bits & _GREATEST), bits)
-    least, greatest = int(numbers.min()), int(numbers.max())
+    least = int(numbers.min())
+    greatest = int(numbers.max())
     if greatest - least >= _SPAN_LIMIT or greatest > _GREATEST:
         return _ranks(numbers)
     return Codes(numbers.astype("int64", copy=False) - least, greatest - least + 1)

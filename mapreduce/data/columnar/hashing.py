@@ -100,7 +100,8 @@ def _are_integers(layout: Layout) -> bool:
 
 
 def _lengths(integers: Vector) -> Vector:
-    sizes, lengths = numpy.abs(integers), numpy.ones(len(integers), "uint8")
+    sizes = numpy.abs(integers)
+    lengths = numpy.ones(len(integers), "uint8")
     for bits in range(7, int(sizes.max()).bit_length(), 8):
         lengths += sizes >= 1 << bits
     return lengths
@@ -115,7 +116,8 @@ def _forms_of_integers(integers: Vector) -> Column:
 
 
 def _hashes_of_integers(integers: Vector) -> Vector:
-    lengths, digits = _lengths(integers), integers.astype("<i8").view("uint8").reshape(-1, 8)
+    lengths = _lengths(integers)
+    digits = integers.astype("<i8").view("uint8").reshape(-1, 8)
     hashes = numpy.array([crc32(b"i" + bytes(size)) for size in range(9)], "uint32").take(lengths)
     for distance in range(lengths.max()):
         hashes ^= _terms(distance).take(digits[:, distance] * (lengths > distance))

@@ -57,7 +57,9 @@ def merge(
     left = _Side.of(lefts, groups.numbers[rights.size :], groups.count)
     heights = numpy.maximum(left.sizes, how == "outer")
     widths = numpy.maximum(right.sizes, how != "inner")
-    keys, left_bytes, right_bytes = groups.keys, left.widths(), right.widths()
+    keys = groups.keys
+    left_bytes = left.widths()
+    right_bytes = right.widths()
     for group, number in _count_through(heights * widths, budget_bytes):
         down, across = _cell(number, heights[group], widths[group], block)
         at_left = left.order[left.starts[group] + down]
@@ -112,7 +114,9 @@ def _count_through(counts: Vector, budget_bytes: int) -> Iterator[tuple[Vector, 
     [[0, 0, 2], [0, 1, 0]]
     """
     ends = counts.cumsum()
-    starts, total, step = ends - counts, int(ends[-1]), max(1, budget_bytes // _PLACES_BYTES)
+    starts = ends - counts
+    total = int(ends[-1])
+    step = max(1, budget_bytes // _PLACES_BYTES)
     for start in range(0, total, step):
         stop = min(total, start + step)
         first, last = ends.searchsorted([start, stop - 1], "right")

@@ -109,7 +109,8 @@ def _of_floats(column: Column) -> Column:
     with numpy.errstate(invalid="ignore"):
         is_plain = (sizes == 0) | ((sizes >= _LEAST_PLAIN) & (sizes < _MOST_PLAIN))
         is_whole = is_plain & (sizes == numpy.floor(sizes)) & validity_of(column)
-    texts, is_odd = column.cast(pyarrow.string()), column_of(~is_plain)
+    texts = column.cast(pyarrow.string())
+    is_odd = column_of(~is_plain)
     texts = strings.replace(
         texts, column_of(is_whole), lambda some: strings.concatenate(some, ".0")
     )

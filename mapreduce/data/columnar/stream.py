@@ -122,7 +122,8 @@ class TableStream(Iterator[Any]):
                 held += [] if part is None else [part]
                 try:
                     if part is None:
-                        ready, kept = held and [columnar.arrays.concatenate(held)], None
+                        ready = held and [columnar.arrays.concatenate(held)]
+                        kept = None
                     else:
                         size += _as_table(part).size
                         size_bytes += held[-1].size_bytes

@@ -25,7 +25,8 @@ def vector_of(column: Column) -> Vector:
     is a row of 32-bit digits in two's complement, the lowest first."""
     if types.is_boolean(column.type):
         return vector_of(column.cast(pyarrow.uint8())).view(bool)
-    kind, width = column.type, column.type.byte_width
+    kind = column.type
+    width = column.type.byte_width
     letter = "f" if types.is_floating(kind) else "u" if types.is_unsigned_integer(kind) else "i"
     dtype = numpy.dtype(("<u4", width // 4) if types.is_decimal(kind) else f"<{letter}{width}")
     vector = numpy.frombuffer(column.buffers()[1] or b"", dtype, len(column), column.offset * width)
@@ -48,7 +49,8 @@ def column_of(vector: Vector, is_valid: Vector | None = None, kind: Any = None) 
 
 def lists_of(lengths: Vector, items: Vector, is_valid: Vector) -> Column:
     inner = column_of(items)
-    kind, buffers = pyarrow.large_list(inner.type), [_validity(is_valid), _offsets(lengths)]
+    kind = pyarrow.large_list(inner.type)
+    buffers = [_validity(is_valid), _offsets(lengths)]
     return pyarrow.Array.from_buffers(kind, len(lengths), buffers, children=[inner])
 
 

@@ -37,7 +37,8 @@ def format_for(output: str) -> str:
     >>> format_for("/out/words.parquet"), format_for("words.csv.gz"), format_for("out/")
     ('parquet', 'csv:compress=gzip', 'text')
     """
-    name, codec = format_of(output).partition(":")[0], codecs.codec_of(output.rstrip("/"))
+    name = format_of(output).partition(":")[0]
+    codec = codecs.codec_of(output.rstrip("/"))
     name = "jsonlines" if name == "json" else name  # parts that are arrays could not be merged
     return f"{name}:compress={codec}" if codec else name
 

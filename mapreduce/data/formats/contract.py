@@ -285,7 +285,8 @@ class BlockEncoder:
         return last + self._compressor.finish() if self._compressor else last
 
     def _with_head(self, data: bytes) -> bytes:
-        head, self._head = self._head, b""
+        head = self._head
+        self._head = b""
         return head + data if head else data
 
     def _compress(self, data: bytes) -> bytes:
@@ -299,7 +300,8 @@ def fitting_pairs(added: int, size_bytes: int) -> int:
 
 def blocks_for(encoder: Encoder, pairs: Iterable[Pair]) -> Iterator[list[Pair]]:
     """The pairs in lists for `encoder.add`. Add each list before you take the next."""
-    batcher, rest = Batcher(), iter(pairs)
+    batcher = Batcher()
+    rest = iter(pairs)
     while block := batcher.take(rest, encoder.next_pairs):
         yield block
 

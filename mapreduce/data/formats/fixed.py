@@ -57,6 +57,7 @@ def _multiples(blocks: Iterator[bytes], size: int) -> Iterator[bytes]:
             data = b"".join(pending)
             cut = len(data) // size * size
             yield data[:cut]
-            pending, pending_bytes = [data[cut:]], len(data) - cut
+            pending = [data[cut:]]
+            pending_bytes = len(data) - cut
     if pending_bytes:
         yield b"".join(pending)

@@ -135,7 +135,8 @@ class WritePickle(BlockFormat):
         """Like `decode`, with a batch for each frame. That of a table is an `ItemBatch`."""
         if self.compress != "no":
             blocks = codecs.decompress(self.compress, blocks, name)
-        reader, wanted = BlocksReader(iter(blocks)), Wanted(as_tables=True)
+        reader = BlocksReader(iter(blocks))
+        wanted = Wanted(as_tables=True)
         return ReadPickle(trust=trust).read_wanted(whole_file(name), reader, wanted)
 
 
@@ -153,7 +154,8 @@ class TypedEncoder(BlockEncoder):
     def __init__(self, form: WritePickle, known: KnownTypes) -> None:
         compressor = None if form.compress == "no" else codecs.Compressor(form.compress)
         super().__init__(self._frame, b"", compressor)
-        self._form, self._known = form, known
+        self._form = form
+        self._known = known
         self._written = ""
 
     def _frame(self, pairs: list[Pair]) -> bytes:

@@ -88,7 +88,8 @@ class Lookahead:
         if self._unshown is None or (start, stop) != (0, self._stop):
             return self._reader.read(part, start, stop)
         blocks = itertools.chain(_emptying(self._shown), self._unshown)
-        self._shown, self._unshown = [], None
+        self._shown = []
+        self._unshown = None
         return blocks
 
 

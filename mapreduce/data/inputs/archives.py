@@ -54,7 +54,9 @@ def unpacked(
     """
     if codec := SHORT_TARS.get(Path(path.lower()).suffix):
         content = decompress(codec, content, path)
-    hidden, data, extensions = "", [], set()
+    hidden = ""
+    data = []
+    extensions = set()
     with _unpack_errors(path):
         for name, opened in _READERS[kind](content):
             if is_hidden(inside := _normalized(name)):
@@ -133,7 +135,9 @@ def _stream_stops(members: Sequence[zipfile.ZipInfo], size_bytes: int) -> list[i
     that is to its end, but an index may have any order."""
     starts = sorted(member.header_offset for member in members)
     ends = dict(itertools.pairwise([*starts, size_bytes]))
-    stops, next_start, stop = [], size_bytes, size_bytes
+    stops = []
+    next_start = size_bytes
+    stop = size_bytes
     for member in reversed(members):
         start = member.header_offset
         if _is_read_in_place(member):
@@ -210,7 +214,8 @@ class _Stream:
 
     def read(self, size: int) -> bytes:
         if self._at >= len(self._block):
-            self._block, self._at = next(self._blocks, b""), 0
+            self._block = next(self._blocks, b"")
+            self._at = 0
         data = self._block[self._at : self._at + size]
         self._at += size
         return data

@@ -28,7 +28,8 @@ def measured(parts: Sequence[Slice], input_format: str, store: Store, most_bytes
 
 
 def _sizes(parts: Sequence[Slice], input_format: str, store: Store) -> Iterator[int]:
-    reader, read_format = open_reader(store), formats.reading(input_format)
+    reader = open_reader(store)
+    read_format = formats.reading(input_format)
     reader.prepare(parts)
     for part in parts:
         for file, its_reader in files_of(part, reader, read_format):

@@ -81,7 +81,8 @@ def _windows(slices: Sequence[Slice]) -> Iterator[list[Slice]]:
     for part in slices:
         if window and (size_bytes + part.size_bytes > WINDOW_BYTES or len(window) == WINDOW_KEYS):
             yield window
-            window, size_bytes = [], 0
+            window = []
+            size_bytes = 0
         window.append(part)
         size_bytes += part.size_bytes
     if window:

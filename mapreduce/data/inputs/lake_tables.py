@@ -197,7 +197,8 @@ class _Tables:
             raise
 
     def _read(self, file: InputFile) -> Iterator[bytes]:
-        size_bytes, kind = file.size_bytes, self._kind
+        size_bytes = file.size_bytes
+        kind = self._kind
         part = Slice(file.path, 0, size_bytes, version=file.version, source=kind, splittable=False)
         self._source.prepare([part])
         return self._source.read(part, 0, size_bytes)

@@ -59,10 +59,12 @@ def _walk(root: Path, pattern: _Parts, fits: Fits, enter: Callable[[str], None])
             continue
         seen.add(visit)
         enter(str(folder))
-        first, rest = parts[0], parts[1:]
+        first = parts[0]
+        rest = parts[1:]
         if first == "**":
             waiting.appendleft((prefix, rest))  # it also matches no folder
-            first, rest = "*", parts
+            first = "*"
+            rest = parts
         for name in _matching(folder, first, fnmatchcase):
             if not fits(name, first):
                 if not rest and fits_as_data(name, first):

@@ -122,7 +122,8 @@ def _matches(names: Sequence[str], pattern: Sequence[str], fits: Fits) -> bool:
     """True if the parts of a path match those of a glob. ** matches any number of folders."""
     if not names or not pattern:
         return not names and not pattern
-    first, rest = pattern[0], pattern[1:]
+    first = pattern[0]
+    rest = pattern[1:]
     if first != "**":
         return fits(names[0], first) and _matches(names[1:], rest, fits)
     if rest and _matches(names, rest, fits):

@@ -39,7 +39,8 @@ class InCommit(JobError):
 
 def between_commits(list_once: Callable[[], Listing]) -> Listing:
     """Repeat a listing for a short time while it meets commits. Then raise `JobError`."""
-    deadline, tries = time.monotonic() + WAIT_S, 0
+    deadline = time.monotonic() + WAIT_S
+    tries = 0
     while True:
         try:
             return list_once()
@@ -104,7 +105,8 @@ def check_same(
 ) -> None:
     """Raise `InCommit` if two listings of the input `given` have different parts, or different
     files in the folders `listed`, where any name may be that of a part."""
-    differing, folders = set(first) ^ set(second), tuple(f"{one}/" for one in listed)
+    differing = set(first) ^ set(second)
+    folders = tuple(f"{one}/" for one in listed)
     if parts_among(differing) or any(path.startswith(folders) for path in differing):
         raise _changed(given)
 

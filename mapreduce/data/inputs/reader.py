@@ -48,7 +48,8 @@ def files_of(
     `warn` is told of hidden files in an archive."""
     kind = None if part.source in NUMBERED else archive_of(file_name(part.path))
     if part.stand_in:
-        path, size_bytes = f"{part.path}/empty.parquet", len(part.stand_in)
+        path = f"{part.path}/empty.parquet"
+        size_bytes = len(part.stand_in)
         empty = msgspec.structs.replace(part, path=path, stop=size_bytes, file_bytes=size_bytes)
         yield empty, _StandIn()
     elif kind is None or getattr(read_format, "keeps_archives", False):
@@ -170,7 +171,9 @@ def _even_blocks(blocks: Iterable[bytes]) -> Iterator[bytes]:
         rest = memoryview(block)
         while len(rest) >= missing:
             yield b"".join([*held, rest[:missing]])
-            held, rest, missing = [], rest[missing:], BLOCK_BYTES
+            held = []
+            rest = rest[missing:]
+            missing = BLOCK_BYTES
         if rest:
             held.append(rest)
             missing -= len(rest)

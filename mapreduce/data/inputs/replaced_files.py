@@ -48,7 +48,8 @@ def _at_their_paths(store: Store, slices: Iterable[Slice]) -> dict[str, Manifest
 def _replaced(store: Store, part: Slice) -> Manifest:
     if is_temporary(part.path):
         raise changed(part)
-    deadline, may_come = time.monotonic() + COMMIT_WAIT_S, True
+    deadline = time.monotonic() + COMMIT_WAIT_S
+    may_come = True
     while (found := _anywhere(store, part)) is None:
         if not may_come:
             raise InputChanged(

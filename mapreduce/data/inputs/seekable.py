@@ -86,7 +86,8 @@ class Window(SeekableFile):
 
     def __init__(self, file: SeekableFile, size_bytes: int) -> None:
         super().__init__(self._read, min(size_bytes, file.size_bytes - file.tell()))
-        self._file, self._offset = file, file.tell()
+        self._file = file
+        self._offset = file.tell()
         self._crc32, self._summed_bytes = 0, 0
         """The checksum of the longest beginning that was read in order, and its size."""
 

@@ -111,7 +111,8 @@ def cut_stably(
     >>> [start >> 10 for start, _ in cut_stably(2, 0, 1 << 20, Sizes(MOST_BYTES))]
     [0, 512]
     """
-    start, first_bytes = 0, SMALL_BYTES << number
+    start = 0
+    first_bytes = SMALL_BYTES << number
     while start < size_bytes:
         split_bytes = most_bytes(offset + start) if sizes.is_growing else sizes.split_bytes
         stop = start + min(split_bytes, max(first_bytes, start // 4))
@@ -127,7 +128,9 @@ def combine_stably(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Siz
     >>> combine_stably([SMALL_BYTES // 2] * 5, [0.1, 0.1, 0.9, 0.1, 0.1], Sizes(MOST_BYTES))
     [range(0, 3), range(3, 5)]
     """
-    starts, offset, held_bytes = [0], 0, 0
+    starts = [0]
+    offset = 0
+    held_bytes = 0
     for border, last_bytes in enumerate(size_bytes[:-1], 1):
         held_bytes += last_bytes
         split_bytes = most_bytes(offset) if sizes.is_growing else sizes.split_bytes
@@ -135,7 +138,8 @@ def combine_stably(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Siz
         is_low = ranks[border] < last_bytes / enough_bytes
         if held_bytes >= split_bytes or (held_bytes >= enough_bytes and is_low):
             starts.append(border)
-            offset, held_bytes = offset + held_bytes, 0
+            offset = offset + held_bytes
+            held_bytes = 0
     return [range(start, stop) for start, stop in pairwise([*starts, len(size_bytes)])]
 
 
@@ -200,7 +204,8 @@ class _Groups:
         """Remove borders, by rank. The function gets the sizes on both sides, and the border."""
         kept = []
         for border in self._borders:
-            start, stop = self._before[border], self._after[border]
+            start = self._before[border]
+            stop = self._after[border]
             if belong_together(self._bytes[start], self._bytes[border], border):
                 self._bytes[start] += self._bytes[border]
                 self._after[start], self._before[stop] = stop, start

@@ -94,7 +94,8 @@ def plan(
     sizes = _check_sizes(MOST_BYTES if split_bytes is None else split_bytes, least_split_bytes)
     if not inputs:
         raise JobError("a job needs an input: name a file or a folder")
-    known, sources = listed or {}, _sources(store, inputs)
+    known = listed or {}
+    sources = _sources(store, inputs)
     listings = (
         known[spec.path]
         if spec.path in known
@@ -159,7 +160,8 @@ def find(
 ) -> list[InputFile]:
     """List the files that an input names now, in all partitions. The options are as in `plan`."""
     uncut_bytes = 1 << 62 if task_per_file else split_bytes or SMALL_BYTES
-    source, is_parquet = source_for(kind, given), given.format.startswith("parquet")
+    source = source_for(kind, given)
+    is_parquet = given.format.startswith("parquet")
     storage = Sources(store, given.folder)[source]
     files = lake_tables.find(storage, source, given.path, uncut_bytes, is_parquet=is_parquet)
     if odd := next((file.path for file in files if _SURROGATE.search(file.path)), None):
@@ -226,7 +228,8 @@ def _choose_files(
     names: Counter[str] = Counter()
     for index, (spec, files) in enumerate(zip(inputs, listings)):
         source = source_for(kind, spec)
-        input_format, offset = formats.reading("text" if source == "scan" else spec.format), 0
+        input_format = formats.reading("text" if source == "scan" else spec.format)
+        offset = 0
         is_chosen = hive.chooser(spec.partitions, (file.path for file in files))
         for number, file in enumerate(files):
             if file.stand_in and not spec.format.startswith(("parquet", "auto")):
@@ -273,7 +276,8 @@ def _cut_file(
 
 
 def _make_slice(found: _Found, start: int, stop: int, input_format: str) -> Slice:
-    file, is_named = found.file, input_format == formats.FILES
+    file = found.file
+    is_named = input_format == formats.FILES
     return Slice(
         file.path,
         start,

@@ -87,11 +87,13 @@ class StoreSource:
             return
         manifest = self._manifests[part.path]
         reads_on = part.splittable and start < stop == part.stop
-        left, ahead = stop - start, b""
+        left = stop - start
+        ahead = b""
         for block in files.read_range(
             self._store, manifest, start, stop + reads_on * READ_ON_BYTES
         ):
-            wanted, ahead = block[:left], ahead + block[left:]
+            wanted = block[:left]
+            ahead = ahead + block[left:]
             left -= len(wanted)
             yield wanted
         if reads_on:
@@ -101,9 +103,11 @@ class StoreSource:
         """Raises `NotUploaded` when the reader comes to a missing byte."""
         gap_start, gap_stop = part.missing
         if uploads.is_stored(part.missing):
-            manifest, gap_bytes = self._manifests[part.path], gap_stop - gap_start
+            manifest = self._manifests[part.path]
+            gap_bytes = gap_stop - gap_start
             if start >= gap_stop:
-                start, stop = start - gap_bytes, stop - gap_bytes
+                start = start - gap_bytes
+                stop = stop - gap_bytes
                 yield from files.read_range(self._store, manifest, start, stop)
                 return
             if start < gap_start:
@@ -117,7 +121,8 @@ class StoreSource:
     def _listed_file(
         self, name: str, entry: uploads.ListedFile, manifest: files.Manifest | None
     ) -> InputFile:
-        path, (gap_start, gap_stop) = entry.path, entry.missing
+        path = entry.path
+        (gap_start, gap_stop) = entry.missing
         file = self._input_file(name, path, manifest) if manifest else InputFile(path, name, "", ())
         file = file._replace(delta_columns=entry.delta_columns, stand_in=entry.stand_in)
         if entry.missing == COMPLETE:

@@ -88,7 +88,8 @@ class UrlSource:
         return (_input_file(path, name, file, in_ranges) for name, file in files.items())
 
     def prepare(self, slices: Sequence[Slice]) -> None:
-        self._files, self._versions = {}, {}
+        self._files = {}
+        self._versions = {}
         for part in slices:
             url = anchored(part.path, self._folder)
             outermost = links(url)[-1]
@@ -216,7 +217,8 @@ def _read(file: File, part: Slice, start: int, stop: int) -> Iterator[bytes]:
 def _resumed(file: File, part: Slice, start: int, stop: int | None) -> Iterator[bytes]:
     """The bytes up to `stop` or the real end. Reading continues after a lost connection while it
     makes progress: a server may close one that is idle because the mapper is slow."""
-    position, by_range = start, start > 0
+    position = start
+    by_range = start > 0
     end = (file.size_bytes or 0) if stop is None else stop
     while True:
         began = position

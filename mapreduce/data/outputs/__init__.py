@@ -49,7 +49,8 @@ def open_output(
     says where plain paths are. `run` is the run that writes the output, `owner` that of its job.
     For `update` and `writer` see `Output`."""
     output = _open(kind, path, store, run, owner)
-    output.update, output.writer = update, writer
+    output.update = update
+    output.writer = writer
     return output
 
 

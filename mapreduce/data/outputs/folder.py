@@ -90,7 +90,8 @@ class FolderOutput(TreeOutput):
 
     def keep_times(self, parts: Iterable[Part]) -> None:
         for part in parts:
-            old, new = self._folder / part.name, self._folder / self.written(part)
+            old = self._folder / part.name
+            new = self._folder / self.written(part)
             with contextlib.suppress(OSError):
                 status = old.stat()
                 if filecmp.cmp(old, new, shallow=False):

@@ -73,7 +73,8 @@ class KeysOutput(StoreOutput):
     def commit(self, parts: Sequence[Part], summary: Mapping[str, Any], merged: str = "") -> None:
         """Put the pairs in their order, so that the last one of a key stays. A successor puts all
         keys again, so the batch of a former leader loses if it arrives later."""
-        done, total = 0, sum(part.records for part in parts)
+        done = 0
+        total = sum(part.records for part in parts)
         try:
             if not self._is_done():
                 for batch in (one for part in parts for one in _batches(self.read_part(part))):

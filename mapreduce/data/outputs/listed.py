@@ -75,7 +75,8 @@ def folders_around(name: str) -> Iterator[str]:
 
 def check_room(folder: str, names: Collection[str], staying: Iterable[str]) -> None:
     """Raise `JobError` unless each name can be a file of its own beside the files that stay."""
-    counts, others = Counter(names), set(staying)
+    counts = Counter(names)
+    others = set(staying)
     folders = {one for name in counts for one in folders_around(name)}
     taken = others.union(*map(folders_around, others))
     for name in names:

@@ -34,7 +34,8 @@ _FORMATS = ("parquet", "jsonlines", "csv", "tsv")
 
 def check(partition_by: str, output_format: str) -> None:
     """Raise `JobError` unless files of this format can be partitioned by these columns."""
-    columns, written = partition_by.split(","), formats.writing(output_format)
+    columns = partition_by.split(",")
+    written = formats.writing(output_format)
     if len(set(columns)) < len(columns) or not all(map(_COLUMN.fullmatch, columns)):
         raise JobError(
             f"partition_by names different columns, such as year,town, not {partition_by!r}; a "

@@ -72,7 +72,8 @@ class TableUpdate:
 
     def is_replaced(self, parts: Iterable[Part]) -> Choice:
         """Chooses the older files that make way for `parts`."""
-        replaced, tag = self._replaced_folders(parts), tag_for(self._run)
+        replaced = self._replaced_folders(parts)
+        tag = tag_for(self._run)
         return lambda name: (
             holds_output(name) and tag_in(name) != tag and hive.partition_of(name) in replaced
         )
@@ -97,7 +98,8 @@ class TableUpdate:
         """Make the parts visible, whose names have the tag. After a failure this can be repeated,
         or undone with `turns.recover`. `check` is called before the first change: it raises unless
         the parts fit the table, and returns the schemas that the table will have."""
-        folder, run = self.folder, self._run
+        folder = self.folder
+        run = self._run
         with self.alone():
             if (begun := turns.begun_in(folder)) is None:
                 if folder.is_replaced_by(run) or (not parts and folder.exists(SUCCESS)):

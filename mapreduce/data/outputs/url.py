@@ -88,7 +88,8 @@ class UrlOutput(TreeOutput):
             self.unmark(claim)
 
     def _take(self, claim: str) -> None:
-        deadline, pause_s = time.monotonic() + LOCK_WAIT_S, _LOCK_RETRY_S
+        deadline = time.monotonic() + LOCK_WAIT_S
+        pause_s = _LOCK_RETRY_S
         while True:
             self.mark(claim)
             names = (one["name"].rpartition("/")[2] for one in self._list())

@@ -15,7 +15,8 @@ def linked_below(folder: str, page: str) -> set[str]:
     >>> linked_below("http://host/data", page)
     {'http://host/data/R&D.csv'}
     """
-    base, parser = folder.rstrip("/") + "/", _Links()
+    base = folder.rstrip("/") + "/"
+    parser = _Links()
     parser.feed(page)
     parser.close()
     urls = (urldefrag(urljoin(base, link)).url for link in parser.links)

@@ -92,7 +92,8 @@ class Login(AbstractFileSystem):  # type: ignore[misc]
         with self._turn:
             while True:
                 is_new = self._connection is None
-                connection, self._connection = self._connection or self._connect(), None
+                connection = self._connection or self._connect()
+                self._connection = None
                 try:
                     result = perform(connection)
                 except BaseException as error:

@@ -51,7 +51,8 @@ def evaluate(
 ) -> list[Any]:
     """The result for each row. `in_pandas` is for times="pandas". Raises `JobError`."""
     names = dict.fromkeys(itertools.chain.from_iterable(rows))
-    spellings, rules = Counter(map(lower, names)), dict(expression.null_rules)
+    spellings = Counter(map(lower, names))
+    rules = dict(expression.null_rules)
     fields = [
         _Field(name, paths, rows, FieldType(name, schemas), rules)
         for name in names
@@ -98,8 +99,12 @@ class _Field:
     def __init__(
         self, name: str, paths: Paths, rows: Sequence[tabular.Row], known: FieldType, rules: Rules
     ) -> None:
-        self.name, self._rows, self._known = name, rows, known
-        self._at, self._paths, self._rules = (lower(name),), paths, rules
+        self.name = name
+        self._rows = rows
+        self._known = known
+        self._at = (lower(name),)
+        self._paths = paths
+        self._rules = rules
         values = [row.get(name) for row in rows]
         is_flat = are_plain(map(type, values))
         values = values if is_flat else tabular.plain(values)
@@ -165,7 +170,8 @@ def _with_stand_ins(values: list[Any], at: Path, paths: Paths, rules: Rules) -> 
     dicts = [value for value in values if type(value) is dict]
     fields = {}
     for name in dict.fromkeys(itertools.chain.from_iterable(dicts)):
-        step, own = lower(name), [one.get(name) for one in dicts]
+        step = lower(name)
+        own = [one.get(name) for one in dicts]
         fields[name] = _with_stand_ins(own, (*at, step), below[step], rules)
     filled = (dict(zip(fields, row)) for row in zip(*fields.values()))
     return [next(filled, value) if type(value) is dict else value for value in values]

@@ -174,7 +174,8 @@ def _with_null_types(kind: Any, at: Path, null_types: Mapping[Path, str]) -> Any
 
 def _leaves(column: Column, at: Path, paths: Paths) -> Iterator[tuple[Path, Column]]:
     """The flat columns that the `paths` lead to."""
-    kind, below = column.type, branches(paths)
+    kind = column.type
+    below = branches(paths)
     if types.is_struct(kind) and kind.num_fields:
         parts = list(zip(map(lower, schema_of(kind)), column.flatten()))
     elif family(kind) in ("list", "map"):

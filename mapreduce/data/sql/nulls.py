@@ -20,7 +20,8 @@ from mapreduce.data.sql.paths import ITEM, Path
 Rule = str | None
 """None: the type of a null may change the result."""
 
-PRESENCE, ANY_TYPE = "presence", "any type"
+PRESENCE = "presence"
+ANY_TYPE = "any type"
 EXAMPLES: Mapping[Rule, Any] = {"int64": 0, "string": "", "bool": False}
 """A value for each rule that is a type."""
 _OF_CONSTANTS = {"INTEGER": "int64", "STRING": "string", "BOOLEAN": "bool"}

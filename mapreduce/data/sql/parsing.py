@@ -241,7 +241,8 @@ def _path(node: Node, scope: Scope) -> Path | None:
         return start and (*start, *rest)
     operands = _operands(node)
     if _name(node) in _EXTRACTIONS and len(operands) == 2:
-        start, key = _path(operands[0], scope), operands[1].get("literal", {})
+        start = _path(operands[0], scope)
+        key = operands[1].get("literal", {})
         return start and (
             *start,
             lower(key.get("text", "")) if key.get("kind") == "STRING" else ITEM,

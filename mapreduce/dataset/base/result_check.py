@@ -35,7 +35,8 @@ class ResultCheck:
 
     def items(self, items: Iterable[Any]) -> Iterator[Any]:
         """The items that calls have yielded, or returned in lists."""
-        minds_nan, last_class = self.batch_format == "pandas", None
+        minds_nan = self.batch_format == "pandas"
+        last_class = None
         for item in items:
             if type(item) is not last_class:
                 last_class = type(item)
@@ -74,7 +75,8 @@ class ResultCheck:
                 )
 
     def _warn(self, text: str) -> None:
-        warning, warnings = f"{self.label} {text}", self.context.warnings
+        warning = f"{self.label} {text}"
+        warnings = self.context.warnings
         if len(warnings) < MOST_WARNINGS and warning not in warnings:
             warnings.append(warning)
 

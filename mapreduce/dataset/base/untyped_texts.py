@@ -60,7 +60,8 @@ class GapCheck:
     def _runs_of(self, rows: Items) -> Iterator[Items]:
         """The columns are known once a row is read. If none is sought, no Python runs per row."""
         for first in itertools.islice(rows, 1):
-            all_rows, sought = itertools.chain([first], rows), self._sought()
+            all_rows = itertools.chain([first], rows)
+            sought = self._sought()
             yield self._searched(all_rows, sought) if sought else all_rows
 
     def _searched(self, rows: Items, sought: dict[str, Set[str]]) -> Items:

@@ -100,18 +100,23 @@ class _Method(OwnMethod):
     def _apply_operations(self, items: Items, begun: int) -> Items:
         """Apply all but the first `begun` operations, whose results are `items`."""
         context = self._task.context
-        types, aliasing = context.input_types, Aliasing.NONE
-        operations, wanted_after = self.__self__.operations, self.__self__.wanted_after
+        types = context.input_types
+        aliasing = Aliasing.NONE
+        operations = self.__self__.operations
+        wanted_after = self.__self__.wanted_after
         knows_input = any(first.reads_files for first in operations[:1])
         current.set_input_known(knows_input)
         for at, operation in enumerate(operations):
             if knows_input and _mixes_files(operation):
-                items, knows_input = _input_known_before(items), False
+                items = _input_known_before(items)
+                knows_input = False
             if _needs_copies(operation, aliasing):
-                items, aliasing = _copies(items), Aliasing.NONE
+                items = _copies(items)
+                aliasing = Aliasing.NONE
             if at >= begun:
                 around = column_flow.types_around(operation, types, wanted_after, context)
-                items, types = _run(operations, at, items, around, context), around.after
+                items = _run(operations, at, items, around, context)
+                types = around.after
             aliasing = max(aliasing, operation.aliasing)
         context.output_types = types
         # So the columns are checked before any operation gets a row that has them.

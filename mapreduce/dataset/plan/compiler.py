@@ -109,7 +109,8 @@ def steps_of(
 
 def _last_per_task(last: Node) -> set[Node]:
     """The operations with `per_task` whose tasks can go on to the output."""
-    reached, found = {last}, set[Node]()
+    reached = {last}
+    found = set[Node]()
     for node in filter(reached.__contains__, reversed(in_order(last))):
         if isinstance(node, Apply) and node.per_task:
             found.add(node)
@@ -146,7 +147,8 @@ class _Compiler:
                 return [one.then(*operations) for one in self._reserve(parents[0], needs)]
             case Shuffle(before=before, after=after, options=options):
                 if before == KeyBy("sort", None) and all(map(_is_as_read, parents[0])):
-                    before, after = OwnKeys("sort", None), OwnValues()
+                    before = OwnKeys("sort", None)
+                    after = OwnValues()
                 groups = _Groups(self._feed_shuffle(parents[0], before), options, node.keeps_tasks)
                 return [_Stream(groups, (after,))]
             case Placed(place=place, measure=measure):
@@ -290,7 +292,8 @@ def _step(mapped: Sequence[_Stream], reduced: _Stream | None, options: Mapping[s
 
 def _numbered(stream: _Stream, small_sides: list[Step]) -> list[Operation]:
     """The operations of a stream, whose small sides are added to those of its step."""
-    operations, own = list(stream.operations), iter(stream.small_sides)
+    operations = list(stream.operations)
+    own = iter(stream.small_sides)
     for at, operation in enumerate(operations):
         if isinstance(operation, UsesSmallSide):
             side = next(own)

@@ -49,7 +49,8 @@ def _path(chain: Any, has_tables: bool, small_sides: list[bool]) -> tuple[str, b
     assert isinstance(chain, Chain)
     operations = chain.operations
     are_tables = has_tables and table_path.gains_from_tables(operations)
-    labels, marked = [], has_tables and not are_tables
+    labels = []
+    marked = has_tables and not are_tables
     for at, operation in enumerate(operations):
         had_tables = are_tables
         if isinstance(operation, FromFile | ToTables | MapTables):  # each item is a table

@@ -42,7 +42,8 @@ def with_left_names(
     """The right side with the left side's names for the key, and these names."""
     if not isinstance(on, Mapping):
         return right, checked_names("on", [on])
-    ours, theirs = checked_names("on", on), checked_names("on", on.values())
+    ours = checked_names("on", on)
+    theirs = checked_names("on", on.values())
     if how in ("semi", "anti"):  # its other fields can't collide
         right = Apply((right,), (Select(theirs),))
     return Apply((right,), (Rename(dict(zip(theirs, ours)), "join"),)), ours

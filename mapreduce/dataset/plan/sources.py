@@ -193,7 +193,8 @@ def has_tables(given: Input, store: Callable[[], Store | None]) -> bool:
         frames = (frame.pairs for frame in given.path._frames() if frame.size)
         return isinstance(next(frames, None), ItemTable)
     if name in ("auto", "csv", "tsv") and (files := _files(given, store())):
-        form, parses = formats.reading(given.format or ""), item_tables.are_worthwhile(files)
+        form = formats.reading(given.format or "")
+        parses = item_tables.are_worthwhile(files)
         forms = (form.of_file(file.path) for file in files if not file.stand_in)
         return all(
             parses and one.has_item_tables

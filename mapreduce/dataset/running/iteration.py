@@ -32,7 +32,8 @@ class Batching:
     drop_last: bool
 
     def of_items(self, items: Iterable[Any]) -> Iterator[list[Any]]:
-        order, batcher = random.Random(self.seed), Batcher(SHUFFLED_BYTES)
+        order = random.Random(self.seed)
+        batcher = Batcher(SHUFFLED_BYTES)
         rest = itertools.chain(items)
         while window := batcher.take(rest, self._window):
             window += itertools.islice(rest, -len(window) % self._for_all)

@@ -64,7 +64,8 @@ class PipelineJob(Job):
         if self._for_objects is None:
             return self
         job = copy.copy(self)
-        job.steps, job._for_objects = tuple(self._for_objects()), None
+        job.steps = tuple(self._for_objects())
+        job._for_objects = None
         return job
 
 

@@ -124,7 +124,8 @@ class _Column(NamedTuple):
     def result_type(self, kind: str) -> str:
         """For values of the exact type `kind`. Without a hint, a column is written wider."""
         is_integer = kind.startswith(("int", "uint", "bool"))
-        is_float, is_decimal = kind in ("halffloat", "float", "double"), kind.startswith("decimal")
+        is_float = kind in ("halffloat", "float", "double")
+        is_decimal = kind.startswith("decimal")
         match self.fold:
             case "min" | "max":
                 return kind
@@ -260,7 +261,8 @@ class PartialRows(MakesKeys):
 
     def _keyed(self, items: Items, context: Context) -> Iterator[Pair]:
         for item in items:
-            key, values = [], []
+            key = []
+            values = []
             try:
                 for function in self.keys:
                     key.append(function(item))

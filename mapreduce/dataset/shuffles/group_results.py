@@ -8,7 +8,8 @@ from mapreduce.data.formats.contract import shown
 from mapreduce.dataset.base.batch_formats import group_frames
 from mapreduce.errors import JobError
 
-ITEMS, TABLE = "items", "table"
+ITEMS = "items"
+TABLE = "table"
 
 
 def checked(result: Any) -> Any:

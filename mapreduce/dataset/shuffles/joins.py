@@ -103,7 +103,8 @@ class MergeJoin(InJoin):
         return f"{self.how} join"
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
-        spilled, batcher = _SpilledBlocks(context), Batcher()
+        spilled = _SpilledBlocks(context)
+        batcher = Batcher()
         unmatched: tuple[list[Any], list[Any]] = [], []  # the first right and left keys
         has_match = False
         for given, values in items:
@@ -211,7 +212,8 @@ class LookupJoin(UsesSmallSide, InJoin):
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         small = self._small_side(context)
-        find, small_is_left = small.get, self.small_is_left
+        find = small.get
+        small_is_left = self.small_is_left
         missing = () if self.how == "inner" else _MISSING
         for item in key_kinds.watched(items, small, context):
             match item:

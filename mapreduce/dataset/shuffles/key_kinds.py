@@ -39,7 +39,8 @@ def kind_of(key: Any) -> str:
 
 def compare(sample: Iterable[Any], others: Iterable[Any], context: Context) -> None:
     """Warn if no key in the `sample` of one side is of the kind of a key of the other side."""
-    own, other = set(filter(None, map(kind_of, sample))), ""
+    own = set(filter(None, map(kind_of, sample)))
+    other = ""
     for other in filter(None, map(kind_of, others if own else ())):
         if other in own:
             return

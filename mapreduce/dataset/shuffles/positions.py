@@ -64,7 +64,9 @@ class Measure(Operation):
             return sum(1 for _ in items), 0
         make = typed_output.encoder_factory(self.output_format, context.input_types)
         encoder = make() if make else formats.writing(self.output_format).encoder(False)
-        pairs, count, size_bytes = self.writer.apply(items, context), 0, 0
+        pairs = self.writer.apply(items, context)
+        count = 0
+        size_bytes = 0
         for block in blocks_for(encoder, pairs):
             count += len(block)
             size_bytes += len(encoder.add(block))
@@ -84,11 +86,14 @@ class Place(UsesSmallSide, ABC):
     """Begins the third step."""
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
-        runs, start, start_bytes = {}, 0, 0
+        runs = {}
+        start = 0
+        start_bytes = 0
         for name, sizes in context.broadcast(self.index).items():
             count, size_bytes = map(sum, zip(*sizes))
             runs[name] = _Run(start, count, start_bytes, size_bytes)
-            start, start_bytes = start + count, start_bytes + size_bytes
+            start = start + count
+            start_bytes = start_bytes + size_bytes
         placed = ((runs[name], index, item) for (name, index), item in items)
         return self.pairs(placed, _Run(0, start, 0, start_bytes), context)
 

@@ -31,11 +31,14 @@ class Moments(NamedTuple):
 
 def partial_moments(values: Iterable[Any]) -> Moments:
     """Numerators are added for each denominator, which is far faster than to add fractions."""
-    size, are_finite = 0, True
-    totals, squares = defaultdict[int, int](int), defaultdict[int, int](int)
+    size = 0
+    are_finite = True
+    totals = defaultdict[int, int](int)
+    squares = defaultdict[int, int](int)
     for value in values:
         if type(value) is Moments:
-            size, are_finite = size + value.size, are_finite and value.are_finite
+            size = size + value.size
+            are_finite = are_finite and value.are_finite
             totals[value.total.denominator] += value.total.numerator
             squares[value.squares.denominator] += value.squares.numerator
         elif (number := _number("std", value)) is not None:
@@ -88,7 +91,8 @@ class Tally(NamedTuple):
 
 def partial_tally(values: Iterable[Any]) -> Tally:
     """A first value that is a `Tally` is changed, because a copy would take as long as all else."""
-    counts, nans = Counter[Any](), 0
+    counts = Counter[Any]()
+    nans = 0
     for value in values:
         if type(value) is Tally:
             nans += value.nans

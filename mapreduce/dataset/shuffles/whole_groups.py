@@ -96,7 +96,9 @@ class MapWholeGroups(Call, MakesTimes):
         if self.sort:
             within = rows.with_layout(key_in(rows, self.sort, allows_nan=True))
             codes = codes.then(columnar.groups.codes_of(within, columnar.groups.ASCENDING))
-        order, starts, firsts = codes.order(), columnar.vectors.starts_of(groups.sizes), groups.keys
+        order = codes.order()
+        starts = columnar.vectors.starts_of(groups.sizes)
+        firsts = groups.keys
 
         def cut(some: slice) -> _Neighbours:
             sizes = groups.sizes[some].tolist()
@@ -134,7 +136,8 @@ class MapWholeGroups(Call, MakesTimes):
 
     def _results(self, some: _Neighbours, types: TypesAround, check: ResultCheck) -> Iterator[Part]:
         like = None if self.batch_format == "list" else some.rows
-        calls, context = self._calls(some, check), check.context
+        calls = self._calls(some, check)
+        context = check.context
         for kind, alike in itertools.groupby(calls, lambda call: group_results.kind_of(call[1])):
             if kind is group_results.ITEMS:
                 types.after.add(hints_in(types.before.text))

@@ -77,7 +77,8 @@ class Where(KeepsRows):
     def _of_rows(self, items: Items, types: KnownTypes, context: Context) -> Items:
         from mapreduce.data.formats.arrow.row_tables import line_of, table_of  # it needs pyarrow
 
-        used, names = columnar.filters.fields_in(self.condition), dict[str, None]()
+        used = columnar.filters.fields_in(self.condition)
+        names = dict[str, None]()
         types = KnownTypes(types)  # a field that is None for a whole batch keeps its earlier type
         for batch in batches.lists(items, *batches.limits(None)):
             rows = list(map(tabular.as_row, batch))

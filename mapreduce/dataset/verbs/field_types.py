@@ -108,7 +108,8 @@ class Typed(Operation):
 
     def apply(self, items: Items, context: Context) -> Items:
         parsers = [(name, _PARSERS.get(kind, kind)) for name, kind in self.types.items()]
-        nulls, rejects = self.nulls, self.rejects
+        nulls = self.nulls
+        rejects = self.rejects
         lacking: set[Any] = set()
         copies = rejects or bool(self.columns)
         for given in map(as_row, items) if self.columns else items:

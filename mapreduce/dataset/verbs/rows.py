@@ -122,7 +122,8 @@ class SelectOrNone(Select):
         return TableStream(itertools.chain(parts, _warn_of(unseen, context)), context)
 
     def _select(self, items: Items, unseen: set[str], context: Context) -> Items:
-        names, is_first = self.names, True
+        names = self.names
+        is_first = True
         for item in items:
             row = item if type(item) is dict else as_row(item)
             if unseen:
@@ -209,7 +210,8 @@ class Rename(Operation):
         return remembered.renamed(types, self.names)
 
     def apply(self, items: Items, context: Context) -> Items:
-        old, new_name = self.names.keys(), self.names.get
+        old = self.names.keys()
+        new_name = self.names.get
         for item in items:
             row = as_row(item)
             if not old <= row.keys():

@@ -68,7 +68,8 @@ class NameCheck:
         return f"{self._subject}.{list(self._named_by).index(path)}"
 
     def _complaint(self, path: Path) -> str:
-        expression, name = self._named_by[path], dotted(path)
+        expression = self._named_by[path]
+        name = dotted(path)
         complaint = f"no row has the field {name!r} that `{expression}` names"
         if f'"{name}"' in lower(expression.text):
             complaint += " (a text needs single quotes)"

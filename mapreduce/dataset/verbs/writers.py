@@ -169,7 +169,8 @@ def _record_or_fields(item: Any) -> Any:
 
 def _fields(header: str, item: Any) -> Any:
     """A record by name, a tuple by position. A named tuple with other names is a tuple."""
-    fields, names = fields_of(item), header.split(",")
+    fields = fields_of(item)
+    names = header.split(",")
     if fields is None or (isinstance(item, tuple) and not fields.keys() >= set(names)):
         return tuple(flat(item)) if isinstance(item, tuple) else item
     if header == "no":  # in the stored jobs of earlier releases

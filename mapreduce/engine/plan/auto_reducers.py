@@ -41,6 +41,7 @@ def for_size(size_bytes: int) -> int:
     >>> [for_size(size * MIB) for size in (0, 1, 3, 100, 1024, 10**6)]
     [1, 1, 4, 8, 16, 1024]
     """
-    small, large = -(-size_bytes // MIB), -(-size_bytes // LARGE_BYTES)
+    small = -(-size_bytes // MIB)
+    large = -(-size_bytes // LARGE_BYTES)
     wanted = min(MOST, max(1, min(small, FEW), large))
     return 1 << (wanted - 1).bit_length()

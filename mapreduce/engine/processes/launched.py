@@ -62,7 +62,8 @@ class Spawned:
 
     def __init__(self, process: "subprocess.Popen[bytes]", mark: str, is_sandbox: bool) -> None:
         assert process.stdout is not None
-        self._process, self._stdout = process, process.stdout
+        self._process = process
+        self._stdout = process.stdout
         self._mark = mark
         self._is_sandbox = is_sandbox
         self.output = process.stdout.fileno()

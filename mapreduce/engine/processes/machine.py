@@ -61,7 +61,8 @@ def _visible(variable: str, count: int) -> tuple[str, ...]:
 def whole(processes: int = 0) -> WorkerLimits:
     """All of it, for the local runner. Who asks for more `processes` than there are CPUs gets a CPU
     for each."""
-    cpus, memory_bytes = max(processes, usable_cpus()), usable_memory_bytes()
+    cpus = max(processes, usable_cpus())
+    memory_bytes = usable_memory_bytes()
     beyond = Resources()
     if _is_in_slurm_job():
         beyond = Resources(max(0, allowed_cpus() - cpus), allowed_memory_bytes() - memory_bytes)

@@ -41,7 +41,8 @@ class PeakMemory:
 
     def read_bytes(self) -> int:
         """The peak of the largest process so far."""
-        own, children = _own_peak_bytes(), _children_peak_bytes()
+        own = _own_peak_bytes()
+        children = _children_peak_bytes()
         return max(
             own if own > self._earlier_bytes else _present_bytes(os.getpid()),
             children if children > self._earlier_children_bytes else 0,

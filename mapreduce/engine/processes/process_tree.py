@@ -83,7 +83,8 @@ def disk_bytes(folder: str, processes: list[int]) -> float:
 
 
 def _folder_bytes(folder: str) -> float:
-    total, waiting = 0.0, [folder]
+    total = 0.0
+    waiting = [folder]
     while waiting:
         try:
             with os.scandir(waiting.pop()) as entries:

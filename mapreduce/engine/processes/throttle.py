@@ -48,7 +48,8 @@ class Throttle:
         self._idle = used_s == 0 and not self.stopped
         self._level = min(self._full, self._level + self._rate * passed_s - used_s)
         if not self.stopped:
-            self.stopped, self._stopped_s = self._level <= 0, 0.0
+            self.stopped = self._level <= 0
+            self._stopped_s = 0.0
         else:
             self._stopped_s += passed_s
             self.stopped = self._level < self._full and self._stopped_s < LONGEST_STOP_S

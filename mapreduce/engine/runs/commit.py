@@ -55,7 +55,8 @@ class Committer:
         proposal = Commit({"job": run.spec.name}, entries)
         if subjob is run.last:
             self._check_sightings()
-            parts, rewritten = run.output_parts(), b""
+            parts = run.output_parts()
+            rewritten = b""
             if run.writes_files:
                 yield from requests.CheckNames([part.name for part in parts])
             yield from self._look_at_old_output(parts)

@@ -44,7 +44,9 @@ def plan_splits(store: Store, run: Run, subjob: Subjob) -> Layout:
 
 
 def _split_inputs(store: Store, run: Run, subjob: Subjob) -> list[inputs.Split]:
-    spec, step, writers = run.spec, run.spec.steps[subjob.step], run.plan.input_steps(subjob.step)
+    spec = run.spec
+    step = run.spec.steps[subjob.step]
+    writers = run.plan.input_steps(subjob.step)
     reads_files = None in writers
     of_steps = {index for index, writer in enumerate(writers) if writer is not None}
     listed = run.listings.of(store, subjob.step)
@@ -94,7 +96,8 @@ def make_layout(
 
 def publish(store: Store, run: Run, request: Publish, *, sandboxed: bool = False) -> None:
     """Make the winners' parts visible in the subjob's output folder."""
-    subjob, is_last = request.subjob, request.subjob is run.last
+    subjob = request.subjob
+    is_last = request.subjob is run.last
     if run.files == "store":
         between = store_keys.step_digests(run.id, subjob.step)
         prefix = store_keys.output_digests(run.id) if is_last else between
@@ -102,7 +105,9 @@ def publish(store: Store, run: Run, request: Publish, *, sandboxed: bool = False
     folder = run.open_output(store, run.folder(subjob.step))
     folder.on_progress = lambda done, total: setattr(run, "written_keys", (done, total))
     folder.on_wait = lambda reason: setattr(run, "commit_waits_for", reason)
-    parts, summary, merged = request.parts, request.summary, request.merged
+    parts = request.parts
+    summary = request.summary
+    merged = request.merged
     if is_last and run.writes_files:
         parts = named_files.prepared(folder, parts)
     if is_last and run.update:

@@ -118,7 +118,8 @@ class Lifecycle:
 
     def handle(self, event: Event, now: float) -> list[Action]:
         """Apply `event`, and return the actions it requires. `now`, in seconds, never decreases."""
-        self._now, self._actions = now, []
+        self._now = now
+        self._actions = []
         match event:
             case Begin() if self.hooks.supplies:
                 self._began_at = now
@@ -135,7 +136,8 @@ class Lifecycle:
                 self._procedures.start(self._take_over(workers))
             case Kill(interrupted, reason):
                 self._kill_reason = reason
-                self.run.kill_wanted, self.run.is_interrupted = True, interrupted
+                self.run.kill_wanted = True
+                self.run.is_interrupted = interrupted
                 self._kill_if_wanted()
             case Pause(paused):
                 self.run.paused = paused
@@ -250,7 +252,8 @@ class Lifecycle:
 
     def _take_over(self, workers: tuple[str, ...]) -> Procedure:
         """Continue the subjobs that have begun, or end the run as an earlier leader has decided."""
-        run, self.is_loading = self.run, True
+        run = self.run
+        self.is_loading = True
         stored = yield from requests.Load()
         run.takeovers += 1
         yield from requests.SaveTakeover()

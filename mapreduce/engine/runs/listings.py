@@ -27,7 +27,9 @@ class Listings:
     """Those of one run. `steps` has the step of each of its subjobs. Threads may share it."""
 
     def __init__(self, files: Files, spec: JobSpec, steps: Iterable[int]) -> None:
-        self._files, self._spec, self._plan = files, spec, Plan(spec)
+        self._files = files
+        self._spec = spec
+        self._plan = Plan(spec)
         self._readers = Counter(path for step in steps for path in self._paths(step))
         self._lock = threading.Lock()
         self._kept: Listed = {}

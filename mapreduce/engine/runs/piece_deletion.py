@@ -64,7 +64,8 @@ def _repeat_drops(store: Store) -> None:
         if dropped is None:  # the node that was down is of 0.2.0, and only it has the blocks
             count = delete_listed(store, prefix, r=len(store.locate(prefix)))
             dropped = Dropped(count, is_confirmed=True)
-        before, state = store.get(pending).value, CLEAN if dropped == NOTHING_LEFT else OPEN
+        before = store.get(pending).value
+        state = CLEAN if dropped == NOTHING_LEFT else OPEN
         if before == state == CLEAN:
             store.delete(pending, durable=False)
         elif before != state:
@@ -85,7 +86,8 @@ def in_slices(keys: Iterable[str]) -> Iterator[list[str]]:
 def delete(store: Store, keys: Iterable[str]) -> int:
     """Delete blocks of pieces, and return how many. Each slice is pending until all replicas have
     confirmed it. Raises `DynamoError` without a quorum."""
-    count, do_all_answer = 0, True
+    count = 0
+    do_all_answer = True
     for some in in_slices(keys):
         pending = store_keys.PENDING_DELETIONS + secrets.token_hex(8)
         with contextlib.suppress(DynamoError):  # a full disk takes only deletes
@@ -121,7 +123,8 @@ def _repeat_deletions(store: Store) -> None:
 def _is_deleted_everywhere(store: Store, keys: Sequence[str]) -> bool:
     if not keys:
         return True
-    replicas, timeout_s = len(store.locate(keys[0])) or None, CONFIRM_S + CONFIRM_KEY_S * len(keys)
+    replicas = len(store.locate(keys[0])) or None
+    timeout_s = CONFIRM_S + CONFIRM_KEY_S * len(keys)
     try:
         deleted = store.multi_delete(keys, w=replicas, timeout_s=timeout_s, durable=False)
     except DynamoError:

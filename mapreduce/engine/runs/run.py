@@ -207,7 +207,8 @@ class Run:
         )
 
     def subjob_spec(self, subjob: Subjob) -> SubjobSpec:
-        splits, step = subjob.layout.splits, subjob.step
+        splits = subjob.layout.splits
+        step = subjob.step
         attached_bytes = min(ATTACHED_BYTES, ALL_ATTACHED_BYTES // max(1, len(splits)))
         return SubjobSpec(
             name=subjob.name,
@@ -322,7 +323,8 @@ class Run:
 
     def open_output(self, store: Store, folder: str = "") -> outputs.Output:
         """One of the folders that the run writes; by default the job's output."""
-        path, owner = folder or self.spec.output, self.spec.owner
+        path = folder or self.spec.output
+        owner = self.spec.owner
         return outputs.open_output(
             self.files, path, store, self.id, owner, update=self.update, writer=self.writer
         )

@@ -43,7 +43,8 @@ def unify(
     """What has to replace some of a job's `parts`: parts without rows, which this writes, and the
     tasks of the subjob `errand` that write the others. Raises `JobError` if there is no common
     schema. Parts for a table get its columns; see `tables.columns_to_fit` for `sandboxed`."""
-    spec, outputs = run.spec, differing(parts)
+    spec = run.spec
+    outputs = differing(parts)
     if table := tables.columns_to_fit(run, folder, parts, sandboxed=sandboxed):
         outputs[""] = [part for part in parts if part.schema and is_main(part.name)]
     empty: list[Part] = []
@@ -114,7 +115,8 @@ def _as_parquet(
 ) -> Part:
     from mapreduce.data.formats.parquet import schemas, writing  # they need pyarrow
 
-    name, schema = task.part.name, schemas.described(task.schema)
+    name = task.part.name
+    schema = schemas.described(task.schema)
     try:
         return folder.write(name, "rewritten", writing.rewritten(blocks, schema, compress))
     except BadRecord as error:

@@ -95,7 +95,8 @@ def lacking(table: str, old: Collection[str], new: Collection[str]) -> Iterator[
 def misaligned(table: str, old: str, new: str, form: Any, *, may_lack: bool) -> Iterator[str]:
     """For the first lines of an old file and of a new one in the format `form`. The header of dicts
     gets the table's order later. An old partition `may_lack` the last columns."""
-    delimiter, is_fixed = form.reads_back().separator, form.has_header and not form.dicts
+    delimiter = form.reads_back().separator
+    is_fixed = form.has_header and not form.dicts
     theirs, own = (next(csv.reader([line], delimiter=delimiter)) for line in (old, new))
     difference = ""
     if len(theirs) == 1 < len(own) and theirs[0] not in own:

@@ -61,7 +61,8 @@ def commit(
 ) -> None:
     """Add the parts to the table. Another process may have changed it since `columns_to_fit`, so
     they are checked once more."""
-    spec, update = run.spec, _update(run, folder)
+    spec = run.spec
+    update = _update(run, folder)
 
     def check() -> Schemas:
         run.listings.check_unchanged(store, update.is_replaced(parts))
@@ -113,7 +114,8 @@ def _compare_first_lines(
     """For CSV and TSV. The table's largest file stands for all."""
     if not spec.output_format.startswith(("csv", "tsv")):
         return
-    folder, kept = update.folder, update.kept(parts)
+    folder = update.folder
+    kept = update.kept(parts)
     part = next((one for one in parts if one.records and is_main(one.name)), None)
     if part and (name := max(kept, key=kept.__getitem__, default="")):
         yield from table_warnings.misaligned(
@@ -226,7 +228,8 @@ def _check_header(spec: JobSpec, folder: Output, kept: Mapping[str, int], schema
     if not (kept and schema) or getattr(formats.writing(spec.output_format), "has_header", True):
         return
     name = max(kept, key=kept.__getitem__)  # a smaller one may be empty
-    first, own = set(_first_row(spec, folder, name) or ()), set(json.loads(schema))
+    first = set(_first_row(spec, folder, name) or ())
+    own = set(json.loads(schema))
     if first and (first <= own or own <= first):
         raise JobError(
             f"the files of the table {folder} have a header, such as {name}, and the job writes "

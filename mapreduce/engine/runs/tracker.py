@@ -170,7 +170,8 @@ class Tracker:
                 yield from self._tell_run(life, action)
 
     def _assign(self, run: Run, action: events.RunAttempt) -> Assign:
-        subjob, task = action.attempt.task.job, run.task_spec(action.attempt, action.failures)
+        subjob = action.attempt.task.job
+        task = run.task_spec(action.attempt, action.failures)
         if is_early(task):
             run.subjobs[subjob].updates.started(action.attempt, action.worker, task.known_maps)
         return Assign(action.worker, self._scheduled[subjob], task)

@@ -105,7 +105,8 @@ def seconds_left(attempt: Attempt, began_at: float, now: float) -> float:
     >>> seconds_left(attempt, began_at=0.0, now=12.0)
     28.0
     """
-    age_s, progress_age_s = now - began_at, attempt.progress_at - began_at
+    age_s = now - began_at
+    progress_age_s = attempt.progress_at - began_at
     if attempt.progress <= 0.0 or progress_age_s <= 0.0:
         return age_s
     total_s = progress_age_s / min(attempt.progress, MAX_PROGRESS)

@@ -40,7 +40,9 @@ class PendingTasks:
             return
         self._last_number += 1
         self._count += 1
-        task.queue_number, task.hosts, task.host_from = self._last_number, hosts, host_from
+        task.queue_number = self._last_number
+        task.hosts = hosts
+        task.host_from = host_from
         if task.failures:
             self.failed[task.id.index] = task
         for node in task.nodes:

@@ -61,7 +61,8 @@ def _victims(
 ) -> list[Attempt]:
     """The attempts whose end makes room for a task of `job` on `worker`; none if the shares don't
     allow that."""
-    claim, free = worker.claim(job.options.request), worker.free
+    claim = worker.claim(job.options.request)
+    free = worker.free
     least = job.person.slots + claim.slots
     victims: list[Attempt] = []
     taken: Counter[Person] = Counter()

@@ -91,7 +91,8 @@ class Capacity(Resources, frozen=True, omit_defaults=True):
 
     def is_stretched_by(self, request: Resources) -> bool:
         """True if a task fits only with what is `beyond`."""
-        cpus, memory_bytes = request.cpus - self.cpus, request.memory_bytes - self.memory_bytes
+        cpus = request.cpus - self.cpus
+        memory_bytes = request.memory_bytes - self.memory_bytes
         fits = cpus <= self.beyond.cpus and memory_bytes <= self.beyond.memory_bytes
         return fits and (cpus > 0 or memory_bytes > 0)
 

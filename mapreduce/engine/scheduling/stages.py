@@ -82,7 +82,8 @@ class Stage:
     def end(self, attempt: Attempt, state: AttemptState) -> None:
         """End `attempt` in `state`, or change the state of an attempt that has ended."""
         task = self.tasks[attempt.id.task.index]
-        before, attempt.state = attempt.state, state
+        before = attempt.state
+        attempt.state = state
         self.ended[state] += 1
         if before is not AttemptState.RUNNING:
             self.ended[before] -= 1
@@ -95,7 +96,8 @@ class Stage:
 
     def win(self, task: Task, attempt: Attempt, result: Any) -> None:
         self.unqueue(task)
-        task.winner, task.result = attempt, result
+        task.winner = attempt
+        task.result = result
         self.done += 1
         self.localities[attempt.locality.value] += 1
 
@@ -106,7 +108,8 @@ class Stage:
             self.localities[task.winner.locality.value] -= 1
             self.done -= 1
             self.ended_at = None
-        task.winner, task.result = None, None
+        task.winner = None
+        task.result = None
 
 
 @dataclass(slots=True, eq=False)

@@ -257,7 +257,8 @@ class StatusViews:
 
     def _reason(self, job: ScheduledSubjob, stage: Stage) -> str:
         """The first reason why pending tasks can't start."""
-        workers, request = self._workers, job.options.request
+        workers = self._workers
+        request = job.options.request
         if job.is_recovering:
             return "for workers to tell what they still run"
         if job.paused:

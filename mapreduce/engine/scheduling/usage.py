@@ -22,7 +22,9 @@ def total(usages: Iterable[Usage]) -> Usage:
     >>> total([Usage(cpu_seconds=1.5, peak_memory_bytes=80, records=3)] * 2)
     Usage(cpu_seconds=3.0, peak_memory_bytes=80, records=6)
     """
-    cpu_seconds, peak_bytes, records = 0.0, 0, 0
+    cpu_seconds = 0.0
+    peak_bytes = 0
+    records = 0
     for usage in usages:
         cpu_seconds += usage.cpu_seconds
         records += usage.records

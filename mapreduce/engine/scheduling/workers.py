@@ -56,7 +56,8 @@ class Workers:
         worker = self._by_name.pop(event.worker, None) or Worker(event.worker, draining=True)
         self._by_name[worker.name] = worker
         self._gone.pop(worker.name, None)
-        worker.seen_at, worker.strikes = now, 0
+        worker.seen_at = now
+        worker.strikes = 0
         if event.node and event.host:
             self.hosts[event.node] = event.host
         host = event.host or self.hosts.get(event.node, "")

@@ -79,7 +79,8 @@ def for_one_machine(uncompressed_bytes: int = 0) -> Iterator[None]:
     """Meanwhile, this thread compresses large blocks in a hurry: no network will carry them. It
     only wraps their first `uncompressed_bytes` in zstd's format."""
     before = _zstd.is_for_one_machine, _zstd.uncompressed_bytes
-    _zstd.is_for_one_machine, _zstd.uncompressed_bytes = True, uncompressed_bytes
+    _zstd.is_for_one_machine = True
+    _zstd.uncompressed_bytes = uncompressed_bytes
     try:
         yield
     finally:
@@ -123,7 +124,8 @@ class Packed(NamedTuple):
         (['to'], [2], [7, None])
         """
         counts = list(struct.unpack(f"<{len(self.sizes) // 4}I", self.sizes)[::2])
-        keys, values = codes.decoded(self.keys), codes.decoded(self.values)
+        keys = codes.decoded(self.keys)
+        values = codes.decoded(self.values)
         return keys, None if len(keys) == len(values) else counts, values
 
 
@@ -137,7 +139,8 @@ def encoded(
 
     `values_of` returns the values of some keys. Raises `BadPair` for a pair that can't be pickled.
     """
-    start, step = 0, _FIRST_KEYS
+    start = 0
+    step = _FIRST_KEYS
     while start < len(keys):
         batch = list(keys[start : start + step])
         start += step
@@ -165,7 +168,9 @@ def encoded_entries(entries: Iterable[Entry], block_bytes: int) -> Iterator[Bloc
                 yield block
                 size_bytes += block.size_bytes
             limit = max(1, min(2 * limit, block_bytes * count // size_bytes))
-            held, count, held_bytes = [], 0, 0
+            held = []
+            count = 0
+            held_bytes = 0
     if held:
         yield from _joined(held)
 
@@ -179,7 +184,8 @@ def encoded_lines(lines: Iterable[Lines], block_bytes: int = BLOCK_BYTES) -> Ite
         held_bytes += len(batch.text)
         if held_bytes >= block_bytes:
             yield from _encoded_lines(_concatenated(held))
-            held, held_bytes = [], 0
+            held = []
+            held_bytes = 0
     if held:
         yield from _encoded_lines(_concatenated(held))
 

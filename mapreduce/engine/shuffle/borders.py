@@ -99,7 +99,8 @@ class RangePartitioner:
         points: Sequence[Any] = self._ranks
         ranks: Iterable[Any] = map(self._ordering.rank, keys)
         if ranking is None:
-            points, ranks = self._points, keys
+            points = self._points
+            ranks = keys
         if not self._ordering.descending:
             return [bisect_right(points, rank) for rank in ranks]
         # In descending order a split point is the greatest key of its partition.

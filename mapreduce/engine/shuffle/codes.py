@@ -20,8 +20,10 @@ _COPIED_BYTES = 16 << 10
 _SMALL_INTS = [pickle.BININT1 + bytes([number]) for number in range(256)]
 _SHORT_TEXTS = [pickle.SHORT_BINUNICODE + bytes([size]) for size in range(256)]
 _CONSTANTS = {None: pickle.NONE, True: pickle.NEWTRUE, False: pickle.NEWFALSE}
-_int32, _int64 = struct.Struct("<ci").pack, struct.Struct("<cBq").pack
-_float, _long_size = struct.Struct(">cd").pack, struct.Struct("<cI").pack
+_int32 = struct.Struct("<ci").pack
+_int64 = struct.Struct("<cBq").pack
+_float = struct.Struct(">cd").pack
+_long_size = struct.Struct("<cI").pack
 
 
 def plain_code(value: Any, depth: int = 0) -> bytes:

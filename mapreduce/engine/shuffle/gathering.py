@@ -22,7 +22,8 @@ def group_by_key(pieces: Iterable[Piece], fetch: Fetch, **options: Any) -> Itera
     Values are in order of map task and emission, unless `ordering` sorts them. The first group is
     returned after all pieces were fetched.
     """
-    pieces, chosen = list(pieces), GroupingOptions(**options)
+    pieces = list(pieces)
+    chosen = GroupingOptions(**options)
     blocks = chosen.progress.reading(read_ahead(pieces, fetch))
     if form := mergeable_form(pieces):
         lines = merged_lines(blocks, form, chosen.scratch)
@@ -62,7 +63,8 @@ def group_in_ranges(
 ) -> Iterator[Group]:
     """Merge the tables of a `Dataset` into a `TableStream` whose parts are `KeyRange`s. If some
     pieces are not tables, group all by key."""
-    pieces, chosen = list(pieces), GroupingOptions(**options)
+    pieces = list(pieces)
+    chosen = GroupingOptions(**options)
     if not _are_tables(pieces):
         if any(piece.is_table for piece in pieces):
             context.reasons_for_rows.add("some map tasks have sent rows")

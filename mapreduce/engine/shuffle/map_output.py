@@ -19,7 +19,8 @@ import msgspec
 
 from mapreduce.engine.shuffle.pieces import LineForm, Piece
 
-_NARROW, _WIDE = struct.Struct("<HHII"), struct.Struct("<QQQQ")
+_NARROW = struct.Struct("<HHII")
+_WIDE = struct.Struct("<QQQQ")
 _row_of = attrgetter("partition", "blocks", "records", "size_bytes")
 
 
@@ -41,10 +42,13 @@ class SortedRun(msgspec.Struct, frozen=True, array_like=True):
     @classmethod
     def of(cls, pieces: Sequence[Piece]) -> Self:
         try:
-            rows, is_wide = b"".join(_NARROW.pack(*_row_of(one)) for one in pieces), False
+            rows = b"".join(_NARROW.pack(*_row_of(one)) for one in pieces)
+            is_wide = False
         except struct.error:
-            rows, is_wide = b"".join(_WIDE.pack(*_row_of(one)) for one in pieces), True
-        first, attached = pieces[0], tuple(piece.attached for piece in pieces)
+            rows = b"".join(_WIDE.pack(*_row_of(one)) for one in pieces)
+            is_wide = True
+        first = pieces[0]
+        attached = tuple(piece.attached for piece in pieces)
         return cls(
             first.run, rows, is_wide, first.lines, first.is_table, attached if any(attached) else ()
         )
@@ -134,7 +138,8 @@ def for_reducer(outputs: Iterable[MapOutput], partition: int) -> tuple[Piece, ..
     """The pieces that the reduce task of a partition is sent, in order of map task. Of those with
     the same column types only the first names them. The task gets all types, also those of maps
     without a pair for it, such as the other side of a join."""
-    pieces, named = [], set[str]()
+    pieces = []
+    named = set[str]()
     for output in sorted(outputs, key=attrgetter("map_index")):
         for piece in output.of_partition(partition):
             if not piece.column_types or piece.column_types not in named:

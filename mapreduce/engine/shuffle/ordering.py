@@ -87,9 +87,11 @@ class Ordering(NamedTuple):
             return values
         rank: Callable[[Any], Rank]
         if not callable(self.sort_values):
-            chosen, rank = values, order
+            chosen = values
+            rank = order
         else:
-            chosen, rank = call_for_each(self.sort_values, values, what="value"), comparable
+            chosen = call_for_each(self.sort_values, values, what="value")
+            rank = comparable
         try:
             ranks = chosen if is_plain(shape_of(chosen)) else list(map(rank, chosen))
             # `sorted` asks for the key of each value once, in order.

@@ -30,7 +30,8 @@ def windows(pieces: Iterable[Piece]) -> Iterator[list[BlockId]]:
         block_bytes = piece.size_bytes // piece.blocks
         if window and (held_bytes + block_bytes > WINDOW_BYTES or len(window) == WINDOW_BLOCKS):
             yield window
-            window, held_bytes = [], 0
+            window = []
+            held_bytes = 0
         window.append((piece, index))
         held_bytes += block_bytes
     if window:

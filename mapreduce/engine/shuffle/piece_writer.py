@@ -42,7 +42,9 @@ class PieceWriter:
         piece = self._pieces.get((run, partition)) or Piece(
             self.map_index, self.attempt, partition, run, 0, 0, 0, lines, is_table
         )
-        count, records, size_bytes = piece.blocks, piece.records, piece.size_bytes
+        count = piece.blocks
+        records = piece.records
+        size_bytes = piece.size_bytes
         for block in blocks:
             self.put(partition, run, count, block.data)
             count += 1

@@ -46,7 +46,8 @@ class Reservoir:
 
     def add(self, path: str, batch: Batch) -> None:
         """Add records, of which some are kept."""
-        start, self.seen = self.seen, self.seen + batch.size
+        start = self.seen
+        self.seen = self.seen + batch.size
         self._drop_high_ranks()
         if places := self._places(start, batch):
             ranks = ((start + place) * _STEP & _RANKS for place in places)
@@ -82,7 +83,9 @@ class Reservoir:
     def rounds(self, least: int) -> Iterator[list[Record]]:
         """The sample in parts. Each part is spread over the whole stream, in its order. The first
         has about `least` records, and each further one as many as all parts before it."""
-        start, stop = 0, max(1, self._below >> (len(self._records) // least).bit_length())
+        start = 0
+        stop = max(1, self._below >> (len(self._records) // least).bit_length())
         while start < self._below:
             yield self._between(start, stop)
-            start, stop = stop, 2 * stop
+            start = stop
+            stop = 2 * stop

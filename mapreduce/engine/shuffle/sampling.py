@@ -152,7 +152,8 @@ def _between(slices: Sequence[Slice], start: int, stop: int) -> Iterator[Slice]:
     """The bytes from `start` up to `stop` of the concatenated slices."""
     end = 0
     for part in slices:
-        begin, end = end, end + part.size_bytes
+        begin = end
+        end = end + part.size_bytes
         if start < end and begin < stop:
             first = part.start + max(0, start - begin)
             yield msgspec.structs.replace(

@@ -177,7 +177,8 @@ class AttemptOutput:
             )
         if self._subjob.sampling:
             return None
-        written, task = formats.writing(format_names[name]), self._attempt.task
+        written = formats.writing(format_names[name])
+        task = self._attempt.task
         part = outputs.named_part_name(
             name, task.kind, task.index, written.extension, self._subjob.step
         )
@@ -376,7 +377,8 @@ class _PartStream:
 
     def _flush(self) -> None:
         if self._waiting:
-            waiting, self._waiting = self._waiting, []
+            waiting = self._waiting
+            self._waiting = []
             self._batcher.clear()
             self.add(waiting)
 

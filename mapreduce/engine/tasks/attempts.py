@@ -59,14 +59,17 @@ def open_attempt(
     selection: Selection = ALL_RECORDS,
 ) -> Iterator[AttemptContext]:
     """Open the output of an attempt, and yield its context. An error discards the output."""
-    files, paths = environment.files, (subjob.output, subjob.spec.output)
+    files = environment.files
+    paths = (subjob.output, subjob.spec.output)
     if files == "local":
         paths = anchored(paths[0], environment.folder), anchored(paths[1], environment.folder)
     with contextlib.ExitStack() as stack:
         if not selection.keeps_output:  # it goes to a temporary folder
             unused = tempfile.TemporaryDirectory(prefix="probe-", dir=environment.scratch)
-            files, paths = "local", (stack.enter_context(unused),) * 2
-        store, run = environment.store, subjob.run
+            files = "local"
+            paths = (stack.enter_context(unused),) * 2
+        store = environment.store
+        run = subjob.run
         of_run = {"update": subjob.update, "writer": subjob.writer}
         folder = named = outputs.open_output(files, paths[0], store, run, **of_run)
         if subjob.spec.outputs and paths[1] != paths[0]:
@@ -163,7 +166,8 @@ def _locate_record(task: AttemptContext, error: BadPair) -> str:
     run or a block was written. The split is mapped again, up to the first pair that the error is
     about, so error-free tasks have no extra cost. Returns "" for reduce tasks, and if the pair does
     not occur again or can't be recognised."""
-    is_about, found = error.is_about, list[str]()
+    is_about = error.is_about
+    found = list[str]()
     if is_about is None or task.task_spec.attempt.task.kind != "map":
         return ""
     again = make_context(
@@ -213,7 +217,8 @@ def _count_output(
 
 def store_pairs(task: AttemptContext, pairs: Iterable[Pair]) -> tuple[Piece, ...]:
     """Store the pairs of a map task, as pieces or as output. Taking them runs the mapper."""
-    step, reducers = task.step, task.subjob.reducers
+    step = task.step
+    reducers = task.subjob.reducers
     if step.reducer is None:
         task.output.write(pairs, output_types.encoder_factory(task))
         return ()

@@ -81,7 +81,8 @@ def read_batches(
     task.context.measured = None if split.is_scan else progress.progress
     progress.prepare(split.slices)  # fetches the manifests of the files
     reader: Reader = Fetched(progress, fetched) if fetched else progress
-    last_name, folder = "", task.environment.folder
+    last_name = ""
+    folder = task.environment.folder
 
     def warn(text: str) -> None:  # a run shows one note of a subject, and may read many archives
         task.notes.append(Note(topic="warning", text=text, subject="hidden members"))
@@ -89,7 +90,8 @@ def read_batches(
     for part in split.slices:
         name = pickled_input.UNTRUSTED_FORMAT if part.path in untrusted else input_format
         if name != last_name:  # a split may have thousands of small files
-            read_format, last_name = _choose_format(task, part, name), name
+            read_format = _choose_format(task, part, name)
+            last_name = name
             read_file = (
                 table_reader(read_format) if as_tables else _choose_reader(read_format, wanted)
             )
@@ -150,7 +152,8 @@ def _read_selected(
     task: AttemptContext, wanted: Wanted | None, *, as_tables: bool
 ) -> Iterator[Batch]:
     """Read the task's split, and yield and count the selected records."""
-    split, left = task.map_task.split, task.map_task.limit
+    split = task.map_task.split
+    left = task.map_task.limit
     task.counters["map_input_bytes"] += split.size_bytes
     if left == 0:
         return

@@ -95,9 +95,12 @@ def _unknown_types(description: str, *, has_names: bool) -> Iterator[Note]:
     unknown = [name for name, kind in columns.items() if kind == NO_TYPE]
     if has_names and not unknown:
         return
-    what, names, kinds = "its columns", "NAME,NAME", "TYPE,TYPE"
+    what = "its columns"
+    names = "NAME,NAME"
+    kinds = "TYPE,TYPE"
     if has_names:
-        what, names = f"the type of {', '.join(map(repr, unknown))}", ",".join(columns)
+        what = f"the type of {', '.join(map(repr, unknown))}"
+        names = ",".join(columns)
         kinds = ",".join("TYPE" if name in unknown else columns[name] for name in columns)
     yield Note(
         topic="warning",
@@ -158,7 +161,8 @@ def _of_job(form: Any, reducer: Any, of_file: Any, text: str) -> str:
     tables = read.schema if reducer is not None and read.schema.keys() == {"key", "value"} else {}
     if tables and (schema := _after(reducer, form, tables["key"], tables["value"])):
         return str(_types().Line(schema, in_utc=read.in_utc))
-    texts, in_utc = {**of_file.texts, **read.texts}, {**of_file.in_utc, **read.in_utc}
+    texts = {**of_file.texts, **read.texts}
+    in_utc = {**of_file.in_utc, **read.in_utc}
     return str(of_file._replace(texts=texts, in_utc=in_utc))
 
 
@@ -192,7 +196,9 @@ def _first_file(task: AttemptContext, form: Any) -> Any:
     """The line for the columns of the output that have the types of the job's first input file."""
     from mapreduce.data.formats.parquet.reading import ReadParquet
 
-    subjob, first, nothing = task.subjob, task.subjob.first_slice, _types().Line()
+    subjob = task.subjob
+    first = task.subjob.first_slice
+    nothing = _types().Line()
     if first is None or first.source == "scan" or subjob.step:
         return nothing
     read = inputs.reading(first, subjob.inputs[first.input].format).of_file(first.path)

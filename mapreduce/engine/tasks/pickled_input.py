@@ -25,7 +25,8 @@ def protect(task: AttemptContext, slices: Sequence[Slice], sources: Sources) -> 
     to be read in `UNTRUSTED_FORMAT`. All slices are of one input."""
     if not slices:
         return set()
-    paths, source = {part.path for part in slices}, slices[0].source
+    paths = {part.path for part in slices}
+    source = slices[0].source
     shared = _shared_store(task, slices[0])
     digests = task.map_task.digests
     # The owner may edit an input that nobody else can write, but never the data between steps.
@@ -40,7 +41,8 @@ def protect(task: AttemptContext, slices: Sequence[Slice], sources: Sources) -> 
 def _shared_store(task: AttemptContext, part: Slice) -> tuple[Store, str] | None:
     if part.source == "url" and task.input_step is not None:
         return None  # the task has got their digests
-    store, owner = task.environment.store, task.subjob.spec.owner
+    store = task.environment.store
+    owner = task.subjob.spec.owner
     return provenance.shared_store(store, owner, task.input.path, part.source)
 
 

@@ -46,7 +46,8 @@ def fetched_pieces(
         while maps_left:
             update = next_update()
             if update.attempt == task_spec.attempt:
-                pieces, maps_left = with_updates(pieces, update.pieces), update.maps_left
+                pieces = with_updates(pieces, update.pieces)
+                maps_left = update.maps_left
                 blocks.fetch_pieces(update.pieces)
         yield FetchedPieces(pieces, blocks.read)
 

@@ -62,7 +62,8 @@ class PieceSink:
         if self._waiting and self._store is not None:
             self._store.multi_put(self._waiting, ttl_s=self._ttl_s, ephemeral=True)
         self.stored_bytes += self._waiting_bytes
-        self._waiting, self._waiting_bytes = {}, 0
+        self._waiting = {}
+        self._waiting_bytes = 0
 
 
 def make_fetch(store: Store, job: str) -> Fetch:

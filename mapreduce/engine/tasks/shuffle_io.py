@@ -81,7 +81,8 @@ def _make_collector(
     combiner: Callable[..., Any] | None,
 ) -> contract.Collector:
     """Make the collector for lines, tables or pairs."""
-    bound, ordering = task.subjob.spec.memory_bytes, task.ordering
+    bound = task.subjob.spec.memory_bytes
+    ordering = task.ordering
     combine: Any = _make_combiner(combiner, task.context)
     if can_be_sorted(pairs) and ordering == PLAIN and _preserves_form(combiner, pairs.form):
         assert combine is None or isinstance(combine, CombineAll)

@@ -61,7 +61,8 @@ def sample_keys(task: AttemptContext) -> tuple[Piece, ...]:
 
 def _places_to_try(task: AttemptContext) -> Iterator[Split]:
     """Ever larger parts of the task's split."""
-    split, partitions = task.map_task.split, task.subjob.reducers
+    split = task.map_task.split
+    partitions = task.subjob.reducers
     number = task.task_spec.attempt.task.index
     if sampling.needs_sections(split):
         yield sampling.some_sections(split, mapping.find_sections(task), partitions, number)
@@ -138,7 +139,8 @@ class _Sample:
 
 def store_split_points(task: AttemptContext) -> None:
     """Compute and store the split points from the sampled keys."""
-    keys, weights = [], []
+    keys = []
+    weights = []
     for key, values in shuffle_io.fetch_groups_lazily(task):
         keys.append(key)
         weights.append(sum(values))

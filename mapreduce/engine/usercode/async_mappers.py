@@ -86,7 +86,8 @@ class _Call:
 
     def where(self, with_record: bool = True) -> str:
         """The method and its records, for errors."""
-        place, of = place_of(self.method), f" of {self.input!r}" if self.input else ""
+        place = place_of(self.method)
+        of = f" of {self.input!r}" if self.input else ""
         if not self.arguments:
             return f"in {place}"
         if not with_record:

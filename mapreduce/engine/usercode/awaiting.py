@@ -133,7 +133,8 @@ class _Calls(Generic[Item, T]):
 
     def _stop(self, error: BaseException | None = None) -> None:
         if not self._is_stopped:
-            self._is_stopped, self._error = True, error
+            self._is_stopped = True
+            self._error = error
             for task in self._tasks:
                 task.cancel()
 
@@ -149,7 +150,8 @@ def _event_loop() -> "asyncio.AbstractEventLoop":
     """A loop that runs in a new thread until the run ends."""
     import asyncio
 
-    loop, has_ended = asyncio.new_event_loop(), asyncio.Event()
+    loop = asyncio.new_event_loop()
+    has_ended = asyncio.Event()
 
     def serve() -> None:
         with asyncio.Runner(loop_factory=lambda: loop) as runner:

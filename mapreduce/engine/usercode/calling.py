@@ -115,7 +115,8 @@ def map_pairs(mapper: Any, batches: Iterable[Batch]) -> Iterator[Pair]:
         current.clear()
 
     call = _wrap_method(of_values or method, context)
-    each, flat = each_batch(), itertools.chain.from_iterable
+    each = each_batch()
+    flat = itertools.chain.from_iterable
     results: Iterator[Iterable[Pair]]
     match name:
         case "map_all" | "map_tables":
@@ -194,7 +195,8 @@ def reduce_pairs(reducer: Any, groups: Iterable[Group], counters: Counter[str]) 
     current: list[Any] = []
     context.where = functools.partial(where_in_group, method, current)
     _set_up(reducer)
-    is_default, is_own = returns_values(reducer), isinstance(method, OwnMethod)
+    is_default = returns_values(reducer)
+    is_own = isinstance(method, OwnMethod)
 
     def each_group() -> Generator[Group, None, None]:
         count = 0
@@ -208,7 +210,8 @@ def reduce_pairs(reducer: Any, groups: Iterable[Group], counters: Counter[str]) 
         current.clear()
         _check_yielded(method, context)
 
-    call, each = _wrap_method(method, context), each_group()
+    call = _wrap_method(method, context)
+    each = each_group()
     results: Iterable[Iterable[Pair]]
     if is_default and isinstance(groups, SortedGroups):
         results = groups.pairs(counters)

@@ -139,7 +139,8 @@ def set_input_known(is_known: bool) -> None:
 def input_known_before(items: Iterator[Any]) -> Iterator[Any]:
     """The same items. Their file is known only while they are computed, as whatever takes them may
     keep some until the task is in another file."""
-    own, reader = context(), threading.get_ident()
+    own = context()
+    reader = threading.get_ident()
     own._reader = reader
     for item in items:
         own._reader = None

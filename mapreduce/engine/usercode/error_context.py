@@ -25,7 +25,8 @@ _SHOWN_CHARACTERS = 120
 @contextlib.contextmanager
 def during(method: Callable[..., Any], context: Context) -> Iterator[None]:
     """Name `method` in errors, for methods that are called without a record."""
-    where, context.where = context.where, lambda _: f"in {place_of(method)}"
+    where = context.where
+    context.where = lambda _: f"in {place_of(method)}"
     try:
         yield
     except StopIteration as error:

@@ -75,7 +75,8 @@ class Fork:
         elif self._pid:
             self._ending = self._parent.clean_up()
         else:
-            self._ending, self.has_failed_to_start = _KILLED, True
+            self._ending = _KILLED
+            self.has_failed_to_start = True
 
     def kill(self) -> None:
         """The template kills the descendants that have left its process group."""
@@ -86,7 +87,8 @@ class Fork:
                 # From now on it can't send its id, and exits instead. It may have just done so.
                 self._status.shutdown(socket.SHUT_RD)
                 self._handle(self._receive() or b"")
-                self._ending, self.has_failed_to_start = _KILLED, False
+                self._ending = _KILLED
+                self.has_failed_to_start = False
             if self._pid:
                 killing.kill_group(self._pid)
 

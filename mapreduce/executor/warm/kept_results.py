@@ -132,7 +132,8 @@ class KeptResults:
         if not keep:
             return self._pass(self._new(call), _NOT_ASKED if keep is None else "")
         reach = _reach(call)
-        key, named = _key(reach), _named(spec, reach)
+        key = _key(reach)
+        named = _named(spec, reach)
         if not reach.never and (kept := self._kept.get(key)):
             if kept.is_in_use:
                 self.reloads.lost(kept.load, "the job's code is loaded again for each task")
@@ -152,7 +153,9 @@ class KeptResults:
     def _make_and_keep(
         self, spec: JobSpec, call: _Call, reach: "Reach", named: dict[str, str]
     ) -> Any:
-        before, seeds, context_calls = ProcessState(), randomness.states(), current.calls
+        before = ProcessState()
+        seeds = randomness.states()
+        context_calls = current.calls
         with self._sources.noted():
             new = self._new(call)
         if reach.never:
@@ -311,5 +314,6 @@ def _adopt(kept: _Kept, spec: JobSpec, classes: list[type], named: dict[str, str
             object.__setattr__(instance, "__class__", twins[type(instance)])
     except TypeError:  # a class in C is among its bases
         return f"its result holds a {type(instance).__name__}; use a dataclass or a plain type"
-    kept.classes, kept.is_in_use = classes, True
+    kept.classes = classes
+    kept.is_in_use = True
     return "" if processstate.repeat(kept.settings) else "a task has changed one of its settings"

@@ -78,7 +78,8 @@ class _Wrapper:
 
     def __init__(self, name: str, function: Callable[..., Any]) -> None:
         functools.update_wrapper(self, function)
-        self._name, self._function = name, function
+        self._name = name
+        self._function = function
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         if _FUNCTIONS[self._name] == "tested":

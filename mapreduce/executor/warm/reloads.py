@@ -49,5 +49,6 @@ class Reloads:
 
     def take_notes(self) -> tuple[Note, ...]:
         """The notes since the last call."""
-        notes, self._notes = self._notes, []
+        notes = self._notes
+        self._notes = []
         return tuple(notes)

@@ -50,7 +50,8 @@ class Resting:
             outcome = attempt()
         if self.results.is_outdated:
             outcome = Outcome(attempt=outcome.attempt, spent=True, is_returned=True)
-        imports, self._imports.cpu_s = self._imports.cpu_s, {}
+        imports = self._imports.cpu_s
+        self._imports.cpu_s = {}
         if not self.results.were_asked_for:  # else the note about the result has the advice
             for library, cpu_s in imports.items():
                 self.results.reloads.imported(library, cpu_s, not spec.modules)
@@ -70,7 +71,8 @@ class Resting:
         code.end_run()
         _forget_code()
         self._free_memory()
-        new, self._modules = sys.modules.keys() - self._modules, sys.modules.copy().keys()
+        new = sys.modules.keys() - self._modules
+        self._modules = sys.modules.copy().keys()
         # The user's compiled modules can't be unloaded.
         if _REMOTE in new or any(sys.modules[name] and is_own(name) for name in new):
             return False

@@ -37,11 +37,14 @@ class SlowImports:
 
     def _sample(self) -> None:
         never = threading.Event()
-        modules, library = len(sys.modules), ""
+        modules = len(sys.modules)
+        library = ""
         while self._is_measuring.wait() and not never.wait(SAMPLE_S):
-            before_s, self._last_cpu_s = self._last_cpu_s, time.process_time()
+            before_s = self._last_cpu_s
+            self._last_cpu_s = time.process_time()
             if library or modules != len(sys.modules):  # else no import has begun
-                modules, library = len(sys.modules), self._being_imported()
+                modules = len(sys.modules)
+                library = self._being_imported()
             if library:
                 self.cpu_s[library] = self.cpu_s.get(library, 0.0) + self._last_cpu_s - before_s
 

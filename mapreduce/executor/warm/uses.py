@@ -20,7 +20,8 @@ from mapreduce.features.reuse.code.steps import reach_of
 def described(function: Callable[..., Any]) -> KeptFunction:
     """The same for a function in the program and in a task, also after an edit."""
     named = function if hasattr(function, "__qualname__") else type(function)
-    module, name = str(getattr(named, "__module__", "")), named.__qualname__
+    module = str(getattr(named, "__module__", ""))
+    name = named.__qualname__
     if not isinstance(function, FunctionType) or origins.is_of_library(function):
         return KeptFunction(f"{module}.{name}")
     if function.__name__ == "<lambda>":

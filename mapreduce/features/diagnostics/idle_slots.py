@@ -62,7 +62,8 @@ class IdleWatch:
         if now < self._due_at:
             return
         self._due_at = now + INTERVAL_S
-        before, self._narrow_since = self._narrow_since, {}
+        before = self._narrow_since
+        self._narrow_since = {}
         watched = [run for run in runs if run.running() and not advice_in(run.driver_notes)]
         workers = {one.name: one for one in self._scheduler.workers()} if watched else {}
         reports = {one.attempt: one for one in progress}
@@ -114,7 +115,8 @@ class IdleWatch:
                 free[one.worker] = free[one.worker].plus(claimed)
             for one in stage.busy:
                 claim = self._claim(workers[one.worker], stage)
-                used, free[one.worker] = used + claim.slots, free[one.worker].minus(claim)
+                used = used + claim.slots
+                free[one.worker] = free[one.worker].minus(claim)
         return used, free
 
     def _claim(self, worker: WorkerStatus, stage: _Stage) -> Claim:
@@ -133,9 +135,13 @@ def _fitting(claim: Claim, free: Claim) -> list[int]:
 def _current_stage(run: Run, subjob: Subjob, attempts: Sequence[RunningAttempt]) -> _Stage:
     status = subjob.status()
     if status.map.done < status.map.total:
-        kind, tasks, began_at = "map", status.map, status.map.started_at
+        kind = "map"
+        tasks = status.map
+        began_at = status.map.started_at
     else:
-        kind, tasks, began_at = "reduce", status.reduce, status.map.ended_at
+        kind = "reduce"
+        tasks = status.reduce
+        began_at = status.map.ended_at
     busy = {one.attempt.task: one for one in reversed(attempts) if one.attempt.task.kind == kind}
     return _Stage(
         subjob,
@@ -153,7 +159,8 @@ def _current_stage(run: Run, subjob: Subjob, attempts: Sequence[RunningAttempt])
 
 
 def _note(run: Run, stage: _Stage, used: int, possible: int, remedy: str) -> Note:
-    step, count = run.spec.steps[stage.subjob.step], len(stage.busy)
+    step = run.spec.steps[stage.subjob.step]
+    count = len(stage.busy)
     code = (step.mapper if stage.kind == "map" else step.reducer) or "the job"
     tasks = f"{count:,} {stage.kind} task{'s' * (count > 1)}"
     text = f"{code} runs in {tasks}, on {used:,} of {possible:,} slots. {remedy}"
@@ -190,7 +197,8 @@ def _remedy(
 
 
 def _is_chosen_by_options(run: Run, stage: _Stage) -> bool:
-    spec, index = run.spec, stage.subjob.step
+    spec = run.spec
+    index = stage.subjob.step
     if stage.kind == "reduce":
         return spec.steps[index].reducers not in (1, "auto")
     writers = run.plan.input_steps(index)

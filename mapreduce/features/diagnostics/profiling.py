@@ -61,7 +61,8 @@ class Profiler:
     @contextlib.contextmanager
     def sampling(self) -> Iterator[None]:
         """Sample this thread inside the `with` block."""
-        sampler, clock = StackSampler(), _Clock()
+        sampler = StackSampler()
+        clock = _Clock()
         with contextlib.ExitStack() as stack:
             stack.enter_context(_in_a_thread(self._async_lines.watch))
             if _can_use_signal():
@@ -211,7 +212,8 @@ def _loop_threads() -> list[LoopThread]:
 
 def _running(thread: LoopThread) -> Stack:
     """What the thread executes."""
-    stack, frame = [], sys._current_frames().get(thread.ident or 0)
+    stack = []
+    frame = sys._current_frames().get(thread.ident or 0)
     while frame is not None:
         stack.append(frame)
         frame = frame.f_back
@@ -229,10 +231,13 @@ def _frames(awaited: object) -> Iterator[FrameType]:
     """The frames of a coroutine and of those that it awaits, from the outside in."""
     while awaited is not None:
         if inspect.iscoroutine(awaited):
-            frame, awaited = awaited.cr_frame, awaited.cr_await
+            frame = awaited.cr_frame
+            awaited = awaited.cr_await
         elif inspect.isasyncgen(awaited):
-            frame, awaited = awaited.ag_frame, awaited.ag_await
+            frame = awaited.ag_frame
+            awaited = awaited.ag_await
         else:  # what `async for` awaits has no attribute for its generator
-            frame, awaited = None, next(filter(inspect.isasyncgen, gc.get_referents(awaited)), None)
+            frame = None
+            awaited = next(filter(inspect.isasyncgen, gc.get_referents(awaited)), None)
         if frame is not None:
             yield frame

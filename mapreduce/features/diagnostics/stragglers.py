@@ -34,7 +34,8 @@ def notes(
 ) -> Iterator[Note]:
     """The notes on a step that took `step_seconds`. `results` are those of all its tasks: one for
     each of `splits`, then those of the reduces. `inputs` are the step's."""
-    maps, reduces = results[: len(splits)], results[len(splits) :]
+    maps = results[: len(splits)]
+    reduces = results[len(splits) :]
     for kind, tasks in (("map", maps), ("reduce", reduces)):
         index = _straggler(tasks, step_seconds)
         if index is None:
@@ -67,7 +68,8 @@ def _of_map(
     splits: Sequence[Split],
     inputs: Sequence[InputSpec],
 ) -> str:
-    split, records = splits[index], maps[index].usage.records
+    split = splits[index]
+    records = maps[index].usage.records
     if not split.slices:
         return ""
     largest = max(split.slices, key=lambda part: part.stop - part.start)
@@ -115,7 +117,8 @@ def _csv_format(part: Slice, inputs: Sequence[InputSpec]) -> str:
 
 
 def _of_reduce(reduces: Sequence[FullResult], index: int, took: str) -> str:
-    pairs, key = reduces[index].usage.records, reduces[index].largest_key
+    pairs = reduces[index].usage.records
+    key = reduces[index].largest_key
     all_pairs = sum(task.usage.records for task in reduces)
     has_more = pairs >= LEAST_RECORDS and _has_more(reduces, index)
     if key and key.values >= LEAST_RECORDS and _is_hot(reduces, index, has_more):

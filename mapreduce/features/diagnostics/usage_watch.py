@@ -33,7 +33,8 @@ class UsageWatch:
         """An attempt begins."""
         self.records = 0
         """As the process has last reported."""
-        self._cpu_s, self._peak_bytes = 0.0, 0
+        self._cpu_s = 0.0
+        self._peak_bytes = 0
         self._began_at = time.monotonic()
         self.due_at = self._began_at + FIRST_S
 

@@ -78,7 +78,8 @@ def _is_from(folder: Path, module: str) -> bool:
 
 def _complete(installation: Installation, spec: JobSpec, local_file: LocalFile, tell: Tell) -> None:
     """Build the installation, or wait for the process that does."""
-    building, tell_once = installation.folder.with_suffix(".building"), functools.cache(tell)
+    building = installation.folder.with_suffix(".building")
+    tell_once = functools.cache(tell)
     with installation.turn_to_build(lambda: tell_once(installations.WAITING)) as lock:
         if lock is not None:
             shutil.rmtree(building, ignore_errors=True)
@@ -100,7 +101,8 @@ def in_sandbox(
     spec: JobSpec, local_file: LocalFile, folder: Path, tell: Tell, limits: WorkerLimits
 ) -> None:
     """Install into `folder`, in the sandbox of a worker with these `limits`. Raises `JobError`."""
-    installer, arguments = installers.offline(), _arguments(spec, local_file, folder)
+    installer = installers.offline()
+    arguments = _arguments(spec, local_file, folder)
     tell(f"installing them with {installer.name} in a sandbox")
     try:
         _run(installer, arguments, tell)
@@ -111,7 +113,8 @@ def in_sandbox(
 
 def _arguments(spec: JobSpec, local_file: LocalFile, folder: Path) -> list[str]:
     """Prepare `folder`, and return what tells an installer to install into it."""
-    target, listed = folder / LIBRARIES, folder / "requirements.txt"
+    target = folder / LIBRARIES
+    listed = folder / "requirements.txt"
     target.mkdir(parents=True)
     text = requirements.with_files_at(
         spec.requirements, lambda name: Path(local_file(name)).absolute()
@@ -137,7 +140,8 @@ def _run(installer: Installer, arguments: list[str], tell: Tell, locks: Sequence
             last.append(line)
             tell(line)
     if process.returncode:
-        name, said = installer.name, "\n".join(f"  {line}" for line in last)
+        name = installer.name
+        said = "\n".join(f"  {line}" for line in last)
         raise JobError(
             f"{name} could not install the job's requirements (exit code {process.returncode}); "
             f"correct them, or the settings of {name} on this machine. It said:\n{said}"

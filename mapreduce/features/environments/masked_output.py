@@ -107,7 +107,9 @@ def _diverted(descriptors: list[int], env: Mapping[str, str]) -> Iterator[None]:
 
 def _copy(source: int, target: int, env: Mapping[str, str], ended: threading.Event) -> None:
     """Copy whole lines, so that no value is cut, and at the end the rest."""
-    offset, unfinished, is_last = 0, b"", False
+    offset = 0
+    unfinished = b""
+    is_last = False
     with contextlib.suppress(OSError), os.fdopen(target, "wb", closefd=False) as log:
         while not is_last:
             is_last = ended.wait(POLL_S)

@@ -31,7 +31,8 @@ _PACKAGE = r"""(?x)
     (?P<place>[^;]+? (?:\.whl|\.tar\.gz|\.zip)) (?P<later_extras>\[[^]]*\])? (?P<fragment>\#\S+)?
     \s* (?P<rest>;.*|(?<=\s)--.*)?"""
 _FILE_URL = r"file:(?://(?:localhost)?(?=/)|(?!//))(.*)"
-_FIND_LINKS, _CONSTRAINT = "--find-links ", "--constraint "
+_FIND_LINKS = "--find-links "
+_CONSTRAINT = "--constraint "
 _SENT = (
     rf"(?m)^(?:(?P<option>{_FIND_LINKS}|{_CONSTRAINT}|)(?P<path>/.*)"
     r"|(?P<name>\S+ @ file://)(?P<quoted>[^\s#]+)(?P<rest>.*))(?=  # sent, sha256 )"
@@ -77,7 +78,8 @@ def with_files_at(text: str, path_of: Callable[[str], str | os.PathLike[str]]) -
     """
 
     def moved(line: re.Match[str]) -> str:
-        option, path = line["option"], Path(path_of(Path(_sent_path(line)).name))
+        option = line["option"]
+        path = Path(path_of(Path(_sent_path(line)).name))
         if line["name"]:
             return line["name"] + quote(str(path)) + line["rest"]
         if not option:

@@ -128,7 +128,8 @@ class _Digests(Digests):
     def _add_function(self, function: FunctionType) -> None:
         """A decorator copies `__qualname__` to its wrapper, but not the name of the code."""
         self._meet(function)
-        code, module = function.__code__, function.__globals__.get("__name__", "")
+        code = function.__code__
+        module = function.__globals__.get("__name__", "")
         self._write("function", f"{module}:{code.co_qualname}".encode(errors="replace"))
         if not self.has(function):
             self._remember([function])

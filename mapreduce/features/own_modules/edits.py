@@ -83,7 +83,8 @@ def _functions_of(owner: object, prefix: str = "") -> Iterator[FunctionType]:
 def _has_other_code(seen: _Seen, file: Path) -> bool:
     """Functions that the file no longer has don't count: a reload leaves them in the module."""
     compiled = list(codes_in(compile(seen.source, file, "exec", dont_inherit=True)))
-    names, meanings = {code.co_qualname for code in compiled}, set(map(_meaning, compiled))
+    names = {code.co_qualname for code in compiled}
+    meanings = set(map(_meaning, compiled))
     own = (code for code in seen.functions.values() if Path(code.co_filename) == file)
     return any(code.co_qualname in names and _meaning(code) not in meanings for code in own)
 

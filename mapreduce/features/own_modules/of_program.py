@@ -22,7 +22,8 @@ def compared(
     secrets = secrets_in(env)  # everyone can read a checksum, and could confirm a guess by it
     sums = {place: checksum(value, secrets, search.enter) for place, value in search.variables()}
     modules = {place.partition(":")[0] for place in sums}
-    caches, assigned = search.caches(), search.assigned()
+    caches = search.caches()
+    assigned = search.assigned()
     left_out = search.with_named_attributes()
     from_env = _set_by(env, modules)
     places = [

@@ -100,7 +100,8 @@ def _share(run: Run, subjob: Subjob) -> FullSubjobResult:
         return subjob.result
     if not subjob.is_scheduled:
         return FullSubjobResult()
-    status, results = subjob.status(), subjob.results()
+    status = subjob.status()
+    results = subjob.results()
     summary = _step(status.map, status.reduce, results, run.spec.reuses)
     if subjob.sampling:
         heavy = [key for result in results for key in result.heavy_keys]

@@ -81,7 +81,8 @@ def restore(using: Resources, wanted: Sequence[Wanted]) -> list[FullResult | Non
 
 def as_reused(result: FullResult, wanted: Wanted) -> FullResult:
     """A saved result with the numbers of its new attempt, and without measures of the old one."""
-    index, number = wanted.attempt.task.index, wanted.attempt.number
+    index = wanted.attempt.task.index
+    number = wanted.attempt.number
     return replace(
         result,
         pieces=result.pieces and replace(result.map_output, map_index=index, attempt=number),
@@ -130,7 +131,8 @@ def differs(using: Resources, fresh: Finished, spare: AttemptId) -> bool:
 
 
 def _contents(using: Resources, attempt: AttemptId, result: FullResult) -> list[bytes]:
-    store, run = using.store, using.run
+    store = using.store
+    run = using.run
     return [
         *(_hashed(blocks_of(store, attempt, piece)) for piece in result.pieces),
         *(_hashed(folder_of(store, run, attempt, part).read_part(part)) for part in result.parts),

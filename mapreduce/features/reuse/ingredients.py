@@ -89,9 +89,11 @@ def recipe(
     earlier: Mapping[Subjob, Recipe],
 ) -> Recipe:
     """`earlier` has the recipes of the subjobs before this one."""
-    spec, step = run.spec, subjob.step
+    spec = run.spec
+    step = subjob.step
     fields = asdict(spec) | asdict(spec.steps[step])
-    common, output = _common(run, subjob, fields), _output(run, step)
+    common = _common(run, subjob, fields)
+    output = _output(run, step)
     of_writers = common | output | _first_file(run, step, files)
     # Maps before a reducer may write named outputs, and note column types for a Parquet output.
     maps_see_output = spec.outputs or _writes_parquet(run, step)
@@ -131,7 +133,8 @@ def _with_earlier_code(
     writers = [(one.mapper, writer) for one, writer in read if writer is not None]
     writers += itertools.product(maps, run.spec.steps[step].broadcast)
     for mapper, writer in writers:
-        own, theirs = maps[mapper], earlier[run.of_step(writer)].all_code
+        own = maps[mapper]
+        theirs = earlier[run.of_step(writer)].all_code
         added = {f"the code of step {writer + 1}": digest([one.digest for one in theirs])[:32]}
         never = f"step {writer + 1} can't be reused" if any(one.never for one in theirs) else ""
         maps[mapper] = replace(own, ingredients=own.ingredients | added, never=own.never or never)
@@ -203,7 +206,10 @@ class TaskPrints:
         files: Mapping[str, FileVersion],
         split_points: bytes,
     ) -> None:
-        self._run, self._layout, self._recipe, self._files = run, layout, recipe, files
+        self._run = run
+        self._layout = layout
+        self._recipe = recipe
+        self._files = files
         self._inputs = run.inputs(subjob.step)
         self._writers = run.plan.input_steps(subjob.step)
         self._between = {step: run.part_versions(step) for step in run.plan.needs(subjob.step)}

@@ -35,7 +35,8 @@ def of_blocks(store: Store, run: Run, path: str) -> dict[int, str]:
 def _digests(file: seekable.SeekableFile, count: int) -> tuple[str, list[str]]:
     """Of the whole file and of its `count` blocks, in one pass."""
     offsets = [file.read(OFFSET_BYTES) for _ in range(count)]
-    whole, blocks = hashlib.sha256(b"".join(offsets)), []
+    whole = hashlib.sha256(b"".join(offsets))
+    blocks = []
     for start, stop in itertools.pairwise([*map(int.from_bytes, offsets), file.size_bytes]):
         block = hashlib.sha256()
         while start < stop and (data := file.read(min(BLOCK_BYTES, stop - start))):

@@ -111,8 +111,10 @@ class Lookup:
         self.last_run = effects.read_record(using, self.job_key, LastRun) or LastRun()
 
     def why_it_runs(self, subjob: Subjob) -> str:
-        name, last = label(self._run, subjob), self.last_run
-        old, refusals = last.recipes.get(name), self._refusals[subjob]
+        name = label(self._run, subjob)
+        last = self.last_run
+        old = last.recipes.get(name)
+        refusals = self._refusals[subjob]
         return reasons.of(self.recipes[subjob], old, name in last.accepted, refusals)
 
     def paths_read(self) -> tuple[str, ...]:
@@ -139,7 +141,9 @@ class Lookup:
     def whole(self, number: int | None) -> dict[Subjob, WholeSubjob[FullResult]]:
         """The subjobs of which no task has to run. Their results are restored as the attempts with
         this number; with None nothing is changed."""
-        run, whole, read = self._run, {}, {self._run.last}
+        run = self._run
+        whole = {}
+        read = {self._run.last}
         if number is not None:
             self.checker.renew()
             self._rewritten.save()
@@ -154,11 +158,13 @@ class Lookup:
     def _whole(
         self, subjob: Subjob, number: int | None, is_read: bool
     ) -> WholeSubjob[FullResult] | None:
-        using, key = self._using, self.fingerprints[subjob]
+        using = self._using
+        key = self.fingerprints[subjob]
         stored = effects.read_record(using, key, Record) if key else None
         if stored is None or not self._holds(subjob.name, stored.reads):
             return None
-        record, self.whole_reads[subjob] = stored.results, stored.reads
+        record = stored.results
+        self.whole_reads[subjob] = stored.reads
         saved = record.by_task(subjob.name)
         if not all(ingredients.is_allowed(result, self._run) for result in saved.values()):
             return None
@@ -190,7 +196,8 @@ class Lookup:
 
     def own(self, subjob: Subjob, layout: Layout, done: Mapping[TaskId, FullResult]) -> Found:
         """Only the fingerprints, for a subjob that has begun with the tasks `done`."""
-        prints, code = self._task_prints(subjob, layout), self.recipes[subjob].code
+        prints = self._task_prints(subjob, layout)
+        code = self.recipes[subjob].code
         maps = _by_task(subjob, "map", prints.maps(code))
         used = [(task in done and done[task].reused_as) or own for task, own in maps.items()]
         reduces = _by_task(subjob, "reduce", prints.reduces(code, used))
@@ -226,7 +233,8 @@ class Lookup:
         salt: object,
     ) -> None:
         """Add one stage to `found`. `choices` has fingerprints for each code, own ones first."""
-        using, own = self._using, choices[0]
+        using = self._using
+        own = choices[0]
         found.fingerprints.update(own)
         for prints in choices:
             left = {task: key for task, key in prints.items() if key and task not in found.results}
@@ -257,7 +265,8 @@ class Lookup:
     def _older_code(self, subjob: Subjob) -> tuple[StepPrints, ...]:
         """The code whose tasks are kept despite changes, the latest first."""
         name = label(self._run, subjob)
-        last, own = self.last_run.recipes.get(name), self.recipes[subjob].code
+        last = self.last_run.recipes.get(name)
+        own = self.recipes[subjob].code
         if last is None or not self._run.spec.reuse_despite_changes:
             return ()
         older = last.code, *self.last_run.accepted.get(name, ())

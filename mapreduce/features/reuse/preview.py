@@ -17,7 +17,9 @@ def preview(run: Run) -> Steps[list[str]]:
 
 
 def _lines(using: Resources, lookup: Lookup) -> list[str]:
-    run, whole, lines = using.run, lookup.whole(None), []
+    run = using.run
+    whole = lookup.whole(None)
+    lines = []
     for step, spec in enumerate(run.spec.steps):
         subjob = run.of_step(step)
         if found := whole.get(subjob):

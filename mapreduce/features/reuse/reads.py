@@ -104,11 +104,13 @@ class Checker:
     def settled(self, step: int, reads: Reads) -> Reads:
         """The reads of a task as they are saved. Modules that count as code are left out. What
         another process has read of the context is not known, so all counts that the code names."""
-        run, context = self._using.run, dict(reads.context)
+        run = self._using.run
+        context = dict(reads.context)
         if context.pop(COPIED, None) is not None:
             names = (name for code in self._code[step].all for name in code.may_read)
             context |= {name: _context(run)[name] for name in names}
-        never, maps = reads.never, self._code[step].maps.values()
+        never = reads.never
+        maps = self._code[step].maps.values()
         if context.pop("task", None) and not all(code.sees_task for code in maps):
             never = "the code reads `context.task` by a computed name"
         files = {path: one for path, one in reads.files.items() if path not in self._modules}

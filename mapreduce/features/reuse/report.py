@@ -37,7 +37,8 @@ class Report:
     """How many of its tasks run only to be compared with the cache."""
 
     def notes(self, subjob: Subjob) -> Iterator[Note]:
-        total, what = len(subjob.layout.splits) + subjob.reducers, "sampling" * subjob.sampling
+        total = len(subjob.layout.splits) + subjob.reducers
+        what = "sampling" * subjob.sampling
         reused, saved_s, despite = savings(subjob.results())
         clauses = []
         if reused:

@@ -94,7 +94,8 @@ class Reuser(Hooks):
         return {subjob.name: results for subjob, results in whole.items()}
 
     def subjob_begins(self, subjob: Subjob, spare: int, now: float) -> Steps[Sequence[AttemptWon]]:
-        found, layout = None, subjob.layout
+        found = None
+        layout = subjob.layout
         if self._run.spec.reuses:
             yield lambda: not self._is_busy
         if (lookup := self._lookup) and not self._run.ending:
@@ -166,7 +167,8 @@ class Reuser(Hooks):
 
     def _save_all(self) -> Procedure:
         """Save all tasks that have won so far. Call it only if it is not busy."""
-        self._is_busy, self._unsaved_s = True, 0.0
+        self._is_busy = True
+        self._unsaved_s = 0.0
         for subjob, work in list(self._work.items()):
             if self._lookup and (work.unsaved or not work.found):
                 try:
@@ -204,7 +206,8 @@ class Reuser(Hooks):
         if work.found is None:
             done = {task: won.result for task, won in work.winners.items()}
             work.found = yield from UseCache(lambda _: lookup.own(subjob, work.layout, done))
-        found, batch = work.found, dict(work.unsaved)
+        found = work.found
+        batch = dict(work.unsaved)
         of_maps = work.of_maps.reads()
 
         def settled(won: AttemptWon) -> FullResult:
@@ -251,14 +254,17 @@ class Reuser(Hooks):
             self._difference = report.difference(fresh.attempt.task, subjob.step)
 
     def _record_whole(self, subjob: Subjob) -> Procedure:
-        work, lookup = self._work[subjob], self._lookup
+        work = self._work[subjob]
+        lookup = self._lookup
         found = work.found
         if not (lookup and found and found.matches_recipe and lookup.fingerprints[subjob]):
             return
         if not self._exact.issuperset(subjob.needs) or not all(found.fingerprints.values()):
             return
         self._exact.add(subjob)
-        key, winners, ttl_s = lookup.fingerprints[subjob], dict(work.winners), self._ttl_s
+        key = lookup.fingerprints[subjob]
+        winners = dict(work.winners)
+        ttl_s = self._ttl_s
 
         own = lookup.checker.settled(subjob.step, work.reads.reads())
         reads = Total([own, *(lookup.whole_reads[need] for need in subjob.needs)]).reads()
@@ -269,7 +275,8 @@ class Reuser(Hooks):
                 replace(winners[task].result, pieces=(), reads=Reads(), reused_as=fingerprint)
                 for task, fingerprint in found.fingerprints.items()
             ]
-            maps, layout = len(work.layout.splits), work.layout
+            maps = len(work.layout.splits)
+            layout = work.layout
             record = WholeSubjob(tuple(results[:maps]), tuple(results[maps:]), layout.partitions)
             if lookup.is_code_unchanged():
                 effects.write_record(using, key, Record(record, reads), ttl_s)
@@ -280,7 +287,8 @@ class Reuser(Hooks):
     def _record_run(self) -> Procedure:
         """Make this run the job's last one. That waits until it has finished a task, so that a run
         which is stopped at once does not hide the one before from `reuse_despite_changes`."""
-        run, lookup = self._run, self._lookup
+        run = self._run
+        lookup = self._lookup
         accepted = {
             label(run, subjob): work.found.accepted
             for subjob, work in self._work.items()

@@ -33,7 +33,8 @@ class Rewritten:
         self, step: int, files: Mapping[str, FileVersion]
     ) -> dict[str, FileVersion]:
         """The `files` of a step. Outputs of jobs get the first version that had their bytes."""
-        run, found = self._using.run, dict(files)
+        run = self._using.run
+        found = dict(files)
         if outputs := {path: one for path, one in files.items() if one.is_output and one.version}:
             key = digest("rewritten", [one.path for one in run.plan.files(step)])
             old = effects.read_record(self._using, key, dict[str, Seen]) or {}

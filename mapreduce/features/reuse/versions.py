@@ -82,7 +82,8 @@ def of_step(
             split_bytes=_UNCUT_BYTES,
             combine_files=not keeps_empty,
         )
-    slices, derived = {}, defaultdict(set)
+    slices = {}
+    derived = defaultdict(set)
     for part in (part for split in splits for part in split.slices):
         slices[part.path] = part
         derived[part.path].add(derived_for(part))

@@ -92,7 +92,8 @@ def chosen(
     ([(10, 12), (13, 19)], [(15, 20)])
     """
     if probe is not None:
-        start, stop = max(start, probe[0]), min(stop, probe[1])
+        start = max(start, probe[0])
+        stop = min(stop, probe[1])
     for number in without:
         if start <= number < stop:
             if start < number:

@@ -113,7 +113,8 @@ def _for_cluster(spec: JobSpec, caller: Caller) -> JobSpec:
 
 def _checked_output(spec: JobSpec, name: str) -> outputs.Output:
     """Raises the errors of a local run, which a script may catch."""
-    store, update = MemoryStore(), name if spec.updates_table else ""
+    store = MemoryStore()
+    update = name if spec.updates_table else ""
     output = outputs.open_output("local", spec.output, store, update=update, writer=name)
     if spec.changes_output:
         turns.settle_dead(output)

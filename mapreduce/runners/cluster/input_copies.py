@@ -102,7 +102,8 @@ def find(
                 digest = digests.get(unnamed[real].source, "")
                 path = _path_of_copy(folder or "", name, digest, equals)
                 copies[real] = replace(unnamed[real], path=path)
-            copy, own = copies[real], listed[name]
+            copy = copies[real]
+            own = listed[name]
             entry = uploads.ListedFile(copy.path, copy.missing, own.delta_columns, own.stand_in)
             entries["" if folder is None else name] = entry
         if folder is None and entry.missing == COMPLETE:

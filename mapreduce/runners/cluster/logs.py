@@ -49,7 +49,8 @@ def follow(store: Store, ask: Callable[[], JobRecord], task: str | None = None) 
     """
     changing = _ChangingLogs(store)
     record = ask()
-    run, ended = record.run, False
+    run = record.run
+    ended = False
     while True:
         record = ask()
         for log, before in changing.read(record, run, _keys(store, run, task)):
@@ -73,7 +74,8 @@ class _ChangingLogs:
     def read(self, record: JobRecord, run: str, keys: Iterable[str]) -> Iterator[tuple[Log, str]]:
         """The logs under `keys`, each with its text at the last call."""
         now_running = {task.attempt for task in record.tasks}
-        running, self._running = now_running | self._running, now_running
+        running = now_running | self._running
+        self._running = now_running
         keys = [key for key in keys if key not in self._complete]
         for key, log in zip(keys, read_keys(self._store, run, keys), strict=True):
             before = self._texts.get(key, "")
@@ -145,7 +147,8 @@ class ShownLogs:
 def current_keys(store: Store, record: JobRecord, task: str = "") -> Iterator[str]:
     """The keys of the logs in the current steps, or in the step that `task` names. No others are
     listed, as a running job may have very many."""
-    run, (step, _, start) = record.run, task.rpartition("/")
+    run = record.run
+    (step, _, start) = task.rpartition("/")
     current = (store_keys.subjob(run, one.step - 1, one.sampling) for one in current_steps(record))
     for subjob in [f"{run}.{step}"] if step else current:
         keys = store.list(store_keys.logs(subjob) + start)

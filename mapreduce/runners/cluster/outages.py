@@ -26,7 +26,8 @@ def never(lost_s: float) -> bool:
 def outlasted(ask: Callable[[], Answer], meanwhile: str, gives_up: GivesUp = never) -> Answer:
     """The first answer of `ask`, which must be safe to repeat. `meanwhile` tells the user what the
     outage means for the job. Raises the last error after `PATIENCE_S`."""
-    began_at, has_told = time.monotonic(), False
+    began_at = time.monotonic()
+    has_told = False
     for earlier_tries in itertools.count():
         try:
             answer = ask()

@@ -27,7 +27,8 @@ def wait(
     Unless the job `is_known` to exist, an outage before the first answer ends the wait soon, and
     what the job has printed is shown only if it has not ended yet.
     """
-    deadline, show_logs = time.monotonic() + timeout_s, logs.ShownLogs(to.store)
+    deadline = time.monotonic() + timeout_s
+    show_logs = logs.ShownLogs(to.store)
 
     def ask() -> JobRecord:
         return of_reply(to.master.await_job(name, max(0.0, deadline - time.monotonic())))

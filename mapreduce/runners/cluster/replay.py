@@ -121,7 +121,8 @@ class _Replay(NamedTuple):
 
     @property
     def subjob(self) -> SubjobSpec:
-        step, plan = self.task.step, Plan(self.spec)
+        step = self.task.step
+        plan = Plan(self.spec)
         folder_of = functools.partial(step_folder, records.work_folder(self.run))
         return SubjobSpec(
             name=store_keys.subjob(self.run, step),

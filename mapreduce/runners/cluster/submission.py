@@ -42,13 +42,17 @@ class Submission:
         shown: bool = True,
         first_bytes: int = 0,
     ) -> None:
-        self._store, self._master = to.store, to.master
-        self._code, self._replace, self._shown = code, replace, shown and bool(local)
+        self._store = to.store
+        self._master = to.master
+        self._code = code
+        self._replace = replace
+        self._shown = shown and bool(local)
         self.spec, self.local = input_copies.of_job(to.store, spec, local, self._shown, first_bytes)
 
     def check(self) -> None:
         """What the master will check, as far as it is possible before the upload."""
-        spec, old = records.complete(self.spec, self._code), None
+        spec = records.complete(self.spec, self._code)
+        old = None
         with contextlib.suppress(JobError):  # there is no job of that name
             old = msgspec.convert(self._master.job_status(spec.name), records.JobRecord)
         if old:

@@ -166,7 +166,8 @@ class Executor:
                 return
             options = [f"--temporary-directory={part.parent}", "--files0-from=-"]
             command = [*sort_command(), *options, f"--output={part}"]
-            stdin, environment = asyncio.subprocess.PIPE, sort_environment()
+            stdin = asyncio.subprocess.PIPE
+            environment = sort_environment()
             async with self._process(*command, stdin=stdin, env=environment) as child:
                 await child.communicate(names_for_sort(present))
             if child.returncode:

@@ -134,7 +134,8 @@ def distribute_keys(lines: Iterable[bytes], count: int) -> Iterator[tuple[int, b
     >>> list(distribute_keys([b"a\\t1\\n", b"a\\t2\\n", b"b\\t1\\n", b"c\\t1\\n"], 2))
     [(0, b'a\\t1\\n'), (0, b'a\\t2\\n'), (1, b'b\\t1\\n'), (0, b'c\\t1\\n')]
     """
-    group, keys = 0, 0
+    group = 0
+    keys = 0
     prefix: bytes | None = None
     bare: list[tuple[bytes, int]] = []
     # The lines of a key are adjacent, with one exception: between a line without a TAB, "a", and
@@ -149,7 +150,8 @@ def distribute_keys(lines: Iterable[bytes], count: int) -> Iterator[tuple[int, b
             if bare and bare[-1][0] == key:
                 group = bare[-1][1]
             else:
-                group, keys = keys % count, keys + 1
+                group = keys % count
+                keys = keys + 1
                 if not tab:
                     bare.append((key, group))
         yield group, line

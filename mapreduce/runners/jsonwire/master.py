@@ -61,7 +61,8 @@ class Master:
 
     def handle(self, event: actions.AnyEvent, now: float) -> list[actions.Action]:
         """The actions that follow from an event. `now` is in seconds, and must never decrease."""
-        self._now, self._actions = now, []
+        self._now = now
+        self._actions = []
         match event:
             case actions.Tick():
                 self._schedule(events.Tick())
@@ -88,14 +89,18 @@ class Master:
     # Workers --------------------------------------------------------------------------------------
 
     def _register(self, message: messages.Register) -> None:
-        host, port, pid = message.worker_host, message.worker_port, message.worker_pid
+        host = message.worker_host
+        port = message.worker_port
+        pid = message.worker_pid
         for other in self._at(host, port):
             if other.pid != pid:
                 self._lose_worker(other, "is gone: another worker listens at its port")
         if pid in self.workers:  # it has started over, and runs none of its earlier tasks
             self._schedule(events.WorkerLost(str(pid)))
         worker = self.workers.setdefault(pid, KnownWorker(pid, host, port))
-        worker.host, worker.port, worker.unreachable = host, port, False
+        worker.host = host
+        worker.port = port
+        worker.unreachable = False
         self._send(worker, messages.RegisterAck(host, port, pid))
         self._report(f"{worker} has registered")
         self._mark_alive(worker)
@@ -183,7 +188,8 @@ class Master:
             self._report(f"{job.name}: {warning}; where it can't be run, its output is empty")
 
     def _start_phase(self, job: Job, phase: Phase, tasks: Sequence[messages.Task]) -> None:
-        job.phase, job.tasks = phase, tasks
+        job.phase = phase
+        job.tasks = tasks
         self._report(f"{job.name}: {phase}, {len(job.tasks)} tasks")
         map_nodes = ((),) * len(job.tasks)
         name = f"{job.name}/{phase}"
@@ -202,7 +208,8 @@ class Master:
             self._actions.append(actions.CopyOutput(job.id, job.outputs, folder))
 
     def _done(self, job: Job, older: tuple[str, ...]) -> None:
-        took_s, folder = self._now - job.began, job.request.output_directory
+        took_s = self._now - job.began
+        folder = job.request.output_directory
         self._report(f"{job.name} is done in {took_s:.1f} s; its output is in {folder}")
         if missing := ", ".join(job.missing):
             self._report(f"the output is incomplete: workers finished {missing} without writing it")

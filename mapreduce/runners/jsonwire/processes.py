@@ -225,7 +225,8 @@ class WorkerDriver(Driver):
         self.enqueue(actions.Performed(task))
 
     async def _beat(self) -> None:
-        beat, port = encode(Heartbeat(worker_pid=self._worker.pid)), self._worker.master_port
+        beat = encode(Heartbeat(worker_pid=self._worker.pid))
+        port = self._worker.master_port
         master = MasterLiveness(port)
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
             while not master.is_gone():

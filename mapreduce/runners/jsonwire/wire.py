@@ -59,7 +59,8 @@ class Inbox:
         return await asyncio.start_server(self._serve, sock=listener, backlog=BACKLOG)
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        previous, current = self._last, asyncio.Event()
+        previous = self._last
+        current = asyncio.Event()
         self._last = current
         try:
             message = await read_message(reader)
@@ -126,7 +127,8 @@ class Outbox:
 
     async def _deliver(self, action: Send) -> None:
         now = asyncio.get_running_loop().time
-        deadline, tried = now() + action.timeout_s, False
+        deadline = now() + action.timeout_s
+        tried = False
         while True:
             try:
                 await send_once(action)

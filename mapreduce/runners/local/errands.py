@@ -49,7 +49,8 @@ def together(
             executor.start(subjob, task)
         if (outcome := done.get()).attempt not in running:
             continue  # an attempt of a step has ended just before it was killed
-        task, attempt = running.pop(outcome.attempt), outcome.attempt
+        task = running.pop(outcome.attempt)
+        attempt = outcome.attempt
         if outcome.result is not None:
             results[attempt.task.index] = outcome.result
         elif outcome.is_returned:

@@ -121,7 +121,8 @@ def _run_tasks(driver: Driver, loaded: Loaded, store: MemoryStore, scratch: Path
             raise
         pending.append(events.AttemptSucceeded(task_spec.attempt, WORKER, result))
 
-    driver.start, driver.fingerprint = start, run_here
+    driver.start = start
+    driver.fingerprint = run_here
     driver.run_errand = lambda subjob, tasks: [run_here(subjob, task) for task in tasks]
     driver.kill = lambda attempt: None  # no attempt runs in the background
     driver.handle(events.WorkerReported(WORKER, "", slots=1, capacity=_ENOUGH))

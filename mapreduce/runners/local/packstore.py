@@ -91,7 +91,8 @@ class PackStore(FolderStore):
 
     def _by_pack(self, keys: Iterable[str]) -> tuple[list[str], dict[Path, dict[str, BlockName]]]:
         """The keys that are not those of blocks, and the blocks in each pack by their keys."""
-        others, attempts = [], dict[str, dict[str, BlockName]]()
+        others = []
+        attempts = dict[str, dict[str, BlockName]]()
         for key in keys:
             if name := block_name(key):
                 attempts.setdefault(name.origin, {})[key] = name
@@ -103,7 +104,8 @@ class PackStore(FolderStore):
         return self._folder / f"pack-{hashlib.sha256(origin.encode()).hexdigest()[:32]}"
 
     def _value(self, file: BinaryIO, name: BlockName) -> bytes | None:
-        status, chain = os.fstat(file.fileno()), self._chain
+        status = os.fstat(file.fileno())
+        chain = self._chain
         pack = status.st_ino, status.st_size, status.st_mtime_ns
         if (pack, name.partition) != (chain.pack, chain.partition):
             places = dict(reversed(list(_records(file, status.st_size, name.partition))))

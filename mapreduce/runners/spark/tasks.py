@@ -156,7 +156,8 @@ class _Attempt:
 
     def _flush(self) -> None:
         self._pieces.multi_put(self._waiting)
-        self._waiting, self._waiting_bytes = {}, 0
+        self._waiting = {}
+        self._waiting_bytes = 0
 
     def blocks(self, piece: Piece) -> Iterator[Blocks]:
         """The blocks of a piece that `run` has stored, in batches."""

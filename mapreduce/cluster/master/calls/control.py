@@ -113,7 +113,8 @@ class Control(queries.Queries):
     def _own(self, name: str) -> JobRecord:
         """The record of a job that the caller wants to change. Raises `NotPermitted` if it is not
         the caller's."""
-        record, who = self._known(name), caller.get()
+        record = self._known(name)
+        who = caller.get()
         if record.owner not in ("", who.name):
             who.require(Role.ADMIN, f"change the job {name} of {record.owner}")
         return record

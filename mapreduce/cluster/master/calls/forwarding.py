@@ -71,5 +71,6 @@ class ReportForwarder:
     def _connected(self, address: str) -> Connection:
         if self._client is None or address != self._address:
             self.close()
-            self._client, self._address = Connection(address, TIMEOUT_S, shared()), address
+            self._client = Connection(address, TIMEOUT_S, shared())
+            self._address = address
         return self._client

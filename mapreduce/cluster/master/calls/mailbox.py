@@ -57,7 +57,9 @@ class Mailbox:
 
     def begin(self, session: str) -> None:
         """Start a new session: the worker's process was restarted."""
-        self.session, self.number, self._last = session, 0, 0
+        self.session = session
+        self.number = 0
+        self._last = 0
         self._not_journaled.clear()
         self._sent.clear()
 

@@ -70,7 +70,8 @@ class Queries:
 
     def _recent_sums(self, run: Run) -> dict[str, Any]:
         """What `live_record.summed` returns, or has returned a moment ago."""
-        known, running = self._sums.get(run.spec.name), [one.name for one in run.running()]
+        known = self._sums.get(run.spec.name)
+        running = [one.name for one in run.running()]
         if known and known.running == running and time.monotonic() < known.valid_until:
             return known.fields
         began_s = time.thread_time()

@@ -45,7 +45,8 @@ class WorkerService:
     def report(self, report: Report) -> ReportReply:
         """Process a worker's report, and reply as soon as there is something for the worker."""
         self._check_term(report)
-        mailbox, term = self._dispatcher.mailbox(report.worker), self._dispatcher.term
+        mailbox = self._dispatcher.mailbox(report.worker)
+        term = self._dispatcher.term
         # The reply to the first report makes the worker repeat results: it must not wait for them.
         hold_s = HOLD_S if report.session == mailbox.session else 0.0
         self._check_session(mailbox, report)

@@ -27,7 +27,8 @@ class Roster:
     """The names in one term. Used in the hub."""
 
     def __init__(self, store: Store, threads: Threads) -> None:
-        self._store, self._threads = store, threads
+        self._store = store
+        self._threads = threads
         self.inherited: tuple[str, ...] = ()
         """The names that the last leader has left, after `load`."""
         self._names: set[str] = set()
@@ -52,7 +53,8 @@ class Roster:
         """Runs as long as the term. Workers that arrive during a put share the next one."""
         while self._changed.wait():
             self._changed.clear()
-            this_put, self._next_put = self._next_put, Event()
+            this_put = self._next_put
+            self._next_put = Event()
             names = msgspec.json.encode(sorted(self._names))
             try:
                 self._threads.call(self._store.put, store_keys.WORKERS, names)

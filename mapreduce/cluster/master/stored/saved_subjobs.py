@@ -97,7 +97,8 @@ def save_whole(
     store: Store, run: Run, subjobs: Mapping[str, WholeSubjob[FullResult]], term: int
 ) -> None:
     """Store the subjobs that are reused as a whole: in parts, and then the number of these."""
-    name, data = store_keys.whole(run.id), msgspec.msgpack.encode(subjobs)
+    name = store_keys.whole(run.id)
+    data = msgspec.msgpack.encode(subjobs)
     starts = range(0, len(data), journal.KEY_BYTES)
     for number, start in enumerate(starts):
         store.put(store_keys.journal(name, term, number), data[start : start + journal.KEY_BYTES])

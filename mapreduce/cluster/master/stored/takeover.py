@@ -24,7 +24,8 @@ def load(
     whole = saved_subjobs.read_whole(store, run) if run.spec.reuses else None
     for listed in saved_subjobs.read_listings(store, run):
         run.listings.restore(listed)
-    begun, flags = {}, None
+    begun = {}
+    flags = None
     for name, subjob in run.subjobs.items():
         if not all(need.name in results for need in subjob.needs) or (name in results and flags):
             continue

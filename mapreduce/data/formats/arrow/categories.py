@@ -39,7 +39,8 @@ def listings_of_file(metadata: Mapping[bytes, bytes] | None) -> Listings:
 
 
 def _listing(categories: Any) -> str:
-    sink, table = pyarrow.BufferOutputStream(), pyarrow.table({"": categories})
+    sink = pyarrow.BufferOutputStream()
+    table = pyarrow.table({"": categories})
     with pyarrow.ipc.new_stream(sink, table.schema) as writer:
         writer.write_table(table)
     return base64.b64encode(sink.getvalue()).decode()

@@ -75,9 +75,11 @@ def _cast_flat(column: Any, kind: Any) -> Any:
         column = column.cast(pyarrow.decimal128(20, 0))  # else Arrow wants room for any integer
     converted = column.cast(kind)  # refuses changes, except those of floats
     if types.is_floating(column.type) or types.is_floating(kind):
-        before, after = column, converted.cast(column.type)
+        before = column
+        after = converted.cast(column.type)
         if types.is_float16(column.type):  # which Arrow can't compare
-            before, after = before.cast("double"), after.cast("double")
+            before = before.cast("double")
+            after = after.cast("double")
         differs = pyarrow.compute.or_(  # unlike not_equal, this is false for NaN
             pyarrow.compute.less(before, after), pyarrow.compute.greater(before, after)
         )

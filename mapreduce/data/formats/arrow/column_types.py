@@ -114,7 +114,9 @@ def parse_schema(text: str) -> Schema:
 
 def _separated(text: str) -> list[str]:
     """Split a text at the commas outside of brackets and quotes."""
-    items, depth, start = [], 0, 0
+    items = []
+    depth = 0
+    start = 0
     for token in re.finditer(rf"{_QUOTED}|[][<>(),]", text):
         depth += (token[0] in "<[(") - (token[0] in ">])")
         if token[0] == "," and depth == 0:

@@ -116,7 +116,8 @@ def values(column: Any, *, times_as_text: bool = False, in_pandas: bool = False)
 
 def _moments(column: Any) -> list[Any]:
     """The same as `to_pylist` of timestamps. With numpy it takes a tenth of the time."""
-    kind, numpy = column.type, sys.modules.get("numpy")
+    kind = column.type
+    numpy = sys.modules.get("numpy")
     if numpy is None or column.null_count == len(column):
         return column.to_pylist()  # type: ignore[no-any-return]
     counts = column.cast(pyarrow.int64()).to_pylist()

@@ -16,7 +16,8 @@ def copy_of(table: Any) -> Any:
 def _copy(column: Any) -> Any:
     if not types.is_dictionary(column.type):
         return pyarrow.concat_arrays([column])
-    indices, values = _copy(column.indices), _copy(column.dictionary)
+    indices = _copy(column.indices)
+    values = _copy(column.dictionary)
     return pyarrow.DictionaryArray.from_arrays(indices, values, ordered=column.type.ordered)
 
 

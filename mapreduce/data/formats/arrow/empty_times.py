@@ -28,7 +28,8 @@ def untyped(result: Any, given: Any, known_types: str) -> tuple[Any, list[str]]:
 def _declared(table: Any, kind: Any, known_types: str) -> list[str]:
     if ANY_DATETIME not in known_types:
         return []
-    schemas, names = each_in(known_types), _empty(table, kind)
+    schemas = each_in(known_types)
+    names = _empty(table, kind)
     return [name for name in names if any(one.get(name) == ANY_DATETIME for one in schemas)]
 
 

@@ -32,8 +32,10 @@ def to_durations(column: Any) -> Any:
 
 
 def _intervals(durations: Any) -> Any:
-    numpy, unit_ns = import_module("numpy"), _NANOSECONDS[durations.type.unit]
-    counts, per_day = _values(durations, "i8"), _DAY_NS // unit_ns
+    numpy = import_module("numpy")
+    unit_ns = _NANOSECONDS[durations.type.unit]
+    counts = _values(durations, "i8")
+    per_day = _DAY_NS // unit_ns
     rests = numpy.fmod(counts, per_day)  # unlike %, it keeps the sign
     parts = numpy.zeros(len(counts), _INTERVAL)
     parts["days"], parts["nanoseconds"] = _checked((counts - rests) // per_day), rests * unit_ns

@@ -161,11 +161,13 @@ def _runs(objects: Sequence[Any], floats: set[Path]) -> Iterator[slice]:
     >>> list(_runs([{"a": 1}, {"b": 0.5}, {"a": 0.5}], set()))
     [slice(0, 2, None), slice(2, 3, None)]
     """
-    start, seen = 0, dict[Path, type]()
+    start = 0
+    seen = dict[Path, type]()
     for at, numbers in enumerate(map(_number_types, objects)):
         if any(seen.get(path, kind) is not kind for path, kind in numbers.items()):
             yield slice(start, at)
-            start, seen = at, {}
+            start = at
+            seen = {}
         seen.update((path, kind) for path, kind in numbers.items() if path not in floats)
     yield slice(start, len(objects))
 

@@ -62,7 +62,8 @@ def empty_frame(known_types: str) -> Any:
 def _table(
     fields: Iterable[tuple[str, Any]], build: Callable[[Line, str, Any], Any], known_types: str
 ) -> Any:
-    known, built = merged(known_types), {}
+    known = merged(known_types)
+    built = {}
     for name, values in fields:
         with _fitting(name):
             column = build(known, name, values)
@@ -79,7 +80,8 @@ def rows_of(table: Any, *, in_pandas: bool = False) -> Iterator[tabular.Row]:
     >>> list(rows_of(table_of([{"id": 7}, {"id": 8, "name": "bo"}])))
     [{'id': 7, 'name': None}, {'id': 8, 'name': 'bo'}]
     """
-    names, texts = table.column_names, _text_columns(table, in_pandas)
+    names = table.column_names
+    texts = _text_columns(table, in_pandas)
     for batch in table_sizes.for_objects(table, PAIRS):
         named = zip(names, batch.columns)
         for fields in zip(*(_values(name, one, name in texts, in_pandas) for name, one in named)):

@@ -101,7 +101,8 @@ class Line(NamedTuple):
 
 def line_for(fields: Iterable[Any], texts: Collection[str] = ()) -> Line:
     """The line for a `pyarrow.Schema`, without the columns whose types have no name."""
-    schema, losses = {}, {}
+    schema = {}
+    losses = {}
     for field in fields:
         with contextlib.suppress(TypeError, ValueError):
             schema[field.name] = canonical(field.type)

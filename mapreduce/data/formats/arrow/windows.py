@@ -20,14 +20,16 @@ def windows(tables: Iterable[Any], rows: int, unit: int, budget_bytes: int) -> I
     count = size_bytes = 0
     for table in tables:
         held.append(table)
-        count, size_bytes = count + len(table), size_bytes + batching.array_bytes(table)
+        count = count + len(table)
+        size_bytes = size_bytes + batching.array_bytes(table)
         length = rows if count >= rows or size_bytes < budget_bytes else count - count % unit
         if 0 < length <= count:
             whole = count - count % length
             held = [joined(held)]
             yield from (held[0].slice(start, length) for start in range(0, whole, length))
             held = [held[0].slice(whole)]
-            count, size_bytes = count - whole, batching.array_bytes(held[0])
+            count = count - whole
+            size_bytes = batching.array_bytes(held[0])
     if count:
         yield joined(held)
 

@@ -121,7 +121,8 @@ class ReadCsv(ReadRows):
     def rows(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
         state = _LineState()
         lines = itertools.chain.from_iterable(_lines(blocks, state))
-        of_lines, of_rows = Batcher(), Batcher()
+        of_lines = Batcher()
+        of_rows = Batcher()
         while some := of_lines.take(lines, BATCH_ROWS):
             if not (self.trim or state.has_lone_cr) and (plain := plain_rows(some, self.separator)):
                 yield plain, state.starts[: len(some)]
@@ -185,7 +186,8 @@ class ReadCsv(ReadRows):
     def _sample(self, lines: list[str], delimiter: str) -> dict[int, Row]:
         texts = (line.replace("\r", " ") + "\n" for line in lines)
         parsed = self._csv_reader(texts, delimiter, strict=False)
-        rows, line = {}, 0
+        rows = {}
+        line = 0
         with contextlib.suppress(csv.Error):  # it is raised when the row is read
             for row in parsed:
                 is_cut = parsed.line_num == len(lines) and row and row[-1].endswith("\n")
@@ -249,7 +251,8 @@ def _lines(blocks: Iterable[TextBlock], state: _LineState) -> Iterator[list[str]
     for block in blocks:
         text = block.text()
         if "\r" in text and (replaced := _LONE_CR.sub(_CR, text)) != text:
-            text, state.has_lone_cr = replaced, True
+            text = replaced
+            state.has_lone_cr = True
         lines = list(io.StringIO(text, newline="\n"))
         # If each character is one byte, positions follow from the lengths of the lines.
         lengths = map(len, lines if len(text) == len(block.data) else io.BytesIO(block.data))
@@ -353,18 +356,21 @@ def _with_doubled_quotes(lines: Iterable[str], delimiter: str) -> Iterator[str]:
         if not is_open and '"' not in line:
             yield line
             continue
-        done, at = [], 0
+        done = []
+        at = 0
         while at < len(line):
             if is_open:
                 inside = _INSIDE.match(line, at)
                 assert inside is not None  # the pattern also matches nothing
                 done.append(_ESCAPE.sub(lambda escape: _DOUBLED[escape[1]], inside[1]) + inside[2])
-                is_open, at = not inside[2], inside.end()
+                is_open = not inside[2]
+                at = inside.end()
             else:
                 start = opening.search(line, at)
                 stop = start.end() if start else len(line)
                 done.append(line[at:stop])
-                is_open, at = start is not None, stop
+                is_open = start is not None
+                at = stop
         yield "".join(done)
 
 

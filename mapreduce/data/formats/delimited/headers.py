@@ -49,14 +49,16 @@ def find_header(rows: Sequence[Row]) -> Header:
     at = _first_full_row(rows)
     if not at or _width(rows[0]) >= _width(rows[at]):
         return Header()
-    above, names = rows[:at], rows[at]
+    above = rows[:at]
+    names = rows[at]
     below = [row for row in rows[at + 1 :] if _filled(row)]
     if 2 * sum(_filled(row) > 1 for row in below) < len(below):  # one column, and some notes
         return Header()
     may_be_names = not any(_is_number(name) and not _PERIOD.fullmatch(name) for name in names)
     if not any(map(_filled, above)):
         return Header(at) if may_be_names else Header()
-    has_gap, names_numbers = not _filled(above[-1]), _names_numbers(names, below)
+    has_gap = not _filled(above[-1])
+    names_numbers = _names_numbers(names, below)
     if any(_filled(row) > 1 for row in above):  # notes, or another table
         return Header(at, False) if may_be_names and (has_gap or names_numbers) else Header()
     if has_gap:

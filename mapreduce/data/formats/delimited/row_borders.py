@@ -121,7 +121,8 @@ def _border(cell: Sequence[TextBlock], quoting: Quoting) -> int | None:
 
 def _divided(cell: Sequence[TextBlock], border: int) -> tuple[list[TextBlock], list[TextBlock]]:
     """The lines before the border, and those from there on."""
-    before, after = [], []
+    before = []
+    after = []
     for block in cell:
         cut = max(0, border - block.position)
         if head := block.data[:cut]:

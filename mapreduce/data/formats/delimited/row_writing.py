@@ -140,7 +140,8 @@ class WriteRows(BlockFormat, ABC):
     ) -> Iterator[tuple[bytes, int]]:
         """A file that was written with dicts=yes and has that `schema`, with the columns `names`,
         in blocks with their numbers of rows."""
-        encoder, empty = self.dict_encoder(lambda: names), dict.fromkeys(names)
+        encoder = self.dict_encoder(lambda: names)
+        empty = dict.fromkeys(names)
         decoded = self.decode(blocks, part_name) if blocks else ()
         own = json.loads(schema)  # in the header, these names may be escaped
         rows = (row.values() if self.has_header else row for _, row in decoded)
@@ -151,7 +152,8 @@ class WriteRows(BlockFormat, ABC):
 
     def _write_dicts(self, columns: _Columns, pairs: list[Pair]) -> bytes:
         """Like `write`, with dicts=yes. The first call sets the names, and writes them too."""
-        names, head = columns.names, b""
+        names = columns.names
+        head = b""
         rows: list[Pair] = []
         for pair in pairs:
             if not isinstance(row := pair[1], dict) or (names and not row.keys() <= names.keys()):

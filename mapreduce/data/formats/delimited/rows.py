@@ -120,7 +120,8 @@ class ReadRows(LineFormat):
 
     def _items(self, part: Slice, ahead: Lookahead, wanted: Wanted) -> Iterator[Batch]:
         as_saved, position = self._as_saved(part, ahead)
-        top, in_path = _Top(position), hive.columns_in(part.path) if self.hive else ()
+        top = _Top(position)
+        in_path = hive.columns_in(part.path) if self.hive else ()
         rejects = self.invalid == "bytes"  # a rejected row is kept whole
 
         @functools.cache
@@ -328,7 +329,8 @@ class ReadRows(LineFormat):
         at_top = part.start == 0
         for block in self.blocks(part, reader):
             while block.data and (above or block.position < top):
-                block, above = _without_line(block), max(0, above - 1)
+                block = _without_line(block)
+                above = max(0, above - 1)
             if block.data:
                 if at_top:
                     self._check_top(block)
@@ -364,7 +366,8 @@ class ReadRows(LineFormat):
                 f"the header of {part.path!r} has {len(rows[0]):,} fields, and the limit is "
                 f"{MOST_NAMES:,}: read the file with header=no, or as text"
             )
-        names, header = _numbered(rows[0]), positions[0]
+        names = _numbered(rows[0])
+        header = positions[0]
         if len(set(names)) != len(names):
             raise BadRecord(
                 f"the header of {part.path!r} names a field twice: {shown(names)}; if the names "

@@ -43,7 +43,8 @@ class Signs:
         quotes_all_texts = not _WORD.search(unquoted)
         is_grid = len({line.count(b"\t") for line in data.splitlines() if line}) == 1
         for field in _QUOTED.finditer(data):
-            text, is_closed = field[1], field[2] is None
+            text = field[1]
+            is_closed = field[2] is None
             spans_rows = is_grid and b"\t" in text and b"\n" in text  # as in counts of words
             if is_closed and not spans_rows and (quotes_all_texts or _NEEDS_QUOTES.search(text)):
                 return field[0]

@@ -103,7 +103,8 @@ class ReadTsv(ReadRows):
     def rows(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
         for block in blocks:
             lines = block.lines()
-            texts, positions = lines.texts, list(lines.positions())[: len(lines.texts)]
+            texts = lines.texts
+            positions = list(lines.positions())[: len(lines.texts)]
             if b"\r\r\n" in block.data:
                 texts = [text.removesuffix("\r") for text in texts]
             rows: list[Any] = [line.split("\t") for line in texts if line or self.blank]

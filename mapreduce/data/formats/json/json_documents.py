@@ -85,7 +85,8 @@ class ReadJson(ReadJsonLines):
         for value, position in _Parser(part, text, self.max_line_bytes, self.max_depth).records():
             if positions and (len(values) == BLOCK_PAIRS or position - positions[0] > BATCH_BYTES):
                 yield values, positions
-                values, positions = [], []
+                values = []
+                positions = []
             values.append(value)
             positions.append(position)
         if values:
@@ -154,7 +155,8 @@ class _Parser:
     def _value(self) -> tuple[Any, int]:
         self._next_character()
         value, end = self._decoded()
-        position, source = self._position, self._text[self._at : end]
+        position = self._position
+        source = self._text[self._at : end]
         self._advance(end)
         if self._position - position > self._max_bytes:
             raise self._too_long(position)
@@ -216,7 +218,8 @@ class _Parser:
                 break
         if len(pieces) == 1:
             return False
-        self._text, self._at = "".join(pieces), 0
+        self._text = "".join(pieces)
+        self._at = 0
         return True
 
     def _invalid(self, reason: str) -> BadRecord:

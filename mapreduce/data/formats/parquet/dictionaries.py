@@ -22,7 +22,8 @@ _LEAST_REPEATS = 32
 
 def repeating_columns(table: Any) -> list[str] | bool:
     """The option `use_dictionary`, from the first row group. The same for equal rows."""
-    kinds, rows = table.schema.types, table.num_rows
+    kinds = table.schema.types
+    rows = table.num_rows
     if rows < LEAST_ROWS or any(map(pyarrow.types.is_nested, kinds)):  # whose leaves have the names
         return True
     count = _SAMPLE_FACTOR * math.isqrt(rows)

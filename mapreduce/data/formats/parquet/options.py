@@ -95,7 +95,8 @@ class ParquetOptions:
         return fields
 
     def _spread(self, pair: Pair) -> tuple[Any, ...]:
-        value, names = pair[1], self.value_names
+        value = pair[1]
+        names = self.value_names
         if isinstance(value, dict) and self.spreads_dicts:
             if value and value.keys().isdisjoint(names):
                 raise BadRecord(

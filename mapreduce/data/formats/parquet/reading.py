@@ -285,7 +285,8 @@ def _rows(batch: Any, texts: set[str], times: str) -> list[Any]:
     """The rows of a batch. The columns `texts` have their times as texts."""
     from mapreduce.data.formats.arrow.columns import values
 
-    named, in_pandas = zip(batch.schema.names, batch.columns), times == "pandas"
+    named = zip(batch.schema.names, batch.columns)
+    in_pandas = times == "pandas"
     columns = [values(one, times_as_text=name in texts, in_pandas=in_pandas) for name, one in named]
     return list(zip(*columns)) if columns else [()] * batch.num_rows
 

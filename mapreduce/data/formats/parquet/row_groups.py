@@ -40,11 +40,15 @@ class RowGroups:
         rows = size_bytes = 0
         for read in self._file.iter_batches(min(count, self._next_rows), [group], self._names):
             held.append(read)
-            rows, size_bytes = rows + read.num_rows, size_bytes + self._noted(read)
+            rows = rows + read.num_rows
+            size_bytes = size_bytes + self._noted(read)
             room = rows * self._budget_bytes // max(1, size_bytes) - rows
             if rows >= count or room <= 0:
                 yield from _joined(held)
-                held, rows, size_bytes, room = [], 0, 0, count
+                held = []
+                rows = 0
+                size_bytes = 0
+                room = count
             self._file.reader.set_batch_size(min(count - rows, room, self._next_rows))
         yield from _joined(held)
 

@@ -18,7 +18,8 @@ def read(form: Any, part: Slice, reader: Reader, wanted: Wanted) -> Iterator[Bat
     """The records of a slice whose file can be read in ranges. `form` is a `ReadParquet`."""
     with explained(part):
         file = ParquetFile(source_of(part, reader)())
-    stored, named = file.schema_arrow.names, wanted.names or ()
+    stored = file.schema_arrow.names
+    named = wanted.names or ()
     present = [*stored, *(hive.columns_in(part.path) if form.hive else ())]
     ordered = dict.fromkeys(present if wanted.any_case else named)
     names = [name for name in ordered if name in present and wanted.includes(name)]

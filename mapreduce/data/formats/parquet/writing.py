@@ -145,7 +145,8 @@ class ParquetEncoder:
 
     def _columns_of(self, keys: Any, values: Any) -> Columns:
         """Like `_fields`, for Arrow arrays; empty if they must be taken apart row by row."""
-        form, names = self._form, self._form.value_names
+        form = self._form
+        names = self._form.value_names
         if form.keys and form.key_fields > 1:
             return {}
         key = {form.names[0]: keys} if form.keys else {}
@@ -319,7 +320,8 @@ class _File:
             refused = filter(None, map(_refused, table.column_names, table.columns))
             column = next(refused, "a column")
             raise BadRecord(f"Parquet can't store {column}: {error}; {REMEDY}") from None
-        self._pending, self._pending_bytes = [], 0
+        self._pending = []
+        self._pending_bytes = 0
 
 
 def _refused(name: str, column: Any) -> str:
@@ -370,11 +372,14 @@ def _files(blocks: Iterable[bytes], restarts: Sequence[int]) -> Iterator[Iterato
     def numbered() -> Iterator[tuple[int, bytes]]:
         number = position = 0
         for block in blocks:
-            start, position = position, position + len(block)
+            start = position
+            position = position + len(block)
             while number < len(restarts) and restarts[number] < position:
                 cut = restarts[number] - start
                 yield number, block[:cut]
-                block, start, number = block[cut:], start + cut, number + 1
+                block = block[cut:]
+                start = start + cut
+                number = number + 1
             yield number, block
 
     for _, own in itertools.groupby(numbered(), lambda one: one[0]):

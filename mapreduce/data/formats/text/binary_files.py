@@ -71,7 +71,8 @@ def _utf16_of(beginning: bytes) -> str:
     >>> _utf16_of("café".encode("utf-16-be")), _utf16_of(b"caf\\xe9"), _utf16_of(bytes(8))
     ('utf-16-be', '', '')
     """
-    even, odd = beginning[:_SAMPLE_BYTES:2], beginning[1:_SAMPLE_BYTES:2]
+    even = beginning[:_SAMPLE_BYTES:2]
+    odd = beginning[1:_SAMPLE_BYTES:2]
     for encoding, low, high in (("utf-16-le", even, odd), ("utf-16-be", odd, even)):
         if len(high) > 1 and 0 not in low and 2 * high.count(0) > len(high):
             return encoding

@@ -115,7 +115,8 @@ def as_text(
             raise not_text(place(start + error.start), encoding, error, start) from None
         position += len(data)
         if at_beginning and text:
-            text, at_beginning = text.removeprefix("\ufeff"), False
+            text = text.removeprefix("\ufeff")
+            at_beginning = False
         if text:
             yield text
 

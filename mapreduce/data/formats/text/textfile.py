@@ -270,7 +270,9 @@ def _with_newlines(blocks: Iterator[bytes]) -> Iterator[bytes]:
 def _read_line_blocks(opened: _OpenSlice, max_line_bytes: int) -> Iterator[tuple[int, bytes]]:
     """The complete lines that begin in a slice, in large blocks, each with its position in the
     file. Every block ends with a newline, except the last one of a file."""
-    part, position, blocks = opened.part, opened.start, opened.blocks
+    part = opened.part
+    position = opened.start
+    blocks = opened.blocks
     if not part.starts_record:
         position, blocks = _skip_line(position, blocks)
     unfinished: list[bytes] = []

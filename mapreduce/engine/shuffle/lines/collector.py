@@ -130,7 +130,8 @@ class LineCollector:
             self._store_sorted(_SORTS - 1)
             self._lines.close()
             self._sorting.append(self._start_sort(Path(self._lines.name)))
-            self._lines, self._size_bytes = None, 0
+            self._lines = None
+            self._size_bytes = 0
 
     def _start_sort(self, unsorted: Path) -> Sorting:
         return Sorting(unsorted, self._form, self._memory_bytes // (2 * _SORTS))

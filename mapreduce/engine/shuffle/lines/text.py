@@ -45,7 +45,8 @@ class Lines(NamedTuple):
 
     def keys(self) -> Sequence[bytes]:
         """The keys only; faster than `columns`."""
-        separator, fields = self.form.separator, self.form.fields
+        separator = self.form.separator
+        fields = self.form.fields
         if fields == len(separator) == 1 and alternates(self.text, separator):
             return self.text.replace(b"\n", separator).split(separator)[:-1:2]
         return self.columns().keys

@@ -47,7 +47,8 @@ class ByteGroups(Runs):
 
     def add(self, content: Any) -> Iterator[Columns] | None:
         """Add the content of a block. If the core refuses a pair, returns all pairs so far."""
-        buffer, before = self._buffer, self._buffer.records
+        buffer = self._buffer
+        before = self._buffer.records
         if isinstance(content, Packed):
             buffer.load(content)
         else:

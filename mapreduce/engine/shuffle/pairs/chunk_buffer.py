@@ -28,8 +28,11 @@ class ChunkBuffer(ObjectBuffer):
 
     def __init__(self, ordering: Ordering, partitioning: Partitioning) -> None:
         super().__init__(ordering, partitioning)
-        self.is_uniform, self.held_bytes = True, EMPTY_BYTES
-        self._footprint, self._chunks, self._first = KeyFootprint(ordering), Chunks(), FirstValue()
+        self.is_uniform = True
+        self.held_bytes = EMPTY_BYTES
+        self._footprint = KeyFootprint(ordering)
+        self._chunks = Chunks()
+        self._first = FirstValue()
 
     def take_over(self, core: "Buffer") -> None:
         """Begin with what the core holds, chunk by chunk, so that both are full at one pair."""
@@ -37,7 +40,8 @@ class ChunkBuffer(ObjectBuffer):
             return
         self.records, self.is_uniform = core.records, core.is_uniform
         for index in range(len(core)):
-            key, (link, chunks) = core.key(index), core.stored(index)
+            key = core.key(index)
+            (link, chunks) = core.stored(index)
             if link and self._first.value is NOTHING:
                 self._first = FirstValue(core.first)
             for chunk in chunks:
@@ -47,9 +51,12 @@ class ChunkBuffer(ObjectBuffer):
         self.held_bytes += self._chunks.size
 
     def _take(self, pairs: Iterable[Pair], limit_bytes: int) -> None:
-        links, get = self._groups, self._groups.get
-        chunks, append = self._chunks, self._chunks.append
-        is_uniform, room = self.is_uniform, limit_bytes - self.held_bytes + chunks.size
+        links = self._groups
+        get = self._groups.get
+        chunks = self._chunks
+        append = self._chunks.append
+        is_uniform = self.is_uniform
+        room = limit_bytes - self.held_bytes + chunks.size
         last = self._first.value if is_uniform else NOTHING  # often one object goes with many keys
         for pair in pairs:
             try:
@@ -64,11 +71,13 @@ class ChunkBuffer(ObjectBuffer):
                 last = value if code else NOTHING
                 code = code or pickled_code(value) or Unpicklable(value)
                 if is_uniform and not links and type(code) is bytes and snapshot(value) is value:
-                    last, self._first = value, FirstValue(value)
+                    last = value
+                    self._first = FirstValue(value)
                 elif is_uniform:
                     is_uniform = value is self._first.value or self._first.is_decoded_from(code)
             if link is None:
-                emitted, key = key, key if type(key) in CANONICAL else self._register(key)
+                emitted = key
+                key = key if type(key) in CANONICAL else self._register(key)
                 if key is emitted or (link := get(key)) is None:
                     link = 0
                     room -= self._footprint.add(emitted)
@@ -78,7 +87,10 @@ class ChunkBuffer(ObjectBuffer):
         self.is_uniform, self.held_bytes = is_uniform, limit_bytes - room + chunks.size
 
     def combine(self, function: CombineKey, least: int) -> tuple[int, int]:
-        links, chunks, before, after = self._groups, Chunks(), 0, 0
+        links = self._groups
+        chunks = Chunks()
+        before = 0
+        after = 0
         for key, (stand_in, link) in zip(self._originals.of(links), links.items()):
             link, codes, counts = self._chunks.read(link)
             if (count := link + sum(counts)) >= least:
@@ -93,7 +105,8 @@ class ChunkBuffer(ObjectBuffer):
                     link = chunks.append(link, part, count)
             links[stand_in] = link
         self.held_bytes += chunks.size - self._chunks.size
-        self.is_uniform, self._chunks = False, chunks
+        self.is_uniform = False
+        self._chunks = chunks
         return before, after
 
     def groups(self) -> Iterator[Group]:

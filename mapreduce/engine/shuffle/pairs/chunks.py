@@ -79,7 +79,9 @@ class Chunks:
             return 0, [link], [1]
         if link >= 0:
             return link, [], []
-        codes, counts, limits = [], [], self._limits
+        codes = []
+        counts = []
+        limits = self._limits
         while link < 0:
             at = -link
             used = self._data[limits[at - 1] : limits[at] - self._free[at]]

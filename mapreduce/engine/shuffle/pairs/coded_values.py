@@ -67,13 +67,16 @@ class _ManyValues:
     """The values of a key, decoded in parts while they are read."""
 
     def __init__(self, counted: Callable[[], Iterator[Any]], codes: list[Any], count: int) -> None:
-        self._counted, self._codes, self._count = counted, codes, count
+        self._counted = counted
+        self._codes = codes
+        self._count = count
 
     def __len__(self) -> int:
         return self._count
 
     def __iter__(self) -> Iterator[Any]:
-        codes, step = self._codes, _DECODED_CODES
+        codes = self._codes
+        step = _DECODED_CODES
         parts = (_objects(codes[at : at + step]) for at in range(0, len(codes), step))
         return itertools.chain(self._counted(), itertools.chain.from_iterable(parts))
 

@@ -125,7 +125,8 @@ class Collector:
 
     def _combine(self) -> None:
         """Apply a combiner that is called for each key."""
-        combine, held = self.combine, self._held
+        combine = self.combine
+        held = self._held
         if isinstance(combine, PartialAggregation):
             if not held.is_uniform or held.records >= LEAST_VALUES * len(held):
                 held.combine(lambda _, values: combine.folded(values), LEAST_VALUES)

@@ -35,10 +35,12 @@ class FoldingBuffer(ObjectBuffer):
         self.held_bytes = self._keys_bytes = EMPTY_BYTES
         self._sizes = Mean()
         # The core hands over after the first such value, so on both paths the second is measured.
-        self._interval, self._until_measured = 1, 2
+        self._interval = 1
+        self._until_measured = 2
 
     def _take(self, pairs: Iterable[Pair], limit_bytes: int) -> None:
-        values, get = self._groups, self._groups.get
+        values = self._groups
+        get = self._groups.get
         function = self._fold.function
         added = PLAIN_NUMBERS if self._fold.is_sum else ()
         for pair in pairs:
@@ -87,7 +89,8 @@ class FoldingBuffer(ObjectBuffer):
 
     def _entries(self, stored: Iterable[tuple[Any, Any]]) -> Iterator[CodedEntry]:
         for key, value in stored:
-            key_code, code = code_of(key), code_of(value)
+            key_code = code_of(key)
+            code = code_of(value)
             if not (key_code and code):
                 raise unpicklable(key, value)
             yield key_code, 1, code

@@ -29,9 +29,11 @@ class KeyFootprint:
     """Follows the growth of the core's table of keys."""
 
     def __init__(self, ordering: Ordering) -> None:
-        self._sort_key, self._group_key = ordering.sort_key, ordering.group_key
+        self._sort_key = ordering.sort_key
+        self._group_key = ordering.group_key
         self._has_functions = ordering.sort_key is not None or ordering.group_key is not None
-        self._count, self._slots = 0, _FIRST_SLOTS
+        self._count = 0
+        self._slots = _FIRST_SLOTS
 
     def add(self, key: Any) -> int:
         """How many bytes a new key adds."""

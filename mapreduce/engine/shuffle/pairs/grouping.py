@@ -88,7 +88,8 @@ class SortedGroups(Iterator[Group]):
         return on_objects
 
     def _of_keys(self, held: "ByteGroups | ObjectGroups", many: SortedValues) -> Iterator[Group]:
-        ordering, progress = self._options.ordering, self._options.progress
+        ordering = self._options.ordering
+        progress = self._options.progress
         sorts = bool(ordering.sort_values)
         for key, values in held.groups():
             if isinstance(values, list):
@@ -97,7 +98,8 @@ class SortedGroups(Iterator[Group]):
                 # As in `progress.unread_part`, but without a call for each key.
                 progress.reduced += (size := len(values))
                 if size > progress.largest_size:
-                    progress.largest_key, progress.largest_size = key, size
+                    progress.largest_key = key
+                    progress.largest_size = size
                 progress.values = unread = iter(values)
             else:
                 parts = many.sorted(values) if sorts else values

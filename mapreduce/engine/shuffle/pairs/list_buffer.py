@@ -34,16 +34,20 @@ class ListBuffer(ObjectBuffer):
 
     def __init__(self, ordering: Ordering, partitioning: Partitioning) -> None:
         super().__init__(ordering, partitioning)
-        self.is_uniform, self._first = True, FirstValue()
+        self.is_uniform = True
+        self._first = FirstValue()
 
     @property
     def is_distinct(self) -> bool:
-        keys, enough = len(self), _CACHED_KEYS * self._partitioning.partitions
+        keys = len(self)
+        enough = _CACHED_KEYS * self._partitioning.partitions
         return keys > enough and self.records < keys + keys // 16
 
     def _take(self, pairs: Iterable[Pair], limit_bytes: int) -> None:
-        lists, get = self._groups, self._groups.get
-        is_uniform, room = self.is_uniform, limit_bytes - self.held_bytes
+        lists = self._groups
+        get = self._groups.get
+        is_uniform = self.is_uniform
+        room = limit_bytes - self.held_bytes
         last = self._first.value if is_uniform else NOTHING  # often one object goes with many keys
         for pair in pairs:
             try:
@@ -59,7 +63,8 @@ class ListBuffer(ObjectBuffer):
                 code = code or pickled_code(value) or Unpicklable(value)
                 value_bytes = _VALUE_BYTES + len(code)
                 if is_uniform and not lists and type(code) is bytes and snapshot(value) is value:
-                    last, self._first = value, FirstValue(value)
+                    last = value
+                    self._first = FirstValue(value)
                 else:
                     is_uniform = False
             if held is None:
@@ -78,7 +83,9 @@ class ListBuffer(ObjectBuffer):
         self.is_uniform, self.held_bytes = is_uniform, limit_bytes - room
 
     def combine(self, function: CombineKey, least: int) -> tuple[int, int]:
-        lists, before, after = self._groups, 0, 0
+        lists = self._groups
+        before = 0
+        after = 0
         for key, held in zip(self._originals.of(lists), lists.values()):
             if (count := held[1] + len(held) - 2) >= least:
                 codes = held[2:]

@@ -32,7 +32,8 @@ ListedGroup = tuple[Any, list[Any] | Iterator[list[Any]]]
 """A key with its values: one list, or several if they may not fit into memory together."""
 Ranked = tuple[Rank, Any, list[Any]]
 """The rank of a key, the key, and some of its values."""
-_FIRST, _VALUES = operator.itemgetter(0), operator.itemgetter(2)
+_FIRST = operator.itemgetter(0)
+_VALUES = operator.itemgetter(2)
 
 
 class ObjectGroups(Runs):
@@ -93,7 +94,8 @@ class ObjectGroups(Runs):
             counters["reduce_input_groups"] += len(self._pairs)
             yield self._pairs
             return
-        count, pairs = 0, list[Pair]()
+        count = 0
+        pairs = list[Pair]()
         for count, (key, values) in enumerate(self.groups(), 1):  # noqa: B007
             for part in (values,) if isinstance(values, list) else values:
                 for value in part:
@@ -113,7 +115,8 @@ class ObjectGroups(Runs):
 
     def _group_pairs(self) -> None:
         """Group all pairs, and those that are added later."""
-        pairs, self._pairs = self._pairs, None
+        pairs = self._pairs
+        self._pairs = None
         if pairs:
             self._add_to_groups((list(map(_FIRST, pairs)), None, [value for _, value in pairs]))
 
@@ -134,7 +137,8 @@ class ObjectGroups(Runs):
 
     def _spill(self) -> None:
         self._group_pairs()
-        groups, originals = self._groups, self._originals
+        groups = self._groups
+        originals = self._originals
 
         def values_of(keys: Sequence[Any]) -> Values:
             return flattened(map(groups.__getitem__, originals.canonical(keys)))

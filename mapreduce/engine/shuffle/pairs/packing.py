@@ -20,13 +20,18 @@ _SIZES_BYTES = 8
 
 def packed(entries: Iterable[CodedEntry]) -> Iterator[Block]:
     """Encode a sorted run as blocks. An entry that is larger than a block gets one for itself."""
-    keys, sizes, values = list[bytes](), list[int](), list[bytes]()
+    keys = list[bytes]()
+    sizes = list[int]()
+    values = list[bytes]()
     size_bytes = 0
     for key, count, codes in entries:
         size_bytes += len(key) + len(codes)
         if size_bytes > BLOCK_BYTES and keys:
             yield _joined(keys, sizes, values)
-            keys, sizes, values, size_bytes = [], [], [], len(key) + len(codes)
+            keys = []
+            sizes = []
+            values = []
+            size_bytes = len(key) + len(codes)
         keys.append(key)
         sizes += count, len(codes)
         values.append(codes)

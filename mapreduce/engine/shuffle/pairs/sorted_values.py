@@ -40,7 +40,8 @@ class SortedValues(Runs):
             held_bytes += sampled_size(part) + len(part) * POINTER_BYTES
             if held_bytes > self._limit_bytes:
                 self._spill(held)
-                held, held_bytes = [], 0
+                held = []
+                held_bytes = 0
         if not self._runs:
             return iter([self._options.ordering.arrange(held)])
         if held:

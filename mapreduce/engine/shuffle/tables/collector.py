@@ -61,7 +61,8 @@ class TableCollector:
 
     def _store(self, results: Results) -> Iterator[Pair]:
         """Store tables. Returns the pairs that are left."""
-        aggregate, limit_bytes = self.aggregate, self.memory_bytes // MEMORY_SHARE
+        aggregate = self.aggregate
+        limit_bytes = self.memory_bytes // MEMORY_SHARE
         is_exact = not self.has_combiner
         parts: Iterator[Part] = itertools.filterfalse(is_empty, results.results)
         if aggregate in AGGREGATES:

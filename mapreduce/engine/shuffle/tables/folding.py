@@ -93,11 +93,13 @@ def merged(aggregate: str, parts: Iterable[Part], limit_bytes: int) -> Iterator[
     """The same parts, with consecutive folded tables folded together. About `limit_bytes` of them
     are in memory, or `_REPEATING` times as much if their keys repeat."""
     held: list[FoldedTable] = []
-    held_bytes, allowed_bytes = 0, limit_bytes
+    held_bytes = 0
+    allowed_bytes = limit_bytes
     for part in parts:
         if not isinstance(part, FoldedTable) or (held and not _are_alike(part, held[0])):
             yield from _merged(aggregate, held)
-            held, held_bytes = [], 0
+            held = []
+            held_bytes = 0
         if not isinstance(part, FoldedTable):
             yield part
             continue
@@ -110,7 +112,9 @@ def merged(aggregate: str, parts: Iterable[Part], limit_bytes: int) -> Iterator[
         allowed_bytes = _REPEATING * limit_bytes
         if left_bytes > min(_LEAST_SHRUNK * held_bytes, allowed_bytes / 2):
             yield from held
-            held, left_bytes, allowed_bytes = [], 0, limit_bytes
+            held = []
+            left_bytes = 0
+            allowed_bytes = limit_bytes
         held_bytes = left_bytes
     yield from _merged(aggregate, held)
 
@@ -133,7 +137,8 @@ def joined(items: Iterable[Any], limit_bytes: int) -> Iterator[Any]:
             or not item.schema.equals(held[0].schema)
         ):
             yield pyarrow.concat_tables(held)
-            held, held_bytes = [], 0
+            held = []
+            held_bytes = 0
         if size_bytes is None:
             yield item
         else:

@@ -64,7 +64,8 @@ class KeyRange:
         if not self.is_one_key:
             return True
         held: list[ItemTable] = []
-        rest, left_bytes = iter(self.tables), self.options.memory_bytes // HELD_SHARE
+        rest = iter(self.tables)
+        left_bytes = self.options.memory_bytes // HELD_SHARE
         while left_bytes >= 0 and (table := next(rest, None)) is not None:
             held.append(table)
             left_bytes -= table.size_bytes
@@ -110,12 +111,14 @@ class KeyRange:
         progress = self.options.progress
         progress.reduced += pairs
         if largest_size > progress.largest_size:
-            progress.largest_key, progress.largest_size = largest_key, largest_size
+            progress.largest_key = largest_key
+            progress.largest_size = largest_size
 
 
 def key_ranges(tables: Iterable[ItemTable], options: GroupingOptions) -> Iterator[KeyRange]:
     """The ranges of a partition with these pairs, in order. Read each before the next."""
-    limit_bytes, held_bytes = min(MOST_BYTES, options.memory_bytes // HELD_SHARE), 0
+    limit_bytes = min(MOST_BYTES, options.memory_bytes // HELD_SHARE)
+    held_bytes = 0
     stretches: list[_Stretch] = []
     with contextlib.ExitStack() as stack:
         for table in tables:
@@ -165,7 +168,8 @@ class _Stretch(Runs):
         return True
 
     def take_held(self) -> ItemTable:
-        held, self._held = self._held, []
+        held = self._held
+        self._held = []
         return columnar.arrays.concatenate(held)
 
     def spill(self) -> None:
@@ -202,7 +206,8 @@ class KeptTables(Runs):
 
     def keep(self, tables: Iterator[ItemTable]) -> None:
         """Call it once, with at least one table."""
-        self._first, self.count = [next(tables)], 1
+        self._first = [next(tables)]
+        self.count = 1
         for second in tables:
             self._runs.append(
                 self._store_run(map(self._counted, itertools.chain([second], tables)))
@@ -269,5 +274,6 @@ class _Run:
         return Descending(rank) if self._ordering.descending else rank
 
     def _take(self, count: int) -> ItemTable:
-        taken, self._pairs = self._pairs.slice(0, count), self._pairs.slice(count)
+        taken = self._pairs.slice(0, count)
+        self._pairs = self._pairs.slice(count)
         return taken

@@ -49,7 +49,9 @@ def reduce_tables(
     aggregate: str, pieces: Sequence[Piece], fetch: Fetch, options: GroupingOptions
 ) -> Iterator[Group]:
     """The same as `reduce_or_group`, for pieces that are tables."""
-    memory_bytes, counters, progress = options.memory_bytes, options.counters, options.progress
+    memory_bytes = options.memory_bytes
+    counters = options.counters
+    progress = options.progress
     blocks = progress.reading(read_ahead(pieces, fetch))
     folding = (
         as_part(aggregate, table_blocks.read(decode_block(block, unpacked))) for block in blocks
@@ -127,7 +129,8 @@ class Reducing(NamedTuple):
         """
         functions = _OF_PLAIN_VALUES if has_plain_values(table) else _FUNCTIONS
         runs = runs_of(table["key"])
-        keys, ends = runs.values.to_pylist(), runs.run_ends.to_pylist()
+        keys = runs.values.to_pylist()
+        ends = runs.run_ends.to_pylist()
         values = self._values(table)
         of_keys = map(values.__getitem__, map(slice, [0, *ends], ends))
         found: list[Any] = []

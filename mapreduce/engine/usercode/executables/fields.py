@@ -83,7 +83,8 @@ def lines_of_groups(
             size += len(block)
             if size >= FEED_BYTES:
                 yield b"".join(ready)
-                ready, size = [], 0
+                ready = []
+                size = 0
     if ready:
         yield b"".join(ready)
 

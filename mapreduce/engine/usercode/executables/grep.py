@@ -53,7 +53,9 @@ def _end_of_pipeline(script: str) -> list[str]:
     (['grep', "'a|b'"], [])
     """
     tokens = shlex.shlex(script.strip(), posix=False, punctuation_chars=_OPERATORS)  # keeps quotes
-    tokens.whitespace, tokens.whitespace_split, tokens.commenters = " \t", True, ""
+    tokens.whitespace = " \t"
+    tokens.whitespace_split = True
+    tokens.commenters = ""
     command: list[str] = []
     try:
         for token in tokens:

@@ -95,7 +95,8 @@ class _Pipes:
         self._feed = feed
         self._waiting = memoryview(b"")
         self._take_error = take_error
-        self._in, self._out = process.stdin.fileno(), process.stdout.fileno()
+        self._in = process.stdin.fileno()
+        self._out = process.stdout.fileno()
         self._err = process.stderr.fileno()
         self._unread = -1
         """The reading end of the program's input, opened here at the end of `feed`. It shows

@@ -87,7 +87,8 @@ class ExecutableTask:
     def _mapped(
         self, batches: Iterator[Batch], slices: Sequence[Slice], with_keys: bool
     ) -> Iterator[bytes]:
-        context, parts = self.context, file_parts(slices)
+        context = self.context
+        parts = file_parts(slices)
         was_run = False
         for path, of_file in itertools.groupby(batches, lambda _: context.input):
             was_run = True
@@ -111,7 +112,8 @@ class ExecutableTask:
 
     def _blocks(self, feed: Iterator[bytes], part: FilePart) -> Iterator[bytes]:
         """The program's output. Raises `ProgramFailed` if it fails or leaves input unread."""
-        context, stderr = self.context, StderrParser(self.context)
+        context = self.context
+        stderr = StderrParser(self.context)
         first = next(feed, b"")  # an early reduce waits here, before the program starts
         variables = environment(context, part, os.environ)
         try:

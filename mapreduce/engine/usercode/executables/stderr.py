@@ -36,7 +36,8 @@ class StderrParser:
         (2, 'half', '')
         """
         if end := block.rfind(b"\n") + 1:
-            lines, self._unfinished = self._unfinished + block[:end], block[end:]
+            lines = self._unfinished + block[:end]
+            self._unfinished = block[end:]
             self._log(self._without_reports(lines))
         else:
             self._unfinished += block

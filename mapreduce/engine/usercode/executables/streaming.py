@@ -144,7 +144,8 @@ def _for_a_shell(command: str) -> str:
     signs = shlex.shlex(
         command, posix=False, punctuation_chars="|&;<>"
     )  # leaves quotes as they are
-    signs.whitespace_split, signs.commenters = True, ""
+    signs.whitespace_split = True
+    signs.commenters = ""
     with contextlib.suppress(ValueError):
         return next((sign for sign in signs if not sign.strip("|&;<>")), "")
     return ""
@@ -177,7 +178,8 @@ def step(lines: LineOptions, step_spec: StepSpec) -> Step:
     >>> comma.mapper.output_separator, comma.reducer.input_separator, comma.reducer.output_separator
     (',', ',', '\\t')
     """
-    inner, outer = lines.field_separator, lines.output_separator
+    inner = lines.field_separator
+    outer = lines.output_separator
     of_mapper = (inner, lines.key_fields) if step_spec.reducers else (outer, 1)
     return Step(
         mapper=Executable(step_spec.mapper, inner, *of_mapper, lines.reads_keys, lines.whole_files),

@@ -183,7 +183,8 @@ class CodeState:
             self._add_object(names, place)
 
     def _add_object(self, names: Names, place: int) -> None:
-        name, value = names.names[place], names.objects[place]
+        name = names.names[place]
+        value = names.objects[place]
         try:
             if name in _PYTHON_NAMES or self._is_constant(value):
                 return
@@ -284,7 +285,8 @@ class CodeState:
 
     def _follow_names(self, module_names: dict[str, Any], names: frozenset[str]) -> None:
         """Save the `names` that a function uses: globals, modules, and names in these modules."""
-        spaces, done = deque([module_names, *_modules(sys.modules, names)]), set[int]()
+        spaces = deque([module_names, *_modules(sys.modules, names)])
+        done = set[int]()
         while spaces:
             space = spaces.popleft()
             if id(space) not in done:

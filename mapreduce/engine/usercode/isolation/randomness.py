@@ -91,7 +91,8 @@ class Randomness:
     @contextlib.contextmanager
     def apart(self, name: str) -> Iterator[None]:
         """Give a block its own numbers, whichever task runs it. They follow from `name`."""
-        task, drawn = self._task, self._drawn.copy()
+        task = self._task
+        drawn = self._drawn.copy()
         states = {module: _state(module) for module in _imported()}
         self._task = re.sub(r" at 0x[0-9a-f]+", "", name)
         for module in states:

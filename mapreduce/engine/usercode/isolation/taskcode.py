@@ -95,7 +95,8 @@ class TaskCode:
         self.cost = None
         if names := uncopied or self._code.largest:
             self.cost = IsolationCost(seconds, names, was_reloaded=bool(uncopied))
-        self._is_used, self._saving_s = True, 0.0
+        self._is_used = True
+        self._saving_s = 0.0
         self._watch_part(subjob, task_spec)
         self._randomness.begin(subjob, task_spec)
         try:
@@ -138,7 +139,8 @@ class TaskCode:
         key = subjob.step, subjob.inputs[slices[0].input if slices else 0].mapper
         if self._part is None or key != self._part_key:
             own = Program((program.mappers[key[1]],), (program.steps[subjob.step],))
-            self._part, self._part_key = CodeState(own, kept_bytes=0, whole=self._code), key
+            self._part = CodeState(own, kept_bytes=0, whole=self._code)
+            self._part_key = key
             # A large object that all parts share would be pickled more often than before.
             self._has_parts = 2 * self._part.size_bytes < self._code.size_bytes
 

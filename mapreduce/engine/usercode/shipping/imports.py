@@ -110,7 +110,8 @@ class _Folder:
 
 def _used_names(module: str, tree: ast.Module) -> set[str]:
     """The names of a module that code uses."""
-    aliases, used = {module}, set()
+    aliases = {module}
+    used = set()
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):
             aliases |= {one.asname for one in node.names if one.name == module and one.asname}

@@ -33,7 +33,8 @@ def with_fields(kind: Any, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
     if "__post_init__" in vars(kind):
         namespace["__post_init__"] = kind.__post_init__
     defaults = dict(zip(reversed(kind.__struct_fields__), reversed(kind.__struct_defaults__)))
-    values, factories = {}, {}
+    values = {}
+    factories = {}
     for field in own:
         default = defaults.get(field, msgspec.NODEFAULT)
         if type(default).__name__ == "Factory":

@@ -209,9 +209,11 @@ class Reach:
             self.libraries.add(str(code.__module__).partition(".")[0])
             return f"{code.__module__}:{code.__qualname__}"
         if isinstance(code, FunctionType):
-            space, own = code.__globals__, functools.partial(self._function, code)
+            space = code.__globals__
+            own = functools.partial(self._function, code)
         else:
-            space, own = origins.space_of(code), functools.partial(self._class, code)
+            space = origins.space_of(code)
+            own = functools.partial(self._class, code)
         if origins.is_users(space):
             self._add_definition(self.add_module(space), code.__qualname__)
         else:
@@ -234,7 +236,8 @@ class Reach:
         return place(vars(module))
 
     def _global(self, space: Namespace, name: str) -> None:
-        value, label = space[name], f"`{name}` in {place(space)}"
+        value = space[name]
+        label = f"`{name}` in {place(space)}"
         if issubclass(type(value), CODE):
             text = self._module(value) if isinstance(value, ModuleType) else self._refer(value)
             if text != label:
@@ -267,10 +270,8 @@ class Reach:
 
     def _follow_code(self, function: FunctionType) -> None:
         space = function.__globals__
-        module, found = (
-            self.add_module(space),
-            mentions.of_code(function.__code__, function.__doc__),
-        )
+        module = self.add_module(space)
+        found = mentions.of_code(function.__code__, function.__doc__)
         imports = self._imports_of(function, module, found.names)
         self.mention(found._replace(imports=frozenset(imports)))
         self.code_files.add(function.__code__.co_filename)

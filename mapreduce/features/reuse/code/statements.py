@@ -129,10 +129,13 @@ def _bound_by(alias: ast.alias) -> str:
 
 
 def _statement(node: ast.stmt, imported: Set[str], package: str) -> Statement:
-    defines, digest = _defines(node), _digest(ast.dump(node))
+    defines = _defines(node)
+    digest = _digest(ast.dump(node))
     title = defines[0] if defines else ast.unparse(node).partition("\n")[0][:60]
-    at_import, when_called = _running([node], imported), _running(_body(node), imported)
-    subject, found = _subject(node), _mentions(node, package)
+    at_import = _running([node], imported)
+    when_called = _running(_body(node), imported)
+    subject = _subject(node)
+    found = _mentions(node, package)
     return Statement(defines, _kind(node), title, digest, found, at_import, when_called, subject)
 
 

@@ -95,7 +95,8 @@ class _Job:
 
     def prints(self) -> tuple[StepPrints, ...]:
         steps = range(len(self._program.steps))
-        maps, reduces = list(map(self._maps, steps)), list(map(self._reduce, steps))
+        maps = list(map(self._maps, steps))
+        reduces = list(map(self._reduce, steps))
         stages = [*(one for own in maps for one in own.values()), *filter(None, reduces)]
         common = unclaimed.reach([one.reach for one in stages], self._modules)
         return tuple(
@@ -107,7 +108,8 @@ class _Job:
         )
 
     def _maps(self, index: int) -> dict[int, _Stage]:
-        step, plan = self._program.steps[index], Plan(self._spec)
+        step = self._program.steps[index]
+        plan = Plan(self._spec)
         inputs = list(zip(plan.inputs(index, str), plan.input_steps(index)))
         maps = {}
         for number in sorted({one.mapper for one, _ in inputs}):
@@ -154,10 +156,12 @@ class _Job:
 
     def _print(self, stage: _Stage, common: Reach) -> CodePrint:
         """`common` counts for all stages."""
-        reach, executables = stage.reach, stage.executables
+        reach = stage.reach
+        executables = stage.executables
         if reach.never:
             return CodePrint(never=reach.never)
-        paths, texts = [*reach.paths, *common.paths], reach.texts | common.texts
+        paths = [*reach.paths, *common.paths]
+        texts = reach.texts | common.texts
         try:
             scripts = self._files.text(executables)
             used = reach.libraries | common.libraries | self._files.imports(executables)

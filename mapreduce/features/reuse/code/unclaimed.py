@@ -63,7 +63,9 @@ def _used(statements: Sequence[Statement], names: Set[str], kinds: Set[str]) -> 
     found: list[Statement] = []
     left = [one for one in statements if one.kind in kinds]
     while new := [one for one in left if not names.isdisjoint(one.defines)]:
-        found, left, names = found + new, [one for one in left if one not in new], _names(new)
+        found = found + new
+        left = [one for one in left if one not in new]
+        names = _names(new)
     return {name for one in found for name in one.defines}
 
 

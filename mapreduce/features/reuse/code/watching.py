@@ -45,7 +45,8 @@ class Watch:
         self._folder = current_folder()
         self._scratch = str(scratch)
         self._task_spec = task_spec
-        self._shared, self._noticed = shared.files, shared.context
+        self._shared = shared.files
+        self._noticed = shared.context
         self._read: dict[str, str] = {}
         self._written: dict[str, None] = {}
 
