@@ -45,8 +45,8 @@ def output(
     size of the output. Jobs with their own sort_key or group_key can't be merged, because their
     code does not run here.
 
-    The command fails if files of the main output were deleted or moved, and warns if another job
-    has written to the folder since.
+    The command fails if non-empty files of the main output were deleted or moved, and warns if
+    another job has written to the folder since.
 
     \b
     Examples:

@@ -24,17 +24,23 @@ def later_writer(record: JobRecord, folder: Output) -> str:
 
 
 def missing_files(record: JobRecord, sizes: Mapping[str, int]) -> str:
-    """A message if files of the main output are gone; else "". `sizes` has the folder's files."""
+    """Return a message if data of the main output is gone, and otherwise "".
+
+    `sizes` maps the names of the folder's files to their sizes. Deleting empty files loses no data.
+    """
+    left_bytes = sum(size for name, size in sizes.items() if name != SUCCESS)
+    has_named_outputs = bool(record.counters.get("named_output_records"))
     if record.output_parts:
         missing = [name for name in record.output_parts if name not in sizes]
-        if not missing:
+        if not has_named_outputs:  # the folder may also contain the files of other jobs
+            left_bytes = sum(sizes.get(name, 0) for name in record.output_parts)
+        if not missing or left_bytes == record.output_bytes:
             return ""
         loss = f"{len(missing)} of {len(record.output_parts)} files, the first being {missing[0]}"
     else:  # there are too many for the record to name
-        left_bytes = sum(size for name, size in sizes.items() if name != SUCCESS)
         missing_bytes = record.output_bytes - left_bytes
         # The record's size includes named outputs, which the reader may have deleted on purpose.
-        if missing_bytes <= 0 or (left_bytes and record.counters.get("named_output_records")):
+        if missing_bytes <= 0 or (left_bytes and has_named_outputs):
             return ""
         loss = f"{missing_bytes:,} of {record.output_bytes:,} bytes"
     return (

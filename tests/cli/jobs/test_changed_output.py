@@ -57,6 +57,18 @@ def test_an_incomplete_output_is_not_printed(mapreduce, cluster, tmp_path, capsy
         delete_folder(cluster.store, folder)
 
 
+def test_empty_parts_may_be_deleted(mapreduce, cluster):
+    count_words(mapreduce, "sparse", "/out/sparse", reducers=9)  # for eight words
+    commands = [("output", "sparse"), ("output", "sparse", "--merged")]
+    complete = [done(mapreduce(*command)).stdout for command in commands]
+    manifests = files.stat_many(cluster.store, files.paths_under(cluster.store, "/out/sparse"))
+    empty = [path for path, manifest in manifests.items() if not manifest.size_bytes]
+    assert empty
+    for path in empty:
+        files.remove(cluster.store, path)
+    assert [done(mapreduce(*command)).stdout for command in commands] == complete
+
+
 def test_readers_are_warned_of_a_later_job_in_the_folder(mapreduce, cluster, capsys):
     count_words(mapreduce, "earlier", "/out/both")
     delete_folder(cluster.store, "/out/both")
