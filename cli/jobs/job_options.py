@@ -4,6 +4,7 @@ A size `NAME_bytes` is given in MiB, as `--NAME-mib`. A switch that is on by def
 with `--no-NAME`. An option that is not given is None or empty, so a job file's own value stays.
 """
 
+import math
 from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
@@ -61,7 +62,7 @@ def in_bytes(given: Mapping[str, Any]) -> dict[str, Any]:
     {'memory_bytes': 2097152, 'merged': True}
     """
     return {
-        name.replace("_mib", "_bytes"): value * MIB if name.endswith("_mib") else value
+        name.replace("_mib", "_bytes"): math.ceil(value * MIB) if name.endswith("_mib") else value
         for name, value in given.items()
     }
 
@@ -130,12 +131,24 @@ class _Count(click.IntRange):
         return value if self._word and value == self._word else super().convert(value, param, ctx)
 
 
+class _SplitSize(click.FloatRange):
+    """A size in MiB that may be a fraction."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        size_mib = super().convert(value, param, ctx)
+        if not math.isfinite(size_mib * MIB):
+            self.fail(f"{value} is not a size; give a number such as 16 or 0.25.", param, ctx)
+        return size_mib
+
+
 def _type(declared: Declared) -> Any:
     if declared.about.metavar == "SIZE":
         return memory_bytes
     if declared.about.range is None:
         return declared.kind
     least, most = declared.about.range
+    if declared.name.endswith("split_bytes"):
+        return _SplitSize(0, min_open=least > 0)
     if declared.kind is float:
         return click.FloatRange(least, most if most <= SHOWN_LIMIT else None)
     least = -(-int(least) // _unit(declared))

@@ -224,5 +224,6 @@ def _smaller_splits(stage: _Stage, tasks: Iterable[AttemptProgress], slots: int)
         if part.source != "range" and (part.splittable or len(split.slices) > 1)
     )
     split_bytes = -(-size_bytes // slots)
-    flag = f" (--split-mib {split_bytes // MIB})" if split_bytes >= MIB else ""
+    split_mib = split_bytes // MIB or f"{split_bytes / MIB:.2g}"
+    flag = f" (--split-mib {split_mib})"
     return f"More tasks can share its input with {split_bytes=}{flag}" if split_bytes else ""

@@ -151,3 +151,15 @@ def test_the_help_lists_each_option_once_under_its_topic(command):
     assert dict(found)["--max-attempts"] == "Limits and failures"
     for option in (*OF_JOBS, *OF_STEPS):
         assert dict(found)[other_value(option)[1][0]] == option.about.topic
+
+
+def test_split_sizes_may_be_fractions_of_a_mib(source):
+    spec = from_command(["--split-mib", "0.025", "--least-split-mib", "1e-9"], source)
+    assert (spec.split_bytes, spec.least_split_bytes) == (26_215, 1)
+
+
+@pytest.mark.parametrize("size", ["0", "-0.5", "nan", "inf", "1e308", "half"])
+def test_an_impossible_split_size_is_refused(size):
+    result = CliRunner().invoke(run, ["-o", "out", "--split-mib", size])
+    assert result.exit_code == 2
+    assert "Invalid value for '--split-mib'" in result.stderr
