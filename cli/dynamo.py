@@ -2,6 +2,7 @@
 
 import logging
 import os
+import shlex
 import shutil
 import sys
 from collections.abc import Iterator
@@ -303,6 +304,23 @@ def _put_value(config: ClusterConfig, key: str, text: str, request: dict[str, An
     value = value_of(text)
     with open_store(config) as store:
         store.put(key, value, **request)
+    if text != "-" and not text.startswith("@") and os.path.lexists(key):
+        _explain_upload(key, text)
+
+
+def _explain_upload(local_path: str, value: str) -> None:
+    """Say how to upload a local file or folder whose name was just used as a key."""
+    name = Path(local_path).name
+    if "/" not in value and value not in (name, "."):
+        return
+    flags = ["-r"] if Path(local_path).is_dir() else []
+    target = "/" + (name if value == "." else value.removeprefix("./"))
+    command = shlex.join(["dynamo", "put", *flags, local_path, target])
+    click.echo(
+        f"hint: stored the string {value!r} under the key {local_path!r}. "
+        f"To upload files, begin the target with /: `{command}`",
+        err=True,
+    )
 
 
 def _put_files(config: ClusterConfig, sources: list[str], target: str, recursive: bool) -> None:
@@ -374,7 +392,15 @@ def _get_file(store: Store, path: str, output: Path | None) -> None:
     from dynamo.files import paths
     from dynamo.files.downloads import Download
 
-    manifest = files.stat(store, path)
+    folder = path.rstrip("/")
+    try:
+        manifest = files.stat(store, path)
+    except RequestError:  # there is no such file, or the path ends with /
+        if not any(store.list(f"{folder}/", limit=1)):
+            raise
+        target = str(output or Path(folder).name or ".")
+        command = shlex.join(["dynamo", "get", "-r", path, "-o", target])
+        raise RequestError(f"{path} is a folder; download it with `{command}`") from None
     if output is None:
         file_transfer.copy_to(store, manifest, sys.stdout.buffer)
         sys.stdout.buffer.flush()

@@ -30,6 +30,7 @@ from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.data.outputs.listed import FILES
 from mapreduce.engine.runs import named_files
 from mapreduce.engine.scheduling.tasknames import parse_task
+from mapreduce.errors import JobError
 from mapreduce.features.environments import masking
 from mapreduce.features.environments.masked_output import data_output, masked_output
 from mapreduce.features.report.record import JobRecord, of_reply
@@ -349,13 +350,13 @@ def submit(
         return
     try:
         job_creation.run_and_wait(to, name, details, job.start)
-    except Interrupted:
         if fetch:
+            _fetch(to, name, fetch)
+    except (Interrupted, CommandError, DynamoError, OSError) as error:
+        if fetch and not isinstance(error, JobError):  # a job that was refused will have no output
             command = shlex.join(["dynamo", "get", "-r", output, "-o", str(fetch)])
-            click.echo(f"`{command}` fetches its output when it has succeeded", err=True)
+            click.echo(f"once job {name} has succeeded, `{command}` fetches its output", err=True)
         raise
-    if fetch:
-        _fetch(to, name, fetch)
 
 
 # The output --------------------------------------------------------------------------------------

@@ -55,7 +55,14 @@ def test_a_failed_download_leaves_the_fetched_output(submit, monkeypatch):
     done(submit(2, *options))
     with monkeypatch.context() as patch:
         patch.setattr(file_transfer, "appearing", full)
-        failed(submit(1, *options), 2, "No space left")
+        result = submit(1, *options)
+    failed(result, 2, "No space left")
+    assert "`dynamo get -r /out/divides -o out`" in result.stderr
     assert quotient() == 3
     done(submit(3, *options))
     assert quotient() == 2
+
+
+def test_a_failed_job_says_how_to_fetch_later(submit):
+    result = submit(0, "-o", "/out/divides", "--fetch", "out")
+    failed(result, 1, "`dynamo get -r /out/divides -o out` fetches its output")

@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 import subprocess
 import sys
 from collections.abc import Callable
@@ -417,3 +418,43 @@ def test_ls_without_files_says_how_to_list_keys(dynamo: Dynamo) -> None:
     assert done(dynamo("ls", "")).output == "colour\n"
     done(dynamo("put", "-", "/a", stdin=b"a"))
     assert done(dynamo("ls")).output == "/a\n"
+
+
+# Advice ------------------------------------------------------------------------------------------
+
+
+def follow_advice(dynamo, result):
+    done(dynamo(*shlex.split(re.search("`dynamo (.*)`", result.stderr)[1])))
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "path"),
+    [
+        ("books/a b.txt", "in/a.txt", "/in/a.txt"),
+        ("books/a b.txt", "in/", "/in/a b.txt"),
+        ("books/a b.txt", ".", "/a b.txt"),
+        ("books", "books", "/books/a b.txt"),
+    ],
+)
+def test_a_put_of_two_paths_says_how_to_upload(
+    dynamo, store, tmp_path, monkeypatch, key, value, path
+):
+    monkeypatch.chdir(tmp_path)
+    assert done(dynamo("put", key, value)).stderr == ""
+    Path("books").mkdir()
+    Path("books/a b.txt").write_text("to be")
+    for intended in "done", "@books/a b.txt":
+        assert done(dynamo("put", key, intended)).stderr == ""
+    follow_advice(dynamo, done(dynamo("put", key, value)))
+    assert store.get(key).value == value.encode()
+    assert contents(store, path) == b"to be"
+
+
+@pytest.mark.parametrize("folder", ["/out/count", "/out/count/"])
+def test_a_get_of_a_folder_says_how_to_download(dynamo, tmp_path, monkeypatch, folder):
+    monkeypatch.chdir(tmp_path)
+    done(dynamo("put", "-", "/out/count/part", stdin=b"be"))
+    result = dynamo("get", folder)
+    mistake(result, "is a folder")
+    follow_advice(dynamo, result)
+    assert Path("count/part").read_text() == "be"
