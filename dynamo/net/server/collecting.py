@@ -1,5 +1,8 @@
-"""Runs the collector of chunks and the census of folders in a thread of one node, the first member
-by name that is up."""
+"""Runs the chunk collector and the folder census in a background thread.
+
+The census measures the folders that have rules. Every node has this thread, but it only
+works on one of them: the first by name among the members that are up.
+"""
 
 import logging
 import threading
@@ -20,29 +23,34 @@ from dynamo.values.cluster import Phase
 log = logging.getLogger("dynamo.collector")
 
 DEFAULT_S = 3600.0
-"""Stands for `reap_after_s` where that is 0, for never."""
+"""The duration used instead of `reap_after_s` when that setting is 0 (never reap)."""
 POLL_S = 5.0
 """How often the nodes are asked whether space is running out."""
 SECOND_SCAN_S = 30.0
-"""The time between the scan that finds chunks unnamed and the one that deletes them, at most."""
+"""The maximum time between the scan that finds unused chunks and the scan that deletes them."""
 REST = 4
-"""After a round the collector rests at least so many times as long as the round took."""
+"""The collector's minimum pause after a round, as a multiple of the round's duration."""
 CENSUS_REST = 10
-"""The same for a census, which is otherwise taken every `POLL_S`."""
+"""The minimum pause after a folder census, as a multiple of the census's duration."""
 
 
 def lease_s(config: ClusterConfig) -> float:
+    """Return how long an upload's lease lasts without renewal."""
     return max(config.reap_after_s or DEFAULT_S, SHORTEST_S)
 
 
 def keep_deleted_s(config: ClusterConfig) -> float:
+    """Return how long deleted files can still be restored."""
     given = config.keep_deleted_s
     return (config.reap_after_s or DEFAULT_S) if given is None else given
 
 
 @contextmanager
 def collecting(config: ClusterConfig, node: Callable[[], Node]) -> Iterator[None]:
-    """Collect during the block, whenever it is the turn of this `node`."""
+    """Run the collector's thread during the `with` block.
+
+    `node` returns the current `Node`, which the driver may replace at any time.
+    """
     service = _Service(config, node)
     threading.Thread(target=service.run, name="collector", daemon=True).start()
     try:
@@ -74,7 +82,7 @@ class _Service:
                 self._look()
             except DynamoError as error:
                 self._note_failure(error)
-                began_at = time.monotonic()  # it has waited, not worked
+                began_at = time.monotonic()  # time spent waiting for nodes needs no pause
             except Exception:
                 log.exception("the collector has failed, and will try again")
             took_s = time.monotonic() - began_at
@@ -84,6 +92,7 @@ class _Service:
         self._disconnect()
 
     def _look(self) -> None:
+        """Run the census and the collector if they are due and this node is responsible."""
         node = self._node()
         view = node.view
         up = node.members.up
@@ -135,6 +144,7 @@ class _Service:
         self._is_failing = True
 
     def _connected(self, addresses: list[str]) -> tuple[Client, Collector]:
+        """Return the client and its collector, recreating both if `addresses` has changed."""
         if self._parts is None or addresses != self._addresses:
             self._disconnect()
             config = self._config

@@ -1,10 +1,11 @@
-"""What tells the disk of a node from others.
+"""Identifies a node's disk by the node's name and by a random id.
 
-A disk has the name of its node. Another node would find few of its partitions there, and report
-their keys as absent.
+The name prevents another node from starting on the disk. That node would find few of its
+partitions there, and would report their keys as missing.
 
-A cluster that is built again from the same cluster.ini has the same id (`dynamo.net.identity`), but
-other disks. So backups tell by the disks whether they continue an earlier one.
+A cluster that is rebuilt from the same cluster.ini has the same cluster id
+(`dynamo.net.identity`), but new disk ids. So a backup uses the disk ids to tell whether it
+continues an earlier backup.
 """
 
 import secrets
@@ -20,18 +21,24 @@ from dynamo.errors import ConfigError, CorruptData, ReadOnly
 
 class DiskIdentity(NamedTuple):
     id: str
-    """Random, and as old as the database; "" if that is from a release without such ids."""
+    """A random id created with the database, or "" if the database predates disk ids."""
     volume: str
-    """The same for nodes that share the free space of one file system."""
+    """The host and device of the disk. Nodes with the same volume share their free space."""
 
 
 def identify(disk: Disk, folder: Path) -> DiskIdentity:
-    """Call it before the node first writes to `disk`: a new disk gets its id here."""
+    """Return the identity of `disk`, assigning an id if the disk is new.
+
+    Call this before the node's first write, after which the disk no longer looks new.
+    """
     return DiskIdentity(_id_of(disk), f"{socket.gethostname()}:{folder.stat().st_dev}")
 
 
 def claim(disk: Disk, folder: Path, name: str) -> None:
-    """Raise `ConfigError` if `disk` is another node's. A disk without a name gets this one."""
+    """Record on an unclaimed disk that it belongs to the node `name`.
+
+    Raises `ConfigError` if the disk belongs to another node.
+    """
     with suppress(CorruptData):
         if stored := disk.get(NODE_NAME):
             owner = bytes(record.unseal(stored)).decode()
@@ -41,12 +48,13 @@ def claim(disk: Disk, folder: Path, name: str) -> None:
                 f"node {name} does not start: {folder} has the data of node {owner}. If disks are "
                 f"mounted in each other's place, put them back. A new node needs an empty folder"
             )
-    with suppress(ReadOnly):  # then the next start names it
+    with suppress(ReadOnly):  # the next start tries again to store the name
         disk.commit([Write(NODE_NAME, record.seal(name.encode()))], sync=True, use_reserve=True)
 
 
 def _id_of(disk: Disk) -> str:
-    with suppress(CorruptData):  # a new id can only keep backups from being dropped
+    # Replacing a corrupt id is safe: at worst, old backups are kept instead of being dropped.
+    with suppress(CorruptData):
         if stored := disk.get(DISK_ID):
             return bytes(record.unseal(stored)).decode()
         if disk.get(CLUSTER):

@@ -1,7 +1,7 @@
 """Serves the metrics of a server over HTTP, in Prometheus' text format, and `/ready` for probes.
 
-The HTTP server has threads of its own. The figures are read in the hub of the server, as for
-`dynamo status`; everything else happens in those threads, so a slow reader delays nothing.
+The HTTP server runs in its own threads. Only reading the server's status happens in the
+server's gevent hub, as for `dynamo status`, so a slow HTTP client delays no other request.
 
 Only this module imports prometheus_client, which is installed with the extra `metrics`.
 """
@@ -20,21 +20,25 @@ from dynamo.errors import NodeFailed
 from dynamo.values.histogram import BOUNDS, Histogram
 
 READ_TIMEOUT_S = 8.0
-"""Prometheus waits for ten seconds by default."""
+"""The timeout for reading the server's status, below Prometheus' default timeout of 10 s."""
 BUCKETS = tuple(2.0**exponent for exponent in range(-13, 6))
-"""Upper bounds of the buckets for durations, from 0.1 ms to 32 s. All are in `BOUNDS` too."""
+"""The upper bounds of the exported duration buckets, from 0.1 ms to 32 s.
+
+Each is also a bound of our finer histograms (`BOUNDS`), so the counts are exact.
+"""
 
 Figures = Any
-"""What a server says of itself."""
+"""A snapshot of a server's status, from which the values of its metrics are read."""
 Value = float | Histogram | None
-"""None if there is no value at present."""
+"""The value of a metric, or None if it currently has no value."""
 
 
 class Metric(NamedTuple):
-    """One metric, and how to read it from the figures.
+    """The definition of a Prometheus metric, with a function that reads its value.
 
-    `read` returns a `Value`. If the metric has `labels`, separated by spaces, it returns a dict: a
-    value for each label, which is a text, or a tuple of texts if there are several. Names follow
+    `read` takes the server's status and returns a `Value`. `labels` contains label names
+    separated by spaces. With labels, `read` returns a dict from label value to `Value`; its
+    keys are strings for one label, and tuples of strings for several. Metric names follow
     https://prometheus.io/docs/practices/naming.
     """
 
@@ -46,15 +50,15 @@ class Metric(NamedTuple):
 
 
 class Exporter:
-    """Serves at `address` until this process ends; does nothing if `address` is "".
+    """An HTTP server for metrics, which listens at `address` until the process ends.
 
-    `server` is for the error: raises `NodeFailed` if prometheus_client is not installed, or if the
-    port is in use.
+    It is disabled if `address` is empty. Raises `NodeFailed` if prometheus_client is not
+    installed or the port is in use. `server` names the process in these error messages.
     """
 
     def __init__(self, server: str, address: str) -> None:
         self.is_ready = False
-        """Until the server sets this, `/ready` gives 503."""
+        """Whether the server is ready. While this is false, `/ready` answers with status 503."""
         self._registry: Any = None
         if not address:
             return
@@ -79,7 +83,11 @@ class Exporter:
     def add(
         self, metrics: tuple[Metric, ...], read: Callable[[], Figures], *, in_hub: bool = True
     ) -> None:
-        """For each request `read` is called in this thread's hub; without `in_hub` anywhere."""
+        """Register metrics whose values come from the status that `read` returns.
+
+        `read` is called for each HTTP request: in the current thread's gevent hub if
+        `in_hub` is true, and otherwise in the HTTP server's thread.
+        """
         if self._registry is not None:
             self._registry.register(_Collector(metrics, read, get_hub() if in_hub else None))
 
@@ -103,14 +111,14 @@ def _serve_http(address: str, application: Callable[..., Iterable[bytes]]) -> No
 
     class Handler(WSGIRequestHandler):
         def log_message(self, format: str, *args: Any) -> None:
-            """Probes would fill the log."""
+            """Log nothing, because frequent readiness probes would fill the log."""
 
     server = make_server(host, port, application, Server, Handler)
     threading.Thread(target=server.serve_forever, daemon=True).start()
 
 
 class _Collector:
-    """Gives the metrics to prometheus_client, in its threads."""
+    """A prometheus_client collector for our metrics, called from the HTTP server's threads."""
 
     def __init__(self, metrics: tuple[Metric, ...], read: Callable[[], Figures], hub: Any) -> None:
         self._metrics = metrics
@@ -135,7 +143,7 @@ class _Collector:
 
 
 def _family(metric: Metric, figures: Figures) -> Any:
-    """A metric with its present values, as prometheus_client wants it."""
+    """Return a prometheus_client metric family with the current values of `metric`."""
     from prometheus_client import core
 
     kinds = {
@@ -156,9 +164,9 @@ def _family(metric: Metric, figures: Figures) -> Any:
 
 
 def _buckets(histogram: Histogram) -> tuple[list[tuple[str, int]], float]:
-    """The number of values up to each bound of `BUCKETS`, and the sum of all values.
+    """Return the cumulative count for each bound of `BUCKETS`, and the sum of all values.
 
-    The sum is at most 5% off: a value counts as the middle of its bucket.
+    The sum may be off by up to 5%, because each value is rounded to the middle of its bucket.
 
     >>> buckets, total = _buckets(Histogram.of([0.25, 0.25, 100.0]))
     >>> [(bound, count) for bound, count in buckets if bound in ("0.125", "0.25", "32.0", "+Inf")]

@@ -1,12 +1,14 @@
-"""Enforces the rules of folders (`dynamo.files.catalog.folders`) on the puts and deletes of users.
+"""Enforces folder rules (`dynamo.files.catalog.folders`) on users' puts and deletes.
 
-    a path              its folder's rule permits the user, and for a put the quota is not reached
-    a deleted file      the rule of its path permits the user
-    a chunk             its upload has no mark
-    a mark              it is put, and does not expire
+    kind of key         a write is permitted if
+    a path              the folder's rule permits the user, and (for a put) the quota is not reached
+    a deleted file      the rule for its original path permits the user
+    a chunk             its upload has no sharing marker (`keys.SHARED`)
+    a sharing marker    the write is a put that does not expire
 
-The last two hold once any folder is guarded, as a chunk does not say which files use it. They
-hinder no writer: only the collector deletes marks and marked chunks (`catalog.census`).
+The last two checks apply to all chunks once any folder is guarded, because a chunk does not
+record which files use it. They don't hinder ordinary writers, because only the collector
+deletes markers and the chunks of marked uploads (`catalog.census`).
 """
 
 import math
@@ -22,18 +24,25 @@ from dynamo.net.transport.access import note_refusal
 from dynamo.protocol.messages import ErrorReason, ErrorReply, Item, Message, Put
 
 GUARDED = ("/", keys.DELETED, keys.CHUNKS, keys.SHARED)
+"""The prefixes of the keys whose writes are checked."""
 
 Read = Callable[[Collection[str], int, float], Mapping[str, tuple[bytes, ...]]]
-"""Returns the values of keys, given r and a timeout; 0 for the cluster's. Raises `DynamoError`."""
+"""A function `read(keys, r, timeout_s)` that returns the values of each key.
+
+An `r` or timeout of 0 selects the cluster's setting. The function may raise `DynamoError`.
+"""
 
 
 def concerns(message: Message) -> bool:
-    """True for a request that must pass the guard."""
+    """Return whether `message` is a write that must be checked against the folder rules."""
     return type(message) is Put and any(item.key.startswith(GUARDED) for item in message.items)
 
 
 class FolderGuard:
-    """The guard of one node. Its calls block their greenlet while they `read`."""
+    """Checks writes against the folder rules on one node.
+
+    A check may read from the store, which blocks the calling greenlet.
+    """
 
     def __init__(self, read: Read) -> None:
         self._read = read
@@ -42,7 +51,7 @@ class FolderGuard:
         self._reading = BoundedSemaphore()
 
     def refusals(self, user: str, puts: Sequence[Put]) -> list[ErrorReply | None]:
-        """For each put the reply that refuses it, or None if it is permitted."""
+        """Return an error reply for each refused put, and None for each permitted put."""
         try:
             known = self._folders()
             if not known.rules:
@@ -57,7 +66,10 @@ class FolderGuard:
         ]
 
     def _folders(self) -> Folders:
-        """The rules of at most `FRESH_S` ago. While they can't be read, the last known ones."""
+        """Return the folder rules, which are cached for `FRESH_S`.
+
+        If a quorum read fails, use the last known rules, or else those of a single replica.
+        """
         asked_at = time.monotonic()
         with self._reading:
             if self._known is None or asked_at > self._read_at + folders.FRESH_S:
@@ -73,7 +85,7 @@ class FolderGuard:
         return folders.load(lambda key: self._read([key], r, timeout_s)[key])
 
     def _marked(self, puts: Iterable[Put]) -> set[str]:
-        """The marked uploads among those whose chunks are written."""
+        """Return the uploads that have a sharing marker and whose chunks `puts` would change."""
         uploads = {keys.upload_of(item.key) for put in puts for item in put.items} - {""}
         marks = self._read([keys.SHARED + upload for upload in uploads], 0, 0)
         return {key.removeprefix(keys.SHARED) for key, values in marks.items() if values}
@@ -82,7 +94,10 @@ class FolderGuard:
 def _objection(
     known: Folders, marked: set[str] | None, user: str, put: Put, item: Item
 ) -> RequestError | None:
-    """`marked` is None if no folder is guarded."""
+    """Return the error that forbids `user` to write `item`, or None if the write is allowed.
+
+    `marked` contains the uploads with protected chunks. It is None if no folder is guarded.
+    """
     key = item.key
     is_delete = item.value is None
     if key.startswith("/"):

@@ -2,7 +2,7 @@
 
 Work in progress comes before new work: replies first, then the requests of other coordinators, such
 as copies, then the requests of clients. Each kind of request has a limit of its own, so clients
-can't fill the room that copies need.
+can't use up the capacity that replication needs.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -13,13 +13,16 @@ from dynamo.net.transport.queue import EnvelopeQueue
 from dynamo.protocol.messages import Envelope, Get, ListKeys, Put
 
 SLICE_BYTES = 64 << 10
-"""How much a step takes from the inbox between two checks of what it has read."""
+"""The size of a slice of envelopes. A step checks its limits after taking each slice."""
 
 _NEW_WORK = frozenset({Put, Get, ListKeys})
 
 
 class Inbox:
-    """For the greenlets of one hub."""
+    """A node's incoming envelopes, in one queue for work in progress and one for new work.
+
+    Not thread-safe: only the greenlets of one gevent hub may use it.
+    """
 
     def __init__(self) -> None:
         self._begun = EnvelopeQueue()
@@ -35,13 +38,13 @@ class Inbox:
         return len(self._begun) + len(self._new)
 
     def put(self, requests: Sequence[Envelope]) -> list[Envelope]:
-        """Add requests; returns those for which there is no room."""
+        """Add requests, and return those that were rejected because their queue is full."""
         self._filled.set()
         parts = [(queue, some) for queue, some in self._sorted(requests) if some]
         return [request for queue, some in parts if not queue.put(some) for request in some]
 
     def force(self, envelopes: Sequence[Envelope]) -> None:
-        """As `EnvelopeQueue.force`."""
+        """Add envelopes even if that exceeds the size limits of the queues."""
         if envelopes:
             self._filled.set()
             for queue, some in self._sorted(envelopes):
@@ -50,9 +53,12 @@ class Inbox:
     def slices(
         self, limit_bytes: int, has_room: Callable[[], bool]
     ) -> Iterator[tuple[list[Envelope], float]]:
-        """Take the envelopes of one step, each slice with the time that it has waited, up to about
-        `limit_bytes` and while the step `has_room`. Clients get at least one slice: a node that
-        can't keep up with the copies must not starve them."""
+        """Yield the envelopes for one step in slices, each with the seconds it has waited.
+
+        Stop after about `limit_bytes`, or when `has_room` returns false. At least one slice
+        of waiting client requests is always included, so that a node which can't keep up
+        with replication does not starve its clients.
+        """
         has_new = False
         while self and limit_bytes > 0 and has_room():
             queue = self._begun or self._new

@@ -2,17 +2,18 @@
 
     take all waiting envelopes → node.step → send copies → one commit with one fsync → send the rest
 
-A commit runs in a thread. Meanwhile the hub accepts calls, and their requests are the batch of the
-next step (group commit). If it is overdue, the driver gives back the requests that other nodes can
-serve: see `dynamo.protocol.cluster.disk_watch`.
+A commit runs in a thread. Meanwhile the gevent hub accepts calls, whose requests form the
+batch of the next step (group commit). If a commit is overdue, the driver declines the
+requests that other nodes can serve: see `dynamo.protocol.cluster.disk_watch`.
 
-If a commit fails, the memory of the node is ahead of its disk, but nothing of that has been
-acknowledged. The driver replaces the `Node`, not the process: it loads a read-only one from the
-disk and gives it all unanswered requests. It does the same when the disk accepts writes again.
-If the disk is only full, the read-only node still deletes, and its commits use the disk's reserve.
+If a commit fails, the node's memory is ahead of its disk, but none of the lost writes has
+been acknowledged. Without restarting the process, the driver loads a read-only `Node` from
+the disk and passes it all unanswered requests. When the disk accepts writes again, the node
+is replaced once more. If the disk is merely full, the read-only node still accepts deletes,
+and commits them using the disk's reserved space.
 
-If a read fails for a reason that may pass, such as too many open files, the step ends halfway. The
-driver then replaces the node too, and fails the unanswered requests with that reason.
+A transient read error, such as too many open files, aborts the step halfway. The driver then
+also replaces the node, and fails the unanswered requests with that error.
 """
 
 import logging
@@ -67,35 +68,38 @@ from dynamo.protocol.node import Node, Step
 log = logging.getLogger("dynamo.loop")
 
 STEP_BYTES = 8 << 20
-"""About how much one step takes from the inbox, and how much it reads from the disk. This bounds
-the time of a step, during which the hub is busy, and the size of its replies."""
+"""The approximate limit on the bytes that a step takes from the inbox, and on its disk reads.
+
+This bounds the size of the step's replies, and how long the step occupies the gevent hub.
+"""
 WAITED_S = 0.05
-"""A shorter wait in the inbox is not subtracted from a request's timeout."""
+"""The minimum wait in the inbox that is subtracted from a request's timeout."""
 ANSWERS_BYTES = 256 << 20
-"""Limit for the replies to all callers that have not been fetched."""
+"""The maximum total size of the replies that callers have not fetched yet."""
 SESSION_TIMEOUT_S = 30.0
-"""A caller that has not called for this long is gone; its session is dropped."""
+"""How long a caller may be silent before its session is dropped."""
 SESSIONS_KEPT = 1000
-"""Idle sessions above this number are dropped."""
+"""The number of sessions above which idle sessions are dropped before their timeout."""
 OWN = "own-"
-"""The senders of this server's own requests begin with this: no client's metrics count them."""
+"""The sender prefix of the server's own requests, which the client metrics leave out."""
 POLL_S = 2.0
-"""How often a read-only disk is checked for accepting writes again."""
+"""How often to check whether a read-only disk accepts writes again."""
 UNREADABLE_S = 0.2
-"""Pause after a read that has failed for a reason that may pass."""
+"""The pause before reloading the node after a transient read error."""
 TIDY_S = 2.0
-"""How often the disk is asked whether it has work of its own."""
+"""How often to run the disk's background maintenance (`Disk.tidy`)."""
 TIDY_PAUSE_S = 0.02
-"""Pause between two slices of that work, for commits."""
+"""The pause between two slices of disk maintenance, which lets commits run."""
 
 Result = TypeVar("Result")
 
 
 class NodeLoop:
-    """Runs one `Node` with its disk and its links to the other members, all in one hub.
+    """Runs a `Node` with its disk and its links to the other members, in one gevent hub.
 
-    `make_node` loads the node from the disk, each time with a new incarnation; its argument is
-    `read_only` of `Node`. `timeout_s` is the cluster's.
+    `make_node` loads the node from the disk, each time with a new incarnation number. Its
+    argument is the reason why the node is read-only, or "" for a writable node. `timeout_s`
+    is the cluster's default request timeout.
     """
 
     def __init__(
@@ -115,17 +119,17 @@ class NodeLoop:
         self._sessions: dict[str, Session] = {}
         self._guard = FolderGuard(self.read)
         self._unchecked: dict[int, Envelope] = {}
-        """The envelopes that wait for the guard, by their `id`."""
+        """The puts that are waiting for the check of folder rules, by `id(envelope)`."""
         self._answers = Budget(ANSWERS_BYTES)
         self._poll_at = math.inf
         """When to check next whether the disk accepts writes again."""
         self._read_only = ""
-        """The latest reason why it does not; the node has the first one."""
+        """The latest reason why the disk is read-only, or "". The `Node` keeps the first reason."""
         self._plain_calls = count(1)
         self._settled: gevent.event.AsyncResult = gevent.event.AsyncResult()
         self._stopping = False
         self._failure: NodeFailed | None = None
-        """What the disk's own work has found."""
+        """A fatal error from the disk's background maintenance, which `run` raises."""
         self._links = Links(
             node.name, lambda: self.node.view.addresses, self._on_replies, self._on_lost, shared()
         )
@@ -137,8 +141,9 @@ class NodeLoop:
         """
         decoded = wire.decode(frame)
         for receiver in {envelope.receiver for envelope in decoded.envelopes}:
-            if receiver != self.node.name and ":" not in receiver:  # else it is an address
-                raise Incompatible(other_node(self.node.name, receiver))  # the caller connects anew
+            # A receiver with a colon is an address, which a caller may use instead of a name.
+            if receiver != self.node.name and ":" not in receiver:
+                raise Incompatible(other_node(self.node.name, receiver))  # the caller reconnects
         refused: list[Envelope] = []
         if caller.role is not Role.SERVER or decoded.address.startswith(OPERATORS):
             decoded, refused = filter_frame(decoded, refusal_for(caller))
@@ -158,8 +163,11 @@ class NodeLoop:
         timeout_s: float,
         caller: Caller = ANYONE,
     ) -> Message:
-        """The node's reply to one request. Raises `DynamoError` if it fails, or has none in
-        time."""
+        """Submit one request to the node and return its reply.
+
+        `make` builds the request from a request id. Raises `DynamoError` if the request
+        fails or times out.
+        """
         is_application = traffic.of_key(key) is traffic.Traffic.APPLICATION
         replies = self._replies("plain-", [make(1)], timeout_s, caller, is_application)
         if not replies:
@@ -170,10 +178,14 @@ class NodeLoop:
         return reply
 
     def read(self, keys: Collection[str], r: int, timeout_s: float) -> dict[str, tuple[bytes, ...]]:
-        """The values of `keys`, for this server itself. `r` and `timeout_s` are as in a `Get`."""
+        """Read the values of `keys` from the cluster for the server's own use.
+
+        An `r` or `timeout_s` of 0 selects the cluster's setting.
+        """
         found: dict[str, tuple[bytes, ...]] = {}
         wait_s = timeout_s or self._timeout_s
-        while missing := [key for key in keys if key not in found]:  # replies may be cut
+        # Replies are limited in size, so several rounds may be needed.
+        while missing := [key for key in keys if key not in found]:
             batches: dict[int, list[str]] = {}
             for key in missing:
                 batches.setdefault(self.node.view.partition_of(key), []).append(key)
@@ -196,7 +208,10 @@ class NodeLoop:
         caller: Caller,
         is_application: bool = False,
     ) -> list[Message]:
-        """The replies that are there when all are, when they fill a frame, or at the timeout."""
+        """Submit requests in a temporary session and return their replies.
+
+        Some replies may be missing if the others fill a frame, or if the timeout passes.
+        """
         address = f"{sender}{next(self._plain_calls)}"
         envelopes = [
             Envelope(address, self.node.name, one, is_application=is_application)
@@ -270,19 +285,23 @@ class NodeLoop:
             gevent.sleep(TIDY_PAUSE_S if has_more else TIDY_S)
 
     def _next_envelopes(self) -> Iterator[Envelope]:
-        """Envelopes from the inbox, up to the limits of one step."""
+        """Yield envelopes from the inbox, up to the limits of one step."""
         read_limit = self.node.read_bytes + STEP_BYTES
         slices = self._inbox.slices(STEP_BYTES, lambda: self.node.read_bytes < read_limit)
         for envelopes, waited_s in slices:
             self.handled.update(type(envelope.message).__name__ for envelope in envelopes)
             self.node.now = time.monotonic()
             yield from self._in_time(envelopes, waited_s)
-            if self._inbox:  # let the hub answer exchanges, or callers consider this node down
+            # Let other greenlets answer calls, or callers would consider this node down.
+            if self._inbox:
                 gevent.idle(get_hub().loop.MAXPRI)
 
     def _in_time(self, envelopes: list[Envelope], waited_s: float) -> Iterator[Envelope]:
-        """The requests with their remaining timeout. Those that have less than half of it left are
-        declined, and their clients repeat them: they might fail halfway."""
+        """Yield the envelopes, subtracting their wait in the inbox from their timeouts.
+
+        A request with less than half of its timeout left is declined, because it might time
+        out halfway. Its client then retries it.
+        """
         for envelope in envelopes:
             message = envelope.message
             if waited_s < WAITED_S or not isinstance(message, KeyRequest) or not message.timeout_s:
@@ -296,7 +315,10 @@ class NodeLoop:
                 self._send([envelope.decline(ErrorReason.OVERLOADED, f"{detail}; send less")])
 
     def _committed(self, step: Step) -> bool:
-        """Commit in a thread. False if the disk is read-only: then the node has been replaced."""
+        """Commit the step's writes and return whether that succeeded.
+
+        If the disk rejects the writes, the node is replaced by a read-only node.
+        """
         try:
             if step.writes:
                 self._commit(step)
@@ -322,7 +344,7 @@ class NodeLoop:
         self._disk.needs_rebuild = False
 
     def _give_back(self) -> None:
-        """The commit has become overdue: let no request wait for it that need not."""
+        """Answer or decline all requests that need not wait for the overdue commit."""
         for reply in self.node.give_back(time.monotonic()):
             session = self._sessions.get(reply.receiver)
             if session and session.awaits(reply.message.id):
@@ -334,7 +356,7 @@ class NodeLoop:
         self._state_log.check_disk(self._watch.overdue_s(time.monotonic()))
 
     def _turn_away(self, request: Envelope) -> bool:
-        """Answer a request now if the disk is too slow for it; True if it is answered."""
+        """Answer a request at once if the disk is too slow for it, and return True if so."""
         reply = self._watch.reply_to(request, self.node, time.monotonic())
         if reply is not None:
             self._send([reply])
@@ -381,7 +403,7 @@ class NodeLoop:
             self._inbox.force([request.repeated() for request in admitted])
 
     def status(self) -> dict[str, Any]:
-        """This node's state and metrics, in plain values with string keys."""
+        """Return this node's state and metrics, as plain values with string keys."""
         now = time.monotonic()
         own = self.node.status(now, time.time())
         partitions = own["ring"]["partitions"]
@@ -400,7 +422,7 @@ class NodeLoop:
         }
 
     def _queues(self) -> dict[str, Any]:
-        """Sizes of the inbox, of the replies not fetched, and of the queues to other members."""
+        """Return the size of the inbox, of the open requests and of the queues to other members."""
         sessions = self._sessions.values()
         return {
             "inbox_requests": len(self._inbox),
@@ -411,9 +433,9 @@ class NodeLoop:
         }
 
     def wait_until_settled(self, timeout_s: float | None = None) -> bool:
-        """Wait until the node serves requests: it then knows that its disk is up to date.
+        """Wait until the node knows that its disk is up to date, and serves requests.
 
-        False if that takes longer than `timeout_s`.
+        Return False if that takes longer than `timeout_s`.
         """
         self._settled.wait(timeout_s)
         return bool(self._settled.ready())
@@ -428,11 +450,13 @@ class NodeLoop:
         self._links.close()
 
     def _until_wake(self) -> float | None:
+        """Return the seconds until the next timer is due, or None if no timer is set."""
         wakes = self.node.next_wake(), self._state_log.next_check(), self._poll_at
         wake_at = min(at for at in (*wakes, self._watch.probe_at) if at is not None)
         return None if wake_at == math.inf else max(wake_at - time.monotonic(), 0.0)
 
     def _submit(self, address: str, envelopes: list[Envelope], caller: Caller = ANYONE) -> Session:
+        """Queue a caller's new requests for the node, and return the caller's session."""
         session = self._sessions.get(address)
         if session is None:
             self._drop_idle_sessions()
@@ -467,8 +491,11 @@ class NodeLoop:
         self.node.on_answered(request, reply, now - arrived_at, now)
 
     def _check(self, session: Session, puts: list[Envelope], user: str) -> None:
-        """Admit the puts that the guard permits. It may have to read, so the exchange goes on, and
-        the puts may be given back meanwhile."""
+        """Queue the puts that the folder rules permit, and refuse the others.
+
+        This runs in its own greenlet, because the check may read from the store. Puts that
+        were declined in the meantime because of a slow disk are skipped.
+        """
         try:
             refusals = self._guard.refusals(user, [cast(Put, put.message) for put in puts])
         finally:
@@ -480,11 +507,13 @@ class NodeLoop:
                 session.answer(put.reply(refusal))
 
     def _admit(self, session: Session, requests: list[Envelope]) -> None:
+        """Add requests to the inbox, and decline those that don't fit."""
         if requests and (left_out := self._inbox.put(requests)):
             detail = f"the queue of {self.node.name} is full, {self._inbox.bytes:,} bytes"
             reason = ErrorReason.OVERLOADED
             remedy = "send less"
-            if self._watch.is_hung(time.monotonic()):  # clients wait only for a queue that moves
+            # Clients wait and retry after OVERLOADED, which is futile if the disk hangs.
+            if self._watch.is_hung(time.monotonic()):
                 reason = ErrorReason.OVERDUE
                 remedy = "its disk hangs, see `dynamo status`"
             for request in left_out:
@@ -515,11 +544,14 @@ class NodeLoop:
         self._inbox.force(replies)  # the node itself bounds the number of its own requests
 
     def _on_lost(self, requests: list[Envelope], error: DynamoError) -> None:
-        """Pass the loss to the node's next step. A member with a full queue is not down."""
+        """Tell the node that its requests to another member were lost.
+
+        A full queue is reported as an overload, so that the member is not considered down.
+        """
         log.debug("%d requests lost: %s", len(requests), error)
         full = isinstance(error, Overloaded)
         if isinstance(error, PeerStopped):
-            self._state_log.gone(requests[0].receiver)  # all were sent over one link
+            self._state_log.gone(requests[0].receiver)  # all requests have the same receiver
         self._state_log.refused_by(self._links.refusals())
         failures = []
         for request in requests:
@@ -531,13 +563,14 @@ class NodeLoop:
 
 
 def _in_thread(work: Callable[[], Result]) -> Result:
-    """Run `work` in a thread, so that the hub stays responsive; return or raise its result."""
+    """Run `work` in a thread and wait for its result without blocking other greenlets."""
     return cast(Result, _result_of(_start_in_thread(work)))
 
 
 def _start_in_thread(work: Callable[[], object]) -> gevent.event.AsyncResult:
     def caught() -> tuple[object, Exception | None]:
-        """Return errors: gevent prints each one that leaves a thread, even if it is handled."""
+        # Return the exception instead of raising it, because gevent prints every exception
+        # that leaves a thread, even if the caller handles it.
         try:
             return work(), None
         except Exception as error:

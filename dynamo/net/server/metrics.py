@@ -2,8 +2,8 @@
 
 They cover the last minute: values are counted in slices of two seconds, and slices older than a
 minute are dropped. Durations go into histograms (`dynamo.values.histogram`), which takes less than
-a microsecond for each request. For charts, each ten seconds of the last hour are kept as three
-numbers.
+a microsecond per request. For charts, each ten-second period of the last hour is summarized
+by its number of puts, its number of gets and its 99th percentile latency.
 """
 
 import time
@@ -24,8 +24,9 @@ from dynamo.values.histogram import Histogram, bucket
 
 SLICE_S = 2.0
 SHORT_S = 10.0
+"""The short window for request rates, and the length of a period in `Metrics.last_hour`."""
 LONG_S = 60.0
-"""The periods for which rates are computed; percentiles cover the longer one."""
+"""The long window for request rates, which is also the window for percentiles."""
 HOUR_S = 3600.0
 """How much of the past `Metrics.last_hour` covers."""
 PERCENTILES = {"p50": 50.0, "p95": 95.0, "p99": 99.0, "p99_9": 99.9}
@@ -41,12 +42,15 @@ _KINDS: dict[type[Message], str] = {
 _DECLINED = (ErrorReason.OVERLOADED, ErrorReason.OVERDUE)
 
 Begun = tuple[str, float, int]
-"""A request in progress: its kind, its start, and its number of keys. Each key counts."""
+"""A request in progress: its kind, its start time and its number of keys.
+
+The metrics count a request once for each of its keys.
+"""
 Slice = defaultdict[str, Histogram]
 
 
 class SlidingWindow:
-    """The values of the last minute, by name."""
+    """Named histograms of the last minute's measurements, kept in time slices."""
 
     def __init__(self, now: float) -> None:
         self._began = now
@@ -54,26 +58,26 @@ class SlidingWindow:
         """The start of each slice, and its histograms."""
         self._newest: Slice = defaultdict(Histogram)
         self._older: Slice = defaultdict(Histogram)
-        """All values of slices that were dropped."""
+        """The merged histograms of the expired slices, kept for totals since the start."""
         self._next_at = now
 
     def add(self, name: str, value: float, now: float, times: int = 1) -> None:
-        """Count a value; `now` is monotonic."""
+        """Record a measurement `times` times, at the monotonic time `now`."""
         if now >= self._next_at:
             self._begin_slice(now)
         self._newest[name][bucket(value)] += times
 
     def histogram(self, name: str, window_s: float, now: float) -> Histogram:
-        """The values of `name` in the last `window_s`, plus at most one slice."""
+        """Return the histogram of `name` for the last `window_s`, rounded up to whole slices."""
         return sum(self._within(name, window_s, now), Histogram())
 
     def per_s(self, name: str, window_s: float, now: float) -> float:
-        """Average number of values of `name` per second in the last `window_s`."""
+        """Return the average number of `name` measurements per second in the last `window_s`."""
         span_s = now - max(_slice_at(now - window_s), self._began)
         return sum(c.total() for c in self._within(name, window_s, now)) / max(span_s, 1.0)
 
     def total(self, name: str) -> Histogram:
-        """All values of `name` since the start."""
+        """Return the histogram of all measurements of `name` since the start."""
         total = Histogram(self._older[name])
         for _, counts in self._slices:
             total.update(counts.get(name, {}))
@@ -93,12 +97,12 @@ class SlidingWindow:
 
 
 def _slice_at(now: float) -> float:
-    """The start of the slice that contains `now`."""
+    """Return the start time of the slice that contains `now`."""
     return now // SLICE_S * SLICE_S
 
 
 def _period_at(now: float) -> int:
-    """The number of the ten seconds that contain `now`."""
+    """Return the index of the ten-second period that contains `now`."""
     return int(now // SHORT_S)
 
 
@@ -111,11 +115,11 @@ class Metrics:
         """Number of error replies, to clients and to nodes, by reason."""
         self._recent = SlidingWindow(now)
         self._load: deque[tuple[int, list[float]]] = deque(maxlen=int(HOUR_S / SHORT_S))
-        """The number of each ten seconds that had requests, and its entry in `last_hour`."""
+        """(period index, [puts, gets, p99 in ms]) for each ten-second period with requests."""
         self._period_ends_at = (_period_at(now) + 1) * SHORT_S
 
     def begun(self, requests: Iterable[Envelope]) -> dict[int, Begun]:
-        """Start timing the client requests among `requests`; returns them by id."""
+        """Start timing the client requests among `requests`, and return the timings by id."""
         now = time.monotonic()
         begun = {}
         for request in requests:
@@ -128,30 +132,31 @@ class Metrics:
                     if keys and message.items[0].value is None:
                         kind = "delete"
                 elif type(message) is Get:
-                    if request.receiver in message.asked[1:]:  # the first node counts this get
+                    # A get that was sent to several nodes is counted only by the first.
+                    if request.receiver in message.asked[1:]:
                         continue
                     keys = len(message.keys)
                 begun[message.id] = kind, now, keys
         return begun
 
     def answered(self, begun: Begun) -> None:
-        """The reply to a client's request is ready."""
+        """Record the latency of a client request whose reply has just become ready."""
         kind, began, keys = begun
         now = time.monotonic()
         self._add(kind, now - began, now, keys)
 
     def failed(self, failure: ErrorReply, begun: Begun | None) -> None:
-        """A request got an error reply; `begun` is None if it was not a client's.
+        """Count an error reply, and record its latency if the request came from a client.
 
-        Requests that the node is too busy or too slow for are not timed: they would make latencies
-        look good.
+        `begun` is None for other requests. Requests declined because the node is busy or
+        slow are not timed, because their quick replies would make the latencies look good.
         """
         self.refused[failure.reason.value] += 1
         if begun is not None and failure.reason not in _DECLINED:
             self.answered(begun)
 
     def committed(self, writes: int, began: float) -> None:
-        """A commit of this many writes, started at `began`, has succeeded."""
+        """Record the duration and the number of writes of a successful commit."""
         now = time.monotonic()
         self._add("commit", now - began, now)
         self._add("writes", writes, now)
@@ -169,12 +174,15 @@ class Metrics:
         }
 
     def since_start(self) -> dict[str, Histogram]:
-        """The durations in seconds of all requests, by kind, and of all commits."""
+        """Return duration histograms since the node's start, per request kind and for commits."""
         return {name: self._recent.total(name) for name in (*REQUESTS, "commit")}
 
     def last_hour(self, now: float) -> list[list[float]]:
-        """Puts, gets, and the 99th percentile of all latencies in ms, in each ten seconds since the
-        start of the node or for an hour. The latest ten seconds that have ended are the last."""
+        """Return [puts, gets, p99 latency in ms] for each ten-second period of the last hour.
+
+        The oldest period comes first. Periods before the node's start are left out, as is
+        the current, incomplete period.
+        """
         if now >= self._period_ends_at:
             self._end_period(now)
         known = dict(self._load)
@@ -187,7 +195,7 @@ class Metrics:
         self._recent.add(name, value, now, times)
 
     def _end_period(self, now: float) -> None:
-        """Keep the load of the last period with values: from now on, `_recent` may drop them."""
+        """Save the summary of a finished period before the sliding window drops its data."""
         end = self._period_ends_at
         found = {kind: self._recent.histogram(kind, SHORT_S, end) for kind in REQUESTS}
         p99_ms = 1000 * sum(found.values(), Histogram()).percentile(99)
@@ -205,7 +213,7 @@ class Metrics:
 
 
 def durations(seconds: Histogram) -> dict[str, Any]:
-    """Percentiles of durations, and the histogram, so that those of several nodes can be merged."""
+    """Return the percentiles of durations, and the histogram for merging across nodes."""
     percentiles = {
         f"{name}_ms": round(1000 * seconds.percentile(share), 3)
         for name, share in PERCENTILES.items()

@@ -1,5 +1,8 @@
-"""The metrics of a store node for Prometheus. All figures are those of `dynamo status`, but for
-the durations, which are counted from the start of the node and not for the last minute."""
+"""The Prometheus metrics of a store node.
+
+The values are the same as in `dynamo status`, except that durations cover the time since the
+node's start instead of the last minute.
+"""
 
 from collections.abc import Mapping
 from functools import partial

@@ -1,4 +1,4 @@
-"""A node as a server: the calls that it offers to zerorpc clients, and its start."""
+"""Starts a node's server process and defines the calls that it offers to zerorpc clients."""
 
 import gc
 import logging
@@ -81,19 +81,22 @@ class NodeService:
         return self._loop.exchange(frame, caller.get())
 
     def witness(self, client: str, number: int) -> str:
-        """Watch this connection of an uploading client, and return the id of the witness; see
-        `dynamo.net.server.witness`."""
+        """Watch an uploading client's connection, to tell later whether it is paused or dead.
+
+        `number` is the client's number for the connection. Returns the id of this node's
+        connection watcher; see `dynamo.net.server.witness`.
+        """
         caller.get().require(Role.USER, "upload files")
         check_key(client)
         self._witness.heard(client, int(number), connection.get())
         return self._witness.id
 
     def sightings(self) -> dict[str, Any]:
-        """The id of the witness, and the watched clients that don't call."""
+        """Return the id of this node's `Witness`, and the connected uploaders that are silent."""
         return {"witness": self._witness.id, "stopped": self._witness.stopped()}
 
     def corrupt_keys(self) -> list[str]:
-        """The keys whose copies this node has found corrupt, and has not repaired yet."""
+        """Return the keys whose copies this node has found corrupt and not yet repaired."""
         return self._loop.node.corruption.keys
 
     def put(self, key: str, value: bytes | str, ttl_s: float | None = None) -> dict[str, Any]:
@@ -104,7 +107,10 @@ class NodeService:
         return self._write("put", key, data, PutOptions(ttl_s=ttl_s))
 
     def get(self, key: str) -> dict[str, Any]:
-        """The values of `key`, newest first: none if the key is missing, several if siblings."""
+        """Return the values of `key`, newest first, and the nodes that answered.
+
+        A missing key has no values, and a key with siblings has several.
+        """
         check_key(key)
         reply = self._ask("get", key, lambda id: Get(id, (key,)))
         assert isinstance(reply, GetReply)
@@ -117,23 +123,26 @@ class NodeService:
         return self._write("delete", key, None, PutOptions())
 
     def locate(self, key: str) -> list[str]:
-        """The names of the nodes on the key's preference list, the owner of its partition first."""
+        """Return the node names on the key's preference list, in order of preference."""
         check_key(key)
         reply = self._ask("locate", key, GetRing)
         assert isinstance(reply, GetRingReply)
         return list(reply.ring.preference_list(key, reply.n))
 
     def status(self) -> dict[str, Any]:
-        """This node's state and metrics."""
+        """Return this node's state and metrics."""
         status = self._loop.status()
         return {**status, "disk": {**status["disk"], **self._disk._asdict()}}
 
     def last_hour(self) -> list[list[float]]:
-        """Puts, gets and latency of this node in each ten seconds; see `Metrics.last_hour`."""
+        """Return [puts, gets, p99 latency in ms] for each ten-second period of the last hour."""
         return self._loop.metrics.last_hour(time.monotonic())
 
     def log_delete(self, path: str, files: int, size_bytes: int, purge: bool, user: str) -> None:
-        """Log that the caller is about to delete a folder. `user` is what it says of itself."""
+        """Log that the caller is about to delete a folder.
+
+        `user` is the name that the caller reports, and is not verified.
+        """
         who = caller.get()
         if refusal := who.refusal(Role.USER, "delete files"):
             raise NotPermitted(refusal)
@@ -173,8 +182,8 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     """Run the node `name` of `config` in this process until SIGTERM or SIGINT.
 
     Calls `ready` when the node serves requests. Raises `NodeFailed` if it can't start, because its
-    port is in use or its disk can't be opened, and `ConfigError` if its disk is another node's, or
-    a copy from other addresses.
+    port is in use or its disk can't be opened. Raises `ConfigError` if the disk belongs to
+    another node, or was copied from a cluster at other addresses.
     """
     logging.getLogger("zerorpc").setLevel(logging.CRITICAL)  # it logs every error it returns
     allow_many_files()
@@ -208,7 +217,8 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     gc.set_threshold(100_000, 20, 20)
     keep_freed_memory(32 << 20)
     log.info("node %s listens on %s", name, node.listen or node.address)
-    metrics.is_ready = True  # before it has met the others: they may wait for this to start
+    # Report readiness before reaching the other nodes, because their start may depend on it.
+    metrics.is_ready = True
     announcement = gevent.spawn(_announce, config, loop, ready)
     try:
         with collecting(config, lambda: loop.node):
@@ -224,8 +234,11 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
 
 
 def _exit_if_gone(name: str, disk: LocalDisk) -> None:
-    """End the process if the node's folder has gone away. Python's own exit would close the
-    database, which must not happen: see `LocalDisk.check_folder`."""
+    """Exit immediately if the node's data folder has disappeared.
+
+    A normal Python exit would close the database, which is unsafe in that state: see
+    `LocalDisk.check_folder`.
+    """
     try:
         disk.check_folder()
     except NodeFailed as error:
@@ -235,8 +248,11 @@ def _exit_if_gone(name: str, disk: LocalDisk) -> None:
 
 
 def _set_identity(config: ClusterConfig, loop: NodeLoop) -> None:
-    """Name the node's cluster in all calls. In epoch 0 it has no id: the node may be new to an
-    existing cluster."""
+    """Set the cluster name and id that this process sends with its calls.
+
+    The id is left empty in ring epoch 0, because a new node may be about to join an existing
+    cluster that has a different id.
+    """
     ring_state = loop.node.view.table
     cluster_id = ring_state.cluster_id if ring_state.ring_version.epoch else ""
     shared().cluster = Identity(config.name, cluster_id)
@@ -258,7 +274,10 @@ def _announce(config: ClusterConfig, loop: NodeLoop, ready: Callable[[], None]) 
 
 
 def _with_retries(attempt: Callable[[], Result]) -> Result:
-    """Retry for `START_TIMEOUT_S`: a node killed just now may still hold its lock and its port."""
+    """Call `attempt`, retrying after `NodeFailed` for up to `START_TIMEOUT_S`.
+
+    A node that was just killed may still hold its database lock and its port.
+    """
     deadline = time.monotonic() + START_TIMEOUT_S
     while True:
         try:

@@ -38,11 +38,11 @@ from dynamo.protocol.messages import (
 log = logging.getLogger("dynamo.access")
 
 OPERATORS = "asking-"
+"""The sender prefix of one-off requests, such as those of `dynamo.net.client.admin`."""
 CLIENTS = ("client-", OPERATORS)
-"""Names of clients begin with one of these (`dynamo.net.client`, `dynamo.net.transport.probe`).
-Those of `dynamo.net.client.admin` have the second."""
+"""The prefixes of clients' sender names (`dynamo.net.client`, `dynamo.net.transport.probe`)."""
 READS = (Get, GetRing, ListKeys)
-"""What a sandboxed task may send, besides puts."""
+"""The request types that a sandboxed task may send, besides puts."""
 ROLES: Mapping[type, tuple[Role, str]] = {
     **dict.fromkeys(
         (*READS, GetCluster, FetchCopies, FetchHints, ListProposals), (Role.READER, "read")
@@ -53,20 +53,23 @@ ROLES: Mapping[type, tuple[Role, str]] = {
     GiveUpPartitions: (Role.ADMIN, "give up unknown partitions"),
     DropEphemeral: (Role.SERVER, "drop ephemeral copies"),
 }
-"""The role that a request needs, and what it does. All others are for members only."""
+"""For each request type, the required role and a description for error messages.
+
+Only members of the cluster may send the types that are not listed.
+"""
 RESERVED: Mapping[str, Role] = {
     **dict.fromkeys(OF_ADMINS, Role.ADMIN),
     **dict.fromkeys(OF_SERVERS, Role.SERVER),
 }
-"""Keys with these prefixes belong to the cluster itself; writing them needs this role."""
+"""The prefixes of the cluster's own keys, each with the role required to write them."""
 _PREFIXES = tuple(RESERVED)
 
 Refusal = Callable[[Message], str]
-"""Returns why a request is refused; "" if it is permitted."""
+"""A function that returns why a request is refused, or "" if it is permitted."""
 
 
 def refusal_for(caller: Caller) -> Refusal:
-    """What a node refuses to a caller with a key.
+    """Return a function that says why the caller's role forbids a request, or "" if it doesn't.
 
     >>> from dynamo.protocol.messages import Item
     >>> refusal_for(Caller("ann", Role.READER))(Put(1, (Item("colour", b"green"),), 0.0))
@@ -91,8 +94,9 @@ def refusal_for(caller: Caller) -> Refusal:
 
 
 def refusal_for_task(writable: Iterable[str]) -> Refusal:
-    """What a proxy refuses to a sandboxed task. It may read everything, and write keys that begin
-    with one of the prefixes `writable`.
+    """Return a function that says why a sandboxed task may not send a request, or "" if it may.
+
+    The task may read all keys, but write only keys that begin with a prefix in `writable`.
 
     >>> from dynamo.protocol.messages import Item
     >>> refusal = refusal_for_task(["mine:"])
@@ -115,9 +119,11 @@ def refusal_for_task(writable: Iterable[str]) -> Refusal:
 
 
 def filter_frame(frame: Frame, refusal: Refusal) -> tuple[Frame, list[Envelope]]:
-    """The permitted part of a frame that does not come from a member, and the error replies to the
-    other requests. Raises `NotPermitted` if it claims to come from one: even a frame without
-    requests would fetch the replies to that member."""
+    """Split a client's frame into a frame of permitted requests and error replies for the rest.
+
+    Raises `NotPermitted` if the frame claims to come from a member, because even an empty
+    frame would fetch the replies that are meant for that member.
+    """
     if not frame.address.startswith(CLIENTS):
         raise NotPermitted(f"only members of the cluster can call as {frame.address!r}")
     permitted = []
@@ -128,7 +134,8 @@ def filter_frame(frame: Frame, refusal: Refusal) -> tuple[Frame, list[Envelope]]
         else:
             reason = refusal(envelope.message)
         if reason:
-            # A client then sends the keys of a put one by one: the others may be permitted.
+            # ErrorReason.KEY makes the client retry the put's keys one by one, because some
+            # of them may be permitted.
             kind = ErrorReason.KEY if isinstance(envelope.message, Put) else ErrorReason.REQUEST
             failed = ErrorReply(envelope.message.id, kind, reason, refusal=NotPermitted.__name__)
             refused.append(Envelope(envelope.receiver, frame.address, failed))

@@ -41,14 +41,14 @@ _FRAMES = 4
 _FRAME_BYTES = wire.FRAME_LIMIT_BYTES + (1 << 20)
 """Maximum size of a frame. Clients send at most the frame limit, or one value."""
 _WAITING = 2
-"""Maximum number of frames of one connection that wait here; further ones wait at the sender."""
+"""Maximum number of frames queued in the proxy per connection; the rest wait at the sender."""
 
 
 class Proxy:
     """Opens endpoints to the members of the cluster that the nodes at `seeds` belong to.
 
-    Runs in its own thread and refreshes the list of members until it is closed. `cluster` is as for
-    `dynamo.net.client.Client`.
+    The proxy runs in its own thread and refreshes the list of members until it is closed.
+    `cluster` is the required cluster name, as in `dynamo.net.client.Client`.
     """
 
     def __init__(self, seeds: Sequence[str], cluster: str = "") -> None:
@@ -67,7 +67,8 @@ class Proxy:
     def endpoint(self, folder: str | Path) -> "ProxyEndpoint":
         """Open an endpoint with its sockets in the new folder `folder`. Thread-safe.
 
-        Raises OSError if the folder or a socket can't be created."""
+        Raises OSError if the folder or a socket can't be created.
+        """
         endpoint = ProxyEndpoint(Path(folder), self._context, self._close_endpoint)
         self._hub.call(lambda: self._open(endpoint))
         return endpoint
@@ -114,7 +115,7 @@ class Proxy:
 
 
 class ProxyEndpoint:
-    """A folder of sockets that give access to the store: to read all, and to write some keys."""
+    """A folder of Unix sockets through which a task may read all keys and write some."""
 
     def __init__(
         self, folder: Path, context: SocketContext, close: Callable[["ProxyEndpoint"], None]
@@ -126,7 +127,7 @@ class ProxyEndpoint:
         self._sockets: dict[str, _NodeSocket] = {}
 
     def allow(self, prefixes: Iterable[str]) -> None:
-        """Allow writes only to keys that begin with one of `prefixes`. None is allowed at first."""
+        """Allow writes only to keys with one of `prefixes`. A new endpoint allows no writes."""
         self._writable = tuple(prefixes)
 
     def close(self) -> None:
@@ -134,7 +135,10 @@ class ProxyEndpoint:
         self._close(self)
 
     def serve(self, addresses: Iterable[str]) -> None:
-        """Have sockets for exactly these nodes. Runs in the proxy's hub."""
+        """Open and close sockets so that there is exactly one for each node address.
+
+        Must be called in the proxy's thread.
+        """
         wanted = set(addresses)
         for address in self._sockets.keys() - wanted:
             self._sockets.pop(address).close()
@@ -150,7 +154,7 @@ class ProxyEndpoint:
 
 
 class _NodeSocket:
-    """The socket of an endpoint for one node."""
+    """A Unix socket that forwards a sandboxed task's requests to one node."""
 
     def __init__(
         self,
@@ -178,7 +182,7 @@ class _NodeSocket:
 
 
 class _Service:
-    """The calls of a socket: zerorpc publishes every public method of this class."""
+    """The calls that a proxy socket serves. zerorpc publishes every public method."""
 
     def __init__(
         self, connections: "_Connections", writable: Callable[[], tuple[str, ...]]
@@ -189,9 +193,11 @@ class _Service:
     def exchange(self, frame: bytes) -> Any:
         """Forward the permitted requests of a frame, and return the replies; refuse the others.
 
-        See `dynamo.net.wire`."""
+        See `dynamo.net.wire`.
+        """
         permitted, refusals = filter_frame(wire.decode(frame), refusal_for_task(self._writable()))
-        # A link that has met the wrong node connects anew, and so must this proxy.
+        # A client reconnects after reaching the wrong node. Including its connection id in
+        # the name makes the proxy open a new connection too.
         with self._connections.of(f"{permitted.address} {permitted.connection}") as connection:
             sent = wire.encode(permitted) if refusals else frame
             answer = connection("exchange", sent, protocols=release.CLIENT_TO_NODE)
@@ -202,18 +208,20 @@ class _Service:
 
 
 class _Connections:
-    """The connections of a socket to its node, one for each caller."""
+    """The proxy's TCP connections to one node, one for each caller."""
 
     def __init__(self, address: str, context: SocketContext) -> None:
         self._address = address
         self._context = context
         self._of: OrderedDict[str, tuple[Connection, BoundedSemaphore]] = OrderedDict()
-        """By caller, the latest one last. The lock is held during an exchange."""
+        """Each caller's connection and the lock held while using it, least recently used first."""
 
     @contextmanager
     def of(self, caller: str) -> Iterator[Connection]:
-        """The caller's connection, for one exchange. An error closes it; the next call opens a new
-        one."""
+        """Lock and yield the caller's connection for one exchange.
+
+        An error closes the connection, and the next call opens a new one.
+        """
         if caller not in self._of:
             self._close_one_if_full()
             connection = Connection(self._address, HOLD_S + SILENCE_S, self._context)

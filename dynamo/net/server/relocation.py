@@ -1,8 +1,9 @@
-"""Tells a node that has moved from a copy of a node, and makes a copy a cluster of its own.
+"""Distinguishes a moved node from a copied node, and turns copies into a separate cluster.
 
-A node reads the id of its cluster and the members' addresses from its disk, so a copy of that disk
-would call the original cluster and be accepted. Both a moved node and a copy have a new address.
-But the cluster.ini of a moved node still leads to another member, and its old address is vacant.
+A node reads its cluster's id and the members' addresses from its disk, so a node on a copy of
+that disk would call the original cluster and be accepted. Both a moved and a copied node have
+a new address. But a moved node's cluster.ini still lists another member at its stored
+address, and the node no longer runs at its old address.
 """
 
 import hashlib
@@ -27,14 +28,16 @@ from dynamo.values.cluster import ClusterState
 def check_address(config: ClusterConfig, name: str, disk: Disk) -> None:
     """Raise `ConfigError` if the node `name` must not start on `disk`.
 
-    The only node of a cluster may always move; raises `ReadOnly` if it can't store its new address.
+    The only node of a cluster may always move, and its new address is stored here. Raises
+    `ReadOnly` if the disk rejects that write.
     """
     stored = load(WriteBatch(disk))
     node = config.node(name)
     if stored is None or name in _in_place(config, stored):
         return
     if stored.members.keys() == {name}:
-        # It calls nobody. But on a full disk it would send its clients to the stored address.
+        # A lone node can't disturb another cluster. Store its new address now, because with a
+        # full disk it would otherwise keep sending its clients to the old address.
         moved = stored.members[name]._replace(address=node.address)
         _save(disk, stored._replace(members={name: moved}))
         return
@@ -57,8 +60,11 @@ def check_address(config: ClusterConfig, name: str, disk: Disk) -> None:
 
 
 def detach(config: ClusterConfig, name: str) -> bool:
-    """Give the stopped node `name` the addresses of `config`, and a new cluster id. False if it has
-    these addresses already. Raises `DynamoError`, and changes nothing, if that is not possible."""
+    """Write the addresses of `config` and a new cluster id to the disk of a stopped node.
+
+    Returns False if the disk already has these addresses. Raises `DynamoError`, without
+    changing anything, if the node can't be detached.
+    """
     folder = config.node(name).data
     if engine := engine_of(folder):
         with closing(disk_class(engine)(folder, strict=True)) as disk:
@@ -71,7 +77,10 @@ def detach(config: ClusterConfig, name: str) -> bool:
 
 
 def _detached(config: ClusterConfig, stored: ClusterState) -> ClusterState:
-    """The state of the new cluster. Each node computes the same id from the same cluster.ini."""
+    """Return the cluster state with the addresses of `config` and a new cluster id.
+
+    All nodes compute the same id from the same cluster.ini.
+    """
     addresses = config.node_addresses
     if same := _in_place(config, stored):
         raise ConfigError(
@@ -83,12 +92,12 @@ def _detached(config: ClusterConfig, stored: ClusterState) -> ClusterState:
             f"{config.path} has no address for {', '.join(missing)}: add a section [node NAME] for "
             "each member, also for those that you will not start"
         )
-    if not stored.ring_state.ring_version.epoch:  # its nodes have never met
+    if not stored.ring_state.ring_version.epoch:  # the nodes have never reached each other
         return first_state(config)
     origin = repr((stored.ring_state.cluster_id, sorted(addresses.items())))
     cluster_id = hashlib.blake2b(origin.encode(), digest_size=8).hexdigest()
     return stored._replace(
-        # A planned join has the address of a node of the original.
+        # Drop the staged changes, because a staged join refers to a node of the original cluster.
         ring_state=stored.ring_state._replace(cluster_id=cluster_id, staged=()),
         members={who: old._replace(address=addresses[who]) for who, old in stored.members.items()},
     )
@@ -99,6 +108,6 @@ def _save(disk: Disk, state: ClusterState) -> None:
 
 
 def _in_place(config: ClusterConfig, stored: ClusterState) -> list[str]:
-    """The members that have the same address in cluster.ini as on the disk."""
+    """Return the members that have the same address in cluster.ini as on the disk."""
     addresses = config.node_addresses
     return [who for who, member in stored.members.items() if addresses.get(who) == member.address]

@@ -12,11 +12,11 @@ from dynamo import release
 from dynamo.disk.contract import Disk
 
 REFRESH_S = 5.0
-"""Maximum age of the disk's figures: computing them reads the size of each of its files."""
+"""How long the disk usage is cached, because measuring it reads the size of every file."""
 
 
 class Resources:
-    """Measures the use of `disk`, at most every `REFRESH_S`, and that of this process."""
+    """Measures a node's disk usage (at most every `REFRESH_S`), memory and CPU time."""
 
     def __init__(self, disk: Disk) -> None:
         self._disk = disk
@@ -24,12 +24,13 @@ class Resources:
         self._refresh_at = 0.0
 
     def status(self, partitions: int, is_full: bool, is_hung: bool = False) -> dict[str, Any]:
-        """The figures in plain values. Blocks its greenlet while it measures the disk.
+        """Return the disk and process usage. Measuring the disk blocks the calling greenlet.
 
-        A disk that has become full stays so until some more than its reserve is free: `is_full`.
-        One that `is_hung` is not measured again, because that might hang too.
+        `is_full` overrides the measured state, because a full disk is treated as full until
+        somewhat more than its reserve is free. With `is_hung`, the cached usage is returned,
+        because measuring might hang too.
         """
-        # While one caller measures, the others get the last figures. A new node has none yet.
+        # While one caller measures the disk, other callers use the cached result if there is one.
         if not self._disk_status or (time.monotonic() >= self._refresh_at and not is_hung):
             self._refresh_at = time.monotonic() + REFRESH_S
             usage = get_hub().threadpool.apply(self._disk.usage)
@@ -60,13 +61,13 @@ class Memory(NamedTuple):
     """The resident memory of a process."""
 
     anonymous_bytes: int
-    """Its own data, which no other process can use."""
+    """Memory that is private to the process and not backed by files."""
     mapped_bytes: int
-    """Pages of files, such as programs and LevelDB's; the system can reclaim them at any time."""
+    """Memory-mapped files, such as code and LevelDB tables, which the system can reclaim."""
 
 
 def memory_now() -> Memory:
-    """The current memory of this process. Only Linux tells mapped pages from the others."""
+    """Return the resident memory of this process. Only Linux reports mapped pages separately."""
     import psutil  # imported late: takes 10 ms
 
     memory = psutil.Process().memory_info()

@@ -1,4 +1,4 @@
-"""A session has the requests and replies of one caller, a client or another node."""
+"""Tracks the requests and replies of one caller, which is a client or another node."""
 
 import math
 import time
@@ -13,20 +13,21 @@ from dynamo.net.wire import NO_CONNECTION, ConnectionId
 from dynamo.protocol.messages import Envelope, ErrorReason, ErrorReply, Message, Progress
 
 APPLICATION_S = 1.0
-"""For so long after a request of an application, its client is expected to send another one."""
+"""How long after an application (non-bulk) request its client is expected to send another."""
 
 OnAnswered = Callable[[Envelope, Message, float], None]
-"""Gets a client's request, its reply, and the time of its arrival."""
+"""A callback that takes a client's request, its reply and the request's arrival time."""
 
 
 class Session:
     """The unanswered requests of a caller, and the replies that it has not fetched.
 
-    `budget` limits the waiting replies of all sessions that share it. Only requests of clients are
-    timed: requests between nodes are parts of these.
+    `budget` limits the waiting replies of all sessions that share it. Only client requests are
+    timed, because requests between nodes are made on their behalf.
 
-    A caller sends nothing while its exchange is held. So bulk work that may have to wait holds it
-    only if the caller has nothing else to do.
+    The node holds an `exchange` call open until replies are ready, and meanwhile the caller
+    can't send. So the call waits for throttled bulk requests only if the caller has not
+    recently sent application requests.
     """
 
     def __init__(
@@ -43,14 +44,14 @@ class Session:
         self._metrics = metrics
         self._of_client = of_client
         self._begun: dict[int, Begun] = {}
-        """A client's open requests, by id."""
+        """The timings of the client's unanswered requests, by request id."""
         self._on_answered = on_answered
         self._bulk: set[int] = set()
-        """The unanswered requests that may have to wait for admission."""
+        """The ids of the unanswered bulk requests that admission control may delay."""
         self._application_at = -math.inf
         self._ready = EnvelopeQueue(budget)
         self._progress: dict[int, Envelope] = {}
-        """The `Progress` of unanswered requests since the caller's last exchange, by id."""
+        """The `Progress` messages that the caller has not fetched yet, by request id."""
         self._settled = gevent.event.Event()
         self._connection = NO_CONNECTION
         """The caller's latest connection."""
@@ -74,7 +75,7 @@ class Session:
         return not self.undelivered
 
     def has(self, request: Envelope) -> bool:
-        """True if `request` is unanswered here: the caller has sent it again after reconnecting."""
+        """Return whether `request` is already in progress, as when resent after a reconnect."""
         known = self._unanswered.get(request.message.id)
         return known is not None and known.message == request.message
 
@@ -82,7 +83,11 @@ class Session:
         return id in self._unanswered
 
     def expect(self, requests: Sequence[Envelope], bulk_waits: bool = False) -> None:
-        """Add new requests of the caller. `bulk_waits` if the node has an application."""
+        """Register new requests as unanswered.
+
+        `bulk_waits` says whether the node may currently delay bulk requests in favour of an
+        application.
+        """
         self.heard_at = time.monotonic()
         self._unanswered.update([(request.message.id, request) for request in requests])
         if self._of_client:
@@ -95,7 +100,7 @@ class Session:
             self._settled.clear()
 
     def answer(self, reply: Envelope) -> None:
-        """Store a reply for the caller, or an error reply if there is no room for it."""
+        """Queue a reply for the caller, replacing it by an error reply if the queue is full."""
         if type(reply.message) is Progress:
             self._note_progress(reply)
             return
@@ -123,14 +128,18 @@ class Session:
         id = progress.message.id
         if request := self._unanswered.get(id):
             self._progress[id] = progress
-            if id in self._bulk:  # its wait is intended, and no latency to raise an alarm about
+            # Restart the timing of a bulk request, so that its deliberate delay does not
+            # trigger latency alerts.
+            if id in self._bulk:
                 self._begun.update(self._metrics.begun([request]))
 
     def collect(self, hold_s: float, connection: ConnectionId = NO_CONNECTION) -> list[Envelope]:
-        """The replies for one frame: when all are ready, a frame is full, or after `hold_s`.
+        """Wait for replies, and return as many as fit into one frame.
 
-        An empty list if the caller has a later connection. After a pause this node may find an old
-        exchange next to the new one; replies to the old one would be lost.
+        The wait ends when all replies are ready, when they fill a frame, or after `hold_s`.
+
+        The result is empty if the caller has opened a newer connection. A node that was
+        paused may find calls from both connections, and replies on the old one would be lost.
         """
         latest = self._connection
         if connection.incarnation == latest.incarnation and connection.number < latest.number:

@@ -20,35 +20,36 @@ log = logging.getLogger("dynamo.node")
 
 QUIET_S = 10.0
 START_S = 2.0
-"""A starting node logs no member as down for this long: the others may be starting too."""
+"""How long a starting node waits before logging members as down, as they may be starting too."""
 REFUSALS = {
     "overloaded": "rejecting requests: too many are waiting",
     "quorum": "failing requests: too few replicas answer",
 }
-"""Reasons of refusals that show a problem of the node or its cluster, not of the caller."""
+"""Log messages for the refusal reasons that indicate a problem in the node or the cluster."""
 
 
 @dataclass
 class Episode:
-    """A state that lasts, such as the storing of hints for one owner."""
+    """A period of related events, such as storing hints, of which the start and end are logged."""
 
     began: float
     counted_before: int
+    """The value of the event counter when the episode began."""
     over_at: float = math.inf
     """When the episode ends if nothing more happens; infinite while the state lasts."""
 
 
 class StateLog:
-    """The log of the node `name`. All times are monotonic, with the same origin."""
+    """Logs the state changes of the node `name`. All times come from one monotonic clock."""
 
     def __init__(self, name: str, now: float) -> None:
         self._name = name
         self._began = now
         self._up: Collection[str] | None = None
         self._down: dict[str, float] = {}
-        """Members considered down -> since when."""
+        """The time since which each down member has been considered down."""
         self._heard: dict[str, float] = {}
-        """Member -> time of the last contact."""
+        """The time of the last contact with each member."""
         self._gone: set[str] = set()
         """Members whose connection was closed, without contact since."""
         self._incompatible: Mapping[str, str] = {}
@@ -59,30 +60,32 @@ class StateLog:
         self._is_member = True
         self._misconfigured = ""
         self._corruption: dict[str, Episode] = {}
-        """One episode at most."""
+        """The current episode of corruption repairs, if any, under the key "repair"."""
         self._repaired = self._dropped = 0
         self._unreadable_at = -math.inf
         self._has_unknown = False
         self._is_overdue = False
 
     def heard(self, member: str, now: float) -> None:
-        """This node has received a message from `member`."""
+        """Record that this node has received a message from `member`."""
         self._heard[member] = now
         self._gone.discard(member)
 
     def gone(self, member: str) -> None:
-        """The connection to `member` was closed, or nothing listens at its address."""
+        """Record that the connection to `member` was closed or refused."""
         self._gone.add(member)
 
     def refused_by(self, incompatible: Mapping[str, str]) -> None:
-        """The servers at these members' addresses are of another cluster or release; the values
-        say which."""
+        """Log the members newly found to belong to another cluster or an incompatible release.
+
+        `incompatible` maps each such member to the reason.
+        """
         for member, reason in sorted(incompatible.items() - self._incompatible.items()):
             self._log(logging.WARNING, f"can't work with {member}: {reason}")
         self._incompatible = incompatible
 
     def unreadable(self, reason: str, now: float) -> None:
-        """A read of the disk has failed for a reason that may pass."""
+        """Log a transient disk read error, unless another occurred in the last `QUIET_S`."""
         if now > self._unreadable_at + QUIET_S:
             self._log(logging.WARNING, reason)
         self._unreadable_at = now
@@ -101,7 +104,7 @@ class StateLog:
         self._check_unknown(node.bootstrap)
 
     def check_disk(self, overdue_s: float) -> None:
-        """`overdue_s` is that of `DiskWatch`."""
+        """Log when the disk becomes slow or recovers. `overdue_s` is 0 if no commit is overdue."""
         if overdue_s and not self._is_overdue:
             text = f"its disk is slow, a commit is overdue after {overdue_s:.1f} s"
             self._log(logging.WARNING, f"{text}; clients use other nodes where they can")
@@ -110,19 +113,19 @@ class StateLog:
         self._is_overdue = bool(overdue_s)
 
     def node_replaced(self) -> None:
-        """A new `Node` has been loaded; its counters start at zero."""
+        """Reset the counters, because those of a newly loaded `Node` start at zero."""
         self._hints.clear()
         self._corruption.clear()
         self._repaired = self._dropped = 0
 
     def next_check(self) -> float | None:
-        """When to check again even if nothing happens; None for never."""
+        """Return when `check` must next run to log the end of an episode, or None."""
         episodes = [*self._hints.values(), *self._refusals.values(), *self._corruption.values()]
         at = min((episode.over_at for episode in episodes), default=math.inf)
         return None if at == math.inf else at
 
     def status(self, now: float) -> dict[str, Any]:
-        """Seconds since the last contact with each member, and since it is considered down."""
+        """Return for how many seconds each member has been silent, and considered down."""
         return {
             "silent_s": {member: now - at for member, at in self._heard.items()},
             "down_s": {member: now - since for member, since in self._down.items()},
@@ -247,7 +250,7 @@ class StateLog:
 
 
 def _changes(before: RingState, ring: RingState) -> str:
-    """The changes from one ring state to the next, in words."""
+    """Describe the changes from one ring state to the next, for the log."""
     if ring.phase is not Phase.STABLE:
         return f"{ring.phase} for {ring.change}"
     joined = sorted(set(ring.final.members) - set(before.writing[0].members))
@@ -260,6 +263,6 @@ def _changes(before: RingState, ring: RingState) -> str:
 
 
 def _over(episodes: dict[str, Episode], now: float) -> Iterator[tuple[str, Episode]]:
-    """Remove the episodes that have ended, and return them."""
+    """Remove and yield the episodes that have ended."""
     for name in [name for name, episode in episodes.items() if episode.over_at <= now]:
         yield name, episodes.pop(name)

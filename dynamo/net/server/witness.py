@@ -1,12 +1,12 @@
-"""Tells stopped clients from dead ones, by their connections.
+"""Distinguishes paused clients from dead clients by watching their TCP connections.
 
-A client with an upload calls a few nodes regularly (`dynamo.net.client.presence`). If the calls end
-and the connection stays open, its process is stopped, or its machine sleeps or is dead: the kernel
-closes the connections of a process that ends. Keepalive probes end those of a machine that has
-restarted, or that stays silent for very long.
+An uploading client calls a few nodes regularly (`dynamo.net.client.presence`). The kernel
+closes the connections of a process that ends. So if the calls cease but the connection stays
+open, the process is paused, or its machine is asleep or dead. TCP keepalive closes the
+connections of a machine that has restarted or stays silent for very long.
 
-ZeroMQ closes its handle of a connection that answers no pings, which a stopped process can't. So
-the witness has a handle of its own.
+ZeroMQ closes a connection whose peer answers no pings, and a paused process can't answer.
+So the witness keeps the connection open through a duplicate file descriptor.
 """
 
 import secrets
@@ -20,10 +20,13 @@ from dynamo.net.client.presence import CALL_S
 from dynamo.net.transport import tcp
 
 QUIET_S = 2 * CALL_S
-"""A client that has not called for so long does not run. It is less than half of the shortest
-lease, so the collector hears of the stop in time."""
+"""How long a connected client must be silent to be considered paused.
+
+This is less than half of the shortest upload lease, so the collector learns of the pause
+before the lease expires.
+"""
 CONFIRM_S = 30.0
-"""How long the first call on a connection waits for the second."""
+"""How long a new connection is watched if no second call confirms which client it belongs to."""
 
 
 @dataclass
@@ -34,23 +37,29 @@ class _Watched:
     connection: socket.socket
     heard_at: float
     is_confirmed: bool = False
-    """True after a second call. A call names its connection by the number of a file, which another
-    connection may have by the time that it is handled; but then no second call follows."""
+    """Whether a second call has confirmed that the connection belongs to `client`.
+
+    A call identifies its connection by a file descriptor, which may have been reused by the
+    time the call is handled. In that case no second call from this client follows on it.
+    """
 
 
 class Witness:
-    """The watched connections of one node, in its hub. A client's machine counts as dead when it
-    has not answered for `timeout_s`."""
+    """Watches the connections of uploading clients to one node, to find paused clients.
+
+    It runs in the node's gevent hub. A client's machine is considered dead when it has not
+    answered keepalive probes for `timeout_s`.
+    """
 
     def __init__(self, timeout_s: float) -> None:
         self.id = secrets.token_hex(8)
         self._timeout_s = timeout_s
         self._watched: dict[object, _Watched] = {}
-        """By the addresses of the connection."""
+        """The watched connections, by the addresses of their two ends."""
         self._greenlet = gevent.spawn(self._run)
 
     def heard(self, client: str, number: int, fd: int) -> None:
-        """`client` has called on the connection `fd`. Raises `OSError` if that is gone."""
+        """Record a call from `client` on the connection `fd`. Raises `OSError` if it is closed."""
         ends = tcp.ends_of(fd)
         if ends is None:
             raise ConnectionError("the connection is closed")
@@ -66,7 +75,7 @@ class Witness:
             raise ConnectionError("the connection stands for another client")
 
     def stopped(self) -> list[str]:
-        """The clients that are connected, and don't call."""
+        """Return the clients that are still connected but have not called for `QUIET_S`."""
         self._forget_closed()
         since = time.monotonic() - QUIET_S
         watched = [one for one in self._watched.values() if one.is_confirmed]
