@@ -41,8 +41,8 @@ def lease_s(config: ClusterConfig) -> float:
 
 def keep_deleted_s(config: ClusterConfig) -> float:
     """Return how long deleted files can still be restored."""
-    given = config.keep_deleted_s
-    return (config.reap_after_s or DEFAULT_S) if given is None else given
+    configured = config.keep_deleted_s
+    return (config.reap_after_s or DEFAULT_S) if configured is None else configured
 
 
 @contextmanager
@@ -97,7 +97,7 @@ class _Service:
         view = node.view
         up = node.members.up
         members = view.table.live
-        if view.me != min((one for one in members if one in up or one == view.me), default=""):
+        if view.me != min((name for name in members if name in up or name == view.me), default=""):
             return
         table = view.table
         if table.phase is Phase.SWITCHING:  # new owners may lack a write that an old one has

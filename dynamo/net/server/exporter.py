@@ -152,14 +152,14 @@ def _family(metric: Metric, figures: Figures) -> Any:
         "histogram": core.HistogramMetricFamily,
     }
     family = kinds[metric.kind](metric.name, metric.meaning, labels=metric.labels.split())
-    found = metric.read(figures)
-    values: Mapping[Any, Value] = found if metric.labels else {(): found}
+    reading = metric.read(figures)
+    values: Mapping[Any, Value] = reading if metric.labels else {(): reading}
     for labels, value in values.items():
-        texts = [labels] if isinstance(labels, str) else list(labels)
+        label_values = [labels] if isinstance(labels, str) else list(labels)
         if isinstance(value, Histogram):
-            family.add_metric(texts, *_buckets(value))
+            family.add_metric(label_values, *_buckets(value))
         elif value is not None:
-            family.add_metric(texts, value)
+            family.add_metric(label_values, value)
     return family
 
 

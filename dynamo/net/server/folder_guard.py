@@ -87,8 +87,8 @@ class FolderGuard:
     def _marked(self, puts: Iterable[Put]) -> set[str]:
         """Return the uploads that have a sharing marker and whose chunks `puts` would change."""
         uploads = {keys.upload_of(item.key) for put in puts for item in put.items} - {""}
-        marks = self._read([keys.SHARED + upload for upload in uploads], 0, 0)
-        return {key.removeprefix(keys.SHARED) for key, values in marks.items() if values}
+        markers = self._read([keys.SHARED + upload for upload in uploads], 0, 0)
+        return {key.removeprefix(keys.SHARED) for key, values in markers.items() if values}
 
 
 def _objection(
@@ -106,8 +106,8 @@ def _objection(
         return known.not_permitted(user, keys.path_in(key))
     if marked is None:
         return None
-    ends_mark = key.startswith(keys.SHARED) and (is_delete or put.expires_at or put.ephemeral)
-    if ends_mark or keys.upload_of(key) in marked:
+    removes_marker = key.startswith(keys.SHARED) and (is_delete or put.expires_at or put.ephemeral)
+    if removes_marker or keys.upload_of(key) in marked:
         return NotPermitted(
             f"{user} may not change the chunks of a file that may be in a folder with an owner, "
             "nor their mark; replace or delete the file by its path"

@@ -40,15 +40,15 @@ class Inbox:
     def put(self, requests: Sequence[Envelope]) -> list[Envelope]:
         """Add requests, and return those that were rejected because their queue is full."""
         self._filled.set()
-        parts = [(queue, some) for queue, some in self._sorted(requests) if some]
-        return [request for queue, some in parts if not queue.put(some) for request in some]
+        parts = [(queue, group) for queue, group in self._sorted(requests) if group]
+        return [request for queue, group in parts if not queue.put(group) for request in group]
 
     def force(self, envelopes: Sequence[Envelope]) -> None:
         """Add envelopes even if that exceeds the size limits of the queues."""
         if envelopes:
             self._filled.set()
-            for queue, some in self._sorted(envelopes):
-                queue.force(some)
+            for queue, group in self._sorted(envelopes):
+                queue.force(group)
 
     def slices(
         self, limit_bytes: int, has_room: Callable[[], bool]

@@ -182,10 +182,10 @@ class NodeLoop:
 
         An `r` or `timeout_s` of 0 selects the cluster's setting.
         """
-        found: dict[str, tuple[bytes, ...]] = {}
+        values: dict[str, tuple[bytes, ...]] = {}
         wait_s = timeout_s or self._timeout_s
         # Replies are limited in size, so several rounds may be needed.
-        while missing := [key for key in keys if key not in found]:
+        while missing := [key for key in keys if key not in values]:
             batches: dict[int, list[str]] = {}
             for key in missing:
                 batches.setdefault(self.node.view.partition_of(key), []).append(key)
@@ -197,8 +197,9 @@ class NodeLoop:
                 batch = batches[reply.id]
                 if isinstance(reply, ErrorReply):
                     raise failure(reply, "get", batch[0])
-                found.update(zip(batch, (one.values for one in cast(GetReply, reply).siblings)))
-        return found
+                siblings = cast(GetReply, reply).siblings
+                values.update(zip(batch, (entry.values for entry in siblings)))
+        return values
 
     def _replies(
         self,
@@ -214,8 +215,8 @@ class NodeLoop:
         """
         address = f"{sender}{next(self._plain_calls)}"
         envelopes = [
-            Envelope(address, self.node.name, one, is_application=is_application)
-            for one in requests
+            Envelope(address, self.node.name, request, is_application=is_application)
+            for request in requests
         ]
         session = self._submit(address, envelopes, caller)
         replies = session.collect(timeout_s + 1.0)
@@ -399,7 +400,7 @@ class NodeLoop:
         self._watch = DiskWatch()  # a read-only disk can't be probed
         self._inbox.clear()
         for session in self._sessions.values():
-            admitted = (one for one in session.unanswered if id(one) not in self._unchecked)
+            admitted = (r for r in session.unanswered if id(r) not in self._unchecked)
             self._inbox.force([request.repeated() for request in admitted])
 
     def status(self) -> dict[str, Any]:
@@ -477,12 +478,12 @@ class NodeLoop:
         session.expect(requests, bulk_waits=self.node.bulk.is_in_use)
         if self._watch.is_overdue(time.monotonic()):
             requests = [request for request in requests if not self._turn_away(request)]
-        if caller.role is Role.USER and (
-            puts := [one for one in requests if concerns(one.message)]
-        ):
-            self._unchecked.update((id(put), put) for put in puts)
-            gevent.spawn(self._check, session, puts, caller.name)
-            requests = [one for one in requests if id(one) not in self._unchecked]
+        if caller.role is Role.USER:
+            puts = [request for request in requests if concerns(request.message)]
+            if puts:
+                self._unchecked.update((id(put), put) for put in puts)
+                gevent.spawn(self._check, session, puts, caller.name)
+                requests = [request for request in requests if id(request) not in self._unchecked]
         self._admit(session, requests)
         return session
 

@@ -197,10 +197,10 @@ class Metrics:
     def _end_period(self, now: float) -> None:
         """Save the summary of a finished period before the sliding window drops its data."""
         end = self._period_ends_at
-        found = {kind: self._recent.histogram(kind, SHORT_S, end) for kind in REQUESTS}
-        p99_ms = 1000 * sum(found.values(), Histogram()).percentile(99)
+        histograms = {kind: self._recent.histogram(kind, SHORT_S, end) for kind in REQUESTS}
+        p99_ms = 1000 * sum(histograms.values(), Histogram()).percentile(99)
         if p99_ms:
-            load = [found["put"].total(), found["get"].total(), round(p99_ms, 3)]
+            load = [histograms["put"].total(), histograms["get"].total(), round(p99_ms, 3)]
             self._load.append((_period_at(end) - 1, load))
         self._period_ends_at = (_period_at(now) + 1) * SHORT_S
 

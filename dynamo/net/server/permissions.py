@@ -77,17 +77,17 @@ def refusal_for(caller: Caller) -> Refusal:
     """
 
     def refusal(message: Message) -> str:
-        role, what = ROLES.get(type(message), (Role.SERVER, f"send {type(message).__name__}"))
+        role, action = ROLES.get(type(message), (Role.SERVER, f"send {type(message).__name__}"))
         if isinstance(message, Put):
             reserved = [item.key for item in message.items if item.key.startswith(_PREFIXES)]
             for prefix, reserved_for in RESERVED.items() if reserved else ():
                 if any(key.startswith(prefix) for key in reserved):
                     role = reserved_for
-                    what = f"write keys that begin with {prefix}"
-        reason = caller.refusal(role, what)
+                    action = f"write keys that begin with {prefix}"
+        reason = caller.refusal(role, action)
         if role is Role.ADMIN and not reason:
             by = f"{caller.name} ({caller.role})" if caller.name else "someone without a key"
-            log.warning("%s may %s: %s", by, what, type(message).__name__)
+            log.warning("%s may %s: %s", by, action, type(message).__name__)
         return reason
 
     return refusal

@@ -93,8 +93,10 @@ class Session:
         if self._of_client:
             self._begun.update(self._metrics.begun(requests))
             if bulk_waits:
-                self._bulk.update([one.message.id for one in requests if one.may_wait_s])
-                if any(one.is_application for one in requests):
+                self._bulk.update(
+                    [request.message.id for request in requests if request.may_wait_s]
+                )
+                if any(request.is_application for request in requests):
                     self._application_at = self.heard_at
         if self.in_progress:
             self._settled.clear()

@@ -78,9 +78,9 @@ class Witness:
         """Return the clients that are still connected but have not called for `QUIET_S`."""
         self._forget_closed()
         since = time.monotonic() - QUIET_S
-        watched = [one for one in self._watched.values() if one.is_confirmed]
-        running = {one.client for one in watched if one.heard_at >= since}
-        return sorted({one.client for one in watched} - running)
+        watched = [entry for entry in self._watched.values() if entry.is_confirmed]
+        running = {entry.client for entry in watched if entry.heard_at >= since}
+        return sorted({entry.client for entry in watched} - running)
 
     def close(self) -> None:
         self._greenlet.kill()
@@ -94,7 +94,7 @@ class Witness:
 
     def _forget_closed(self) -> None:
         since = time.monotonic() - CONFIRM_S
-        for ends, one in list(self._watched.items()):
-            is_wanted = one.is_confirmed or one.heard_at >= since
-            if not (is_wanted and tcp.is_open(one.connection)):
+        for ends, watched in list(self._watched.items()):
+            is_wanted = watched.is_confirmed or watched.heard_at >= since
+            if not (is_wanted and tcp.is_open(watched.connection)):
                 self._watched.pop(ends).connection.close()
