@@ -1,13 +1,13 @@
 """The S3 gateway (docs/guides/s3.md): a client of the store that serves its files over HTTP.
 
-It keeps no state. A request passes these modules:
+The gateway keeps no state. Read `gateway.py` first. A request passes through these modules:
 
-    server, connections    HTTP and TLS, by uvicorn; ends silent connections
-    application, exchange  the event loop waits for clients, and threads wait for the store
-    transfers, lanes       large bodies, in bounded memory
-    gateway                checks the signature (signatures), finds the caller's client (callers)
-    routes                 chooses the call, and refuses what it would have to ignore
-    buckets, listing, objects, multipart, completion, absent      the calls
+    server, connections    handle HTTP and TLS with uvicorn, and close idle connections
+    application, exchange  wait for clients in the event loop, and for the store in threads
+    transfers, lanes       move large bodies in bounded memory
+    gateway                checks the signature (signatures) and identifies the user (callers)
+    routes                 chooses the S3 call, and refuses unsupported parameters and headers
+    buckets, listing, objects, multipart, completion, absent      implement the S3 calls
 
-`names` has the rule for keys and paths. Only the commands import this package.
+`names` maps S3 keys to paths in the store. Only the command line imports this package.
 """

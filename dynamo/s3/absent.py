@@ -1,5 +1,8 @@
-"""The calls for what files and buckets here never have, such as tags. Clients ask before they copy
-or delete, and there is a true answer."""
+"""S3 calls for features that the gateway's files and buckets never have, such as tags.
+
+Clients make these calls before they copy or delete, so the gateway answers that there are
+no such tags or settings instead of refusing the call.
+"""
 
 from dynamo.s3 import buckets, documents, objects
 from dynamo.s3.bodies import Steps
@@ -34,7 +37,10 @@ def list_annotations(call: Call) -> Reply:
 
 
 def setting(code: str, what: str) -> Run:
-    """The call that reads a setting of a bucket. S3 has an error for each that was never set."""
+    """Return a handler for reading a bucket setting that the gateway does not have.
+
+    The handler raises `code`, the error by which S3 reports that this setting was never set.
+    """
 
     def get(call: Call) -> Reply:
         _require(call)
@@ -44,6 +50,7 @@ def setting(code: str, what: str) -> Run:
 
 
 def _require(call: Call) -> None:
+    """Raise `S3Error` unless the bucket or object that the request names exists."""
     if call.request.key:
         objects.find(call.store, call.request.bucket, call.request.key)
     else:

@@ -23,13 +23,13 @@ from dynamo.store import Store
 log = logging.getLogger("dynamo.s3")
 
 THREADS = 64
-"""So many requests use the store at once, and further ones wait."""
+"""The maximum number of requests that use the store at once. Further requests wait."""
 
 Result = TypeVar("Result")
 
 
 class Application:
-    """`store` is only for the health URL."""
+    """The ASGI application that answers S3 requests. `store` is used only for health checks."""
 
     def __init__(self, gateway: Gateway, store: Store) -> None:
         self.counts = Counts()
@@ -41,7 +41,8 @@ class Application:
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
         exchange = Exchange(scope, receive, send)
         status = 500
-        with exchange.connection.serving(), suppress(asyncio.CancelledError):  # the server stops
+        # uvicorn cancels open requests when the server stops.
+        with exchange.connection.serving(), suppress(asyncio.CancelledError):
             try:
                 reply = await self._reply_to(exchange)
                 await self._send(exchange, reply)
@@ -62,7 +63,8 @@ class Application:
             exchange.call = "health"
             return await self._health.reply()
         if exchange.announced_bytes is not None and exchange.announced_bytes <= SLICE_BYTES:
-            await exchange.gather(SLICE_BYTES + 1)  # so the call needs a thread only once
+            # Receive a small body first, so that the request switches to a thread only once.
+            await exchange.gather(SLICE_BYTES + 1)
             whole = Arrival(exchange.take(), is_last=True)
         running = await self._in_thread(partial(self._begin, exchange, request, whole))
         return running.reply or await self._transfers.receive(exchange, running)
@@ -82,14 +84,15 @@ class Application:
             await exchange.reply(reply, reply.body)
 
     async def _fail(self, exchange: Exchange, failure: S3Error) -> None:
+        """Send an error reply, or abort the connection if a reply has already begun."""
         if failure.status >= 500 or exchange.has_replied:
             log.warning("%s of %r: %s", exchange.call, exchange.scope["path"], failure)
         if not exchange.has_replied:
-            with suppress(S3Error):  # the client reads nothing
+            with suppress(S3Error):  # sending times out if the client does not read
                 await self._send(exchange, documents.error_reply(failure))
                 return
-        exchange.connection.abort()  # so the client sees that the body is not complete
-        await asyncio.sleep(0)  # and uvicorn that there is nobody to reply to
+        exchange.connection.abort()  # shows the client that the reply is incomplete
+        await asyncio.sleep(0)  # lets uvicorn notice that the connection is closed
 
     def _in_thread(self, work: Callable[[], Result]) -> Awaitable[Result]:
         return asyncio.get_running_loop().run_in_executor(self._threads, work)

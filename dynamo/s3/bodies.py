@@ -1,6 +1,7 @@
-"""The body of a request: checks all that the client says about the bytes.
+"""Receives a request body, and verifies its declared length, checksums and signatures.
 
-Bytes are passed on before they are checked, so nothing may be published before the body has ended.
+Bytes are passed on before they are verified, so a handler must not publish a file until the
+whole body has been received.
 """
 
 import hashlib
@@ -24,25 +25,31 @@ _MD5 = re.compile(r"[0-9a-zA-Z+/]{22}==")
 
 
 class Arrival(NamedTuple):
-    """The next bytes of a body, as the client has sent them."""
+    """The next block of a request body, not yet decoded or verified."""
 
     block: bytes
     is_last: bool = False
     is_before_pause: bool = False
-    """True if the next may take long: meanwhile the call must hold little memory and no thread."""
+    """Whether the next block may be long in coming, so the handler must free its large buffers."""
 
 
 Result = TypeVar("Result")
 Steps = Generator[None, Arrival, Result]
-"""Yields when it waits for the body, is sent what has arrived, and returns its result."""
+"""A generator that consumes a request body.
+
+It yields to wait for more of the body, is sent each `Arrival`, and returns its result.
+"""
 
 
 class Body:
-    """`payload` is what the signature says about the body."""
+    """The decoder and verifier of one request body.
+
+    `payload` is the signed SHA-256 of the body, or a keyword such as `UNSIGNED-PAYLOAD`.
+    """
 
     def __init__(self, headers: Mapping[str, str], payload: str, signer: Signer) -> None:
         self.checksums = {name: headers[name] for name in checksums.BY_HEADER if name in headers}
-        """By header. Those of the trailer are added at the end."""
+        """The client's checksums, by header name. `receive` adds those of the body's trailer."""
         self.md5 = checksums.md5()
         self._headers = headers
         self._sha256 = payload.lower() if _SHA256.fullmatch(payload) else ""
@@ -62,14 +69,18 @@ class Body:
     def receive(
         self, write: Callable[[bytes], None], pause: Callable[[], object] = int
     ) -> Steps[None]:
-        """Pass all bytes to `write`, and check them. Call it once."""
+        """Pass the decoded body to `write`, and then verify it. Call this method only once.
+
+        `pause` is called before a possibly long wait for more bytes. By default it does nothing.
+        """
         hashes = {name: checksums.BY_HEADER[name]() for name in {*self.checksums, *self._trailing}}
         sha256 = hashlib.sha256()
         size_bytes = 0
         every = (self.md5, *hashes.values(), *[sha256] * bool(self._sha256))
 
         def take(arrival: Arrival) -> bool:
-            """A function of its own, so that the suspended generator holds no block."""
+            """Hash and write the bytes that arrived, and return whether more will follow."""
+            # This is a separate function so that the suspended generator references no block.
             nonlocal size_bytes
             for block in self._decoder.take(arrival.block) if self._decoder else [arrival.block]:
                 for one in every:

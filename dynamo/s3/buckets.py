@@ -1,4 +1,4 @@
-"""The calls for buckets, which are the top-level folders."""
+"""The S3 calls for buckets. A bucket is a top-level folder of the store."""
 
 import io
 import re
@@ -16,16 +16,19 @@ from dynamo.s3.messages import Reply
 from dynamo.store import Store
 
 REGION = "us-east-1"
-"""What clients assume if they are told nothing. Signatures may name any region."""
+"""The region that the gateway reports, which is clients' default. Signatures may use any region."""
 MOST_LISTED = 10_000
 
 
 _proofs: WeakKeyDictionary[Store, dict[str, str]] = WeakKeyDictionary()
-"""For each bucket without a marker, the path at which a file was found in it last."""
+"""For each bucket without a marker file, the path of a file that last proved that it exists."""
 
 
 def exists(store: Store, bucket: str) -> bool:
-    """One get, while the marker or the file that a listing has found is still there."""
+    """Return whether a bucket exists, which means that it contains a marker or any other file.
+
+    The bucket is listed only if a get finds neither its marker nor a remembered file.
+    """
     if not (marker := names.marker_of(bucket)):
         return False
     proofs = _proofs.setdefault(store, {})
@@ -48,13 +51,13 @@ def require(store: Store, bucket: str) -> None:
 
 
 def mark(store: Store, bucket: str) -> None:
-    """Give a bucket its marker, so that it exists without files."""
+    """Write a bucket's marker file, so that the bucket exists even when it is empty."""
     files.write(store, names.marker_of(bucket), io.BytesIO())
     _proofs.get(store, {}).pop(bucket, None)
 
 
 def list_all(call: Call) -> Reply:
-    """The cluster's own folders, which begin with an underscore, are left out."""
+    """Handle ListBuckets. The cluster's own folders, which begin with `_`, are omitted."""
     query = call.request.query
     most = call.request.number("max-buckets", MOST_LISTED)
     folders = filter(files.is_folder, files.names_in(call.store, "/"))
@@ -84,7 +87,7 @@ def list_all(call: Call) -> Reply:
 
 
 def create(call: Call) -> Steps[Reply]:
-    """It succeeds for a bucket that exists, as in S3's first region."""
+    """Handle CreateBucket. As in S3's region us-east-1, an existing bucket is no error."""
     bucket = call.request.bucket
     if data := (yield from documents.receive(call.body)):
         settings = documents.fields(documents.parse(data, "CreateBucketConfiguration"))
@@ -102,7 +105,7 @@ def create(call: Call) -> Steps[Reply]:
 
 
 def _is_valid(bucket: str) -> bool:
-    """By the rules of S3."""
+    """Return whether `bucket` follows S3's rules for bucket names."""
     has_shape = re.fullmatch(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]", bucket)
     return bool(has_shape) and not re.search(r"\.\.|\.-|-\.|^([0-9]+\.){3}[0-9]+$", bucket)
 
@@ -118,12 +121,16 @@ def location(call: Call) -> Reply:
 
 
 def versioning(call: Call) -> Reply:
-    """It was never enabled. s3fs and rclone ask before they delete a bucket."""
+    """Handle GetBucketVersioning by answering that versioning was never enabled.
+
+    s3fs and rclone make this call before they delete a bucket.
+    """
     require(call.store, call.request.bucket)
     return documents.reply("VersioningConfiguration")
 
 
 def delete(call: Call) -> Reply:
+    """Handle DeleteBucket: delete an empty bucket's open multipart uploads and its marker."""
     store = call.store
     bucket = call.request.bucket
     require(store, bucket)

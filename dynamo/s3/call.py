@@ -1,7 +1,7 @@
-"""What each call gets, and how it is run.
+"""The argument that each S3 handler receives, and the class that runs a handler.
 
-A call is a function that blocks on the store, and never on its client. One that needs the body of
-its request is a generator: it is suspended whenever it waits for more bytes (`bodies.Steps`).
+A handler may block on the store, but never on its HTTP client. A handler that needs the
+request body is therefore a generator, which is suspended while it waits (`bodies.Steps`).
 """
 
 from collections.abc import Callable
@@ -14,21 +14,24 @@ from dynamo.store import Store
 
 
 class Call(NamedTuple):
-    """A request whose signature is right. `store` has the rights of its person."""
+    """An authenticated request, with a `store` client that has the caller's permissions."""
 
     request: Request
     body: Body
     store: Store
     strict_listings: bool = False
-    """As in `GatewayConfig`."""
+    """Whether a listing fails while a job is publishing output there (see `GatewayConfig`)."""
     buckets: tuple[str, ...] = ()
-    """A tool may use only these, although `store` reads all. Empty for a person."""
+    """The only buckets that the caller may use, or empty if there is no such restriction.
+
+    Only the credentials of tools are restricted. `store` itself can read all buckets.
+    """
 
     def may_use(self, bucket: str) -> bool:
         return not self.buckets or bucket in self.buckets
 
     def check_access(self, bucket: str) -> None:
-        """The error does not tell whether the bucket exists."""
+        """Raise AccessDenied if the caller may not use `bucket`, whether or not it exists."""
         if not self.may_use(bucket):
             name = self.store.person
             own = ", ".join(self.buckets)
@@ -39,8 +42,11 @@ Run = Callable[[Call], Reply | Steps[Reply]]
 
 
 class Running:
-    """A call that has begun. It has its `reply` at once, or after the last of its body. One thread
-    after another may use it; they get the errors of the call."""
+    """A handler that has been started, and may be waiting for the request body.
+
+    `reply` is set as soon as the handler returns. Several threads may use this object, but
+    only one at a time. The handler's exceptions propagate to the calling thread.
+    """
 
     def __init__(self, run: Run, call: Call) -> None:
         result = run(call)
@@ -52,6 +58,7 @@ class Running:
             next(result)
 
     def take(self, arrival: Arrival) -> None:
+        """Pass the next block of the body to the handler, unless it has already returned."""
         if self.reply is None:
             try:
                 self._steps.send(arrival)
@@ -59,6 +66,6 @@ class Running:
                 self.reply = end.value
 
     def cancel(self) -> None:
-        """The rest of the body will not come, so the call deletes what it has stored."""
+        """Stop a handler whose body will not be completed, so that it deletes what it stored."""
         if self.reply is None:
             self._steps.close()

@@ -1,4 +1,4 @@
-"""Who has an access key, and a client of the store with that person's own key."""
+"""Maps each S3 access key to its user, and to a store client with that user's permissions."""
 
 import threading
 import time
@@ -15,9 +15,12 @@ from dynamo.s3.errors import S3Error
 from dynamo.store import Store
 
 FRESH_S = 2.0
-"""How soon a revoked key is refused."""
+"""How long the list of users is cached, and so how long a revoked access key still works."""
 UNKNOWN_S = 0.2
-"""How soon a new one is accepted. Strangers can't make the gateway read the list more often."""
+"""The age at which the list of users is read again when an access key is unknown.
+
+New access keys work after this time, and made-up keys can't cause more frequent reads.
+"""
 
 Connect = Callable[[KeyFile | str], Client]
 
@@ -26,22 +29,25 @@ class Caller(NamedTuple):
     may_write: bool
     store: Store
     buckets: tuple[str, ...]
-    """As in `Grant`."""
+    """The only buckets that the caller may use, or empty if there is no such restriction."""
 
 
 class Callers:
-    """Thread-safe. The servers' key, at `path`, only reads the list of people. None is for a
-    cluster without keys."""
+    """A thread-safe cache of the valid access keys and of their store clients.
+
+    `path` is the servers' key file, or None in a cluster without keys. The servers' key is
+    used to read the list of users, and never to act for a caller.
+    """
 
     def __init__(self, path: Path | None, connect: Connect) -> None:
         self._path = path
         self._connect = connect
         self.own = connect(str(path or ""))
-        """The client with the servers' key."""
+        """The gateway's own store client, which uses the servers' key."""
         self._servers: KeyFile | None = None
         self._grants: dict[str, Grant] = {}
         self._clients: dict[str, Client] = {}
-        """Both by access key."""
+        """The store clients of callers. Like `_grants`, they are indexed by access key."""
         self._read_at = -FRESH_S
         self._lock = threading.Lock()
         self._reading = threading.Lock()
@@ -56,12 +62,15 @@ class Callers:
                 raise _unknown("this cluster has no keys: use `anyone` as access key and secret")
             return credentials.OPEN.secret
         self._refresh(self._path, FRESH_S if access_key in self._grants else UNKNOWN_S)
-        self._grant_of(access_key)
+        self._grant_of(access_key)  # raises if the access key is unknown
         assert self._servers
         return credentials.of(self._servers, access_key).secret
 
     def caller(self, access_key: str) -> Caller:
-        """Call it when the signature is checked: it connects."""
+        """Return the permissions and the store client of an access key.
+
+        Verify the request's signature first, because this method may open a connection.
+        """
         if self._path is None:
             return Caller(True, self.own, ())
         with self._lock:
@@ -76,12 +85,14 @@ class Callers:
         raise _unknown("it may be revoked; `mapreduce keys s3 NAME` prints the valid one")
 
     def _refresh(self, path: Path, age_s: float) -> None:
-        """While one thread reads the list, the others use the last one: the store may be slow."""
+        """Read the list of users again if the cached list is at least `age_s` old."""
+        # The store may be slow, so a request with a known access key uses the cached list
+        # instead of waiting for another thread's read.
         if not self._reading.acquire(blocking=age_s == UNKNOWN_S):
             return
         try:
             if time.monotonic() - self._read_at >= age_s:
-                servers = keyfiles.read(path)  # again: its key may have been changed
+                servers = keyfiles.read(path)  # read each time, as the key may have changed
                 self._use(servers, credentials.valid(servers, people.everyone(self.own)))
                 self._read_at = time.monotonic()
         finally:

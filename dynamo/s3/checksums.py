@@ -1,7 +1,8 @@
-"""The checksums that clients send, each in Base64 in a header x-amz-checksum-NAME.
+"""The checksums that S3 clients send, in Base64, in `x-amz-checksum-NAME` headers.
 
-A file keeps them among its headers. That of a multipart upload is of all bytes, or it is composite:
-the checksum of the parts' checksums, then "-" and their number.
+A file's checksums are stored among the headers in its manifest. The checksum of a multipart
+upload either covers all bytes or is *composite*: the checksum of the parts' checksums,
+followed by "-" and the number of parts.
 """
 
 import base64
@@ -38,7 +39,7 @@ class _Crc:
         self._value = self._model.calc(data, self._value)
 
     def append(self, digest: bytes, size_bytes: int) -> None:
-        """Like `update` with bytes of which only the CRC and the number are known."""
+        """Extend the CRC by data of which only the CRC (`digest`) and the length are known."""
         self._value = self._model.combine(self._value, int.from_bytes(digest), size_bytes)
 
     def digest(self) -> bytes:
@@ -59,7 +60,8 @@ BY_HEADER: Mapping[str, Callable[[], Hash]] = {
 
 
 def of(header: str, blocks: Iterable[bytes]) -> str:
-    """
+    """Return the Base64 checksum of `blocks`, using the algorithm that `header` names.
+
     >>> of("x-amz-checksum-crc32", [b"1234", b"56789"])
     'y/Q5Jg=='
     """
@@ -74,7 +76,9 @@ def composite(header: str, of_parts: Sequence[str]) -> str:
 
 
 def combined(header: str, of_parts: Sequence[str], sizes: Sequence[int]) -> str:
-    """The checksum of all bytes; "" unless it is a CRC, which follows from those of the parts.
+    """Return the checksum of a whole file, computed from the checksums and sizes of its parts.
+
+    Only CRCs can be combined in this way. For other algorithms, return "".
 
     >>> crc32 = "x-amz-checksum-crc32"
     >>> combined(crc32, [of(crc32, [b"1234"]), of(crc32, [b"56789"])], [4, 5])
@@ -88,7 +92,7 @@ def combined(header: str, of_parts: Sequence[str], sizes: Sequence[int]) -> str:
 
 
 def asked_for(headers: Mapping[str, str]) -> str:
-    """The header of the checksum that a request wants its file to have; "" if it names none."""
+    """Return the header name for the checksum algorithm that a request chose, or "" if none."""
     header = PREFIX + headers[ALGORITHM].lower() if ALGORITHM in headers else ""
     if header and header not in BY_HEADER:
         raise not_implemented(f"the checksum {headers[ALGORITHM]!r}")
@@ -96,11 +100,12 @@ def asked_for(headers: Mapping[str, str]) -> str:
 
 
 def among(headers: Iterable[tuple[str, str]]) -> dict[str, str]:
+    """Return only the checksum headers among `headers`."""
     return {name: value for name, value in headers if name in BY_HEADER}
 
 
 def type_of(kept: Mapping[str, str]) -> str | None:
-    """None if a file has no checksum."""
+    """Return the type of a file's checksums: `COMPOSITE`, `FULL_OBJECT`, or None if it has none."""
     return (COMPOSITE if "-" in min(kept.values()) else FULL_OBJECT) if kept else None
 
 

@@ -1,4 +1,4 @@
-"""Decodes a body in aws-chunked, and checks the signatures of its chunks.
+"""Decodes a request body in the aws-chunked encoding, and checks the signatures of its chunks.
 
 body    = chunk* last trailer* CRLF
 chunk   = HEX_SIZE [";chunk-signature=" HEX] CRLF BYTES CRLF
@@ -20,7 +20,7 @@ _CHUNK = re.compile(r"([0-9a-fA-F]{1,16})(?:;chunk-signature=([0-9a-f]{64}))?")
 
 
 class Decoder:
-    """Takes the body in blocks, which may end anywhere.
+    """An incremental aws-chunked decoder. Input blocks need not end at chunk boundaries.
 
     >>> decoder = Decoder(None)
     >>> [*decoder.take(b"3\\r\\nab"), *decoder.take(b"c\\r\\n0\\r\\nx:y\\r\\n\\r\\n")]
@@ -33,14 +33,15 @@ class Decoder:
         self._signer = signer
         self._line = b""
         self._take_line: Callable[[str], None] = self._begin_chunk
+        """The decoder's state: the method that handles the next complete line."""
         self._left_bytes = 0
-        """Of the chunk that has begun."""
+        """The number of bytes of the current chunk that have not arrived yet."""
         self._signature = ""
         self._sha256 = hashlib.sha256()
         self._trailer: list[str] = []
 
     def take(self, block: bytes) -> Iterator[bytes]:
-        """The bytes of chunks that are in `block`."""
+        """Decode the next block of the body, and yield the chunk data that it contains."""
         at = 0
         while at < len(block):
             if self._left_bytes:
@@ -55,7 +56,10 @@ class Decoder:
             at += len(data)
 
     def end(self) -> dict[str, str]:
-        """The trailer. Clients differ in the empty lines that they put into it."""
+        """Check that the body is complete, and return the headers in its trailer.
+
+        Empty lines in the trailer are ignored, because clients differ in how many they send.
+        """
         if self._line or self._take_line != self._extend_trailer:
             raise broken_body("it ends within a line, or before its last chunk")
         pairs = (line.partition(":") for line in self._trailer if line)

@@ -1,4 +1,4 @@
-"""Completes a multipart upload: checks its parts, and makes one file of them."""
+"""Completes a multipart upload by checking its parts and joining them into one file."""
 
 import re
 import secrets
@@ -27,7 +27,7 @@ _TAGS = {name: checksums.tag_of(name) for name in checksums.BY_HEADER}
 
 
 class Chosen(NamedTuple):
-    """A part, as the request names it."""
+    """A part that the client lists in its CompleteMultipartUpload request."""
 
     number: int
     etag: str
@@ -55,8 +55,11 @@ def complete(call: Call) -> Steps[Reply]:
 def _published(
     call: Call, path: str, chosen: Sequence[Chosen], etag: str, condition: Condition | None
 ) -> Manifest | None:
-    """None if another request has ended the upload first. Then `path` is not touched. If the
-    condition does not hold, the upload stays open."""
+    """Join the chosen parts, publish them as the file `path`, and return its manifest.
+
+    If another request has already completed or aborted the upload, return None and leave
+    `path` unchanged. If `condition` does not hold, raise and leave the upload open.
+    """
     if not (upload := multipart.find(call)):
         return None
     files.read_target(call.store, path)
@@ -70,13 +73,16 @@ def _published(
         joined = None
     if joined:
         parts.publish(call.store, joined, path, condition)
-    with suppress(DynamoError):  # the collector drops the rest
+    with suppress(DynamoError):  # the collector deletes any parts that are left behind
         parts.drop(call.store, upload.folder)
     return joined.manifest if joined else None
 
 
 def _published_before(call: Call, path: str, etag: str) -> Manifest:
-    """A client repeats the request if it has got no reply."""
+    """Return the file that an earlier try of this request published, or raise NoSuchUpload.
+
+    A client repeats its request when the reply is lost.
+    """
     for file in among(call.store.get(path).values[:1]):
         if file.etag == etag:
             return file
@@ -114,7 +120,7 @@ def _chosen(document: bytes) -> list[Chosen]:
 
 
 def _joined_etag(chosen: Sequence[Chosen]) -> str:
-    """The MD5 of the parts' MD5s, and their number."""
+    """Return the file's ETag: the MD5 of the parts' MD5s, then "-" and the number of parts."""
     for one in chosen:
         if one.number > MOST_PARTS or not re.fullmatch(r"[0-9a-f]{32}", one.etag):
             raise _invalid(one)
@@ -151,11 +157,15 @@ def _invalid(part: Chosen) -> S3Error:
 def _contents(
     call: Call, upload: Upload, found: Sequence[Manifest], sources: dict[str, Reading]
 ) -> Iterator[Manifest]:
-    """The files to concatenate. Adds those to `sources` that it stores for cut extents."""
+    """Return the manifests whose concatenation is the content of the completed file.
+
+    If a copied part uses only some of an extent, those bytes are stored again as a temporary
+    file, which is added to `sources`.
+    """
     store = call.store
 
     def store_again(piece: joining.Piece) -> Manifest:
-        path = upload.path_of(10**19 + secrets.randbits(63))
+        path = upload.path_of(10**19 + secrets.randbits(63))  # beyond all real part numbers
         with files.Writer(store) as writer:
             for block in files.read_range(store, piece.covering, *piece[2:]):
                 writer.write(block)
@@ -173,8 +183,11 @@ def _contents(
 def _checksums(
     call: Call, upload: Upload, found: Sequence[Manifest], file: Manifest
 ) -> dict[str, str]:
-    """Those that the request has, once they are checked. Else the one that the upload has asked
-    for when it began, if it follows from those of the parts."""
+    """Return the checksums to store with the completed file, by header name.
+
+    If the request contains checksums, verify and return them. Otherwise return the checksum
+    that CreateMultipartUpload asked for, provided that the parts' checksums determine it.
+    """
     if sent := checksums.among(call.request.headers.items()):
         return {name: _checked(call, name, text, found, file) for name, text in sent.items()}
     name = checksums.asked_for(upload.record)
@@ -184,8 +197,11 @@ def _checksums(
 
 
 def _checked(call: Call, name: str, sent: str, found: Sequence[Manifest], file: Manifest) -> str:
-    """A composite checksum may be sent without the number of parts. The bytes are read only if the
-    checksums of the parts don't suffice."""
+    """Verify a checksum that the client sent for the completed file, and return its full form.
+
+    The client may omit the number of parts from a composite checksum. The file is read only
+    if its checksum can't be computed from the parts' checksums.
+    """
     composite = _from_parts(name, checksums.COMPOSITE, found)
     if composite and sent in (composite, composite.partition("-")[0]):
         return composite
@@ -196,7 +212,7 @@ def _checked(call: Call, name: str, sent: str, found: Sequence[Manifest], file: 
 
 
 def _from_parts(name: str, kind: str, found: Sequence[Manifest]) -> str:
-    """The checksum of the file; "" if a part has none."""
+    """Compute the file's checksum from its parts' checksums, or return "" if that is impossible."""
     of_parts = [dict(part.headers).get(name, "") for part in found]
     if not all(of_parts):
         return ""

@@ -1,4 +1,4 @@
-"""Conditions and ranges of reads (RFC 9110, sections 13 and 14)."""
+"""Evaluates the conditional headers and the Range header of reads (RFC 9110, sections 13, 14)."""
 
 import re
 from collections.abc import Mapping
@@ -11,7 +11,10 @@ HEADERS = ("if-match", "if-none-match", "if-modified-since", "if-unmodified-sinc
 
 
 def is_modified(headers: Mapping[str, str], etag: str, modified_at: float) -> bool:
-    """False if the client has the file already. Raises if it wants another one."""
+    """Return False if the request's conditions show that the client's cached file is current.
+
+    Raise PreconditionFailed if `If-Match` or `If-Unmodified-Since` does not hold.
+    """
     match, none_match, since, not_since = (headers.get(name, "") for name in HEADERS)
     if match:
         if not is_among(etag, match):
@@ -32,7 +35,7 @@ def is_among(etag: str, listed: str) -> bool:
 
 
 def time_of(text: str) -> float | None:
-    """None unless `text` is a date of HTTP."""
+    """Parse an HTTP date into a Unix time, or return None if it is invalid."""
     if not text:
         return None
     try:
@@ -43,9 +46,9 @@ def time_of(text: str) -> float | None:
 
 
 def range_of(text: str, size_bytes: int) -> tuple[int, int]:
-    """Where the bytes start and stop that a header Range names.
+    """Parse a Range header into a start offset and an exclusive stop offset.
 
-    >>> [range_of(f"bytes={one}", 10) for one in ("2-4", "2-", "-3", "8-99")]
+    >>> [range_of(f"bytes={span}", 10) for span in ("2-4", "2-", "-3", "8-99")]
     [(2, 5), (2, 10), (7, 10), (8, 10)]
     """
     if "," in text:

@@ -1,7 +1,7 @@
-"""A client's connection. It adds to uvicorn's what ASGI can't tell or do.
+"""Extends uvicorn's HTTP connection with an idle timeout, write flow control and `abort`.
 
-uvicorn waits for ever for the first request, for the rest of a header, and for a client to read
-the end of a reply before it closes the connection.
+ASGI offers none of these. Without them, uvicorn would wait for ever for the first request,
+for the rest of a header, or for a client to read the end of a reply before closing.
 """
 
 import asyncio
@@ -12,25 +12,29 @@ from typing import Any
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 IDLE_S = 75
-"""For so long a connection may have no request whose header is complete. That is longer than
-clients keep it, so it never ends under a request."""
+"""How long a connection may wait for the complete header of its next request.
+
+Clients drop idle connections sooner, so the gateway never closes one that they are reusing.
+"""
 STATE = "connection"
-"""Where the state in a request's scope has its connection."""
+"""The key under which the ASGI `scope["state"]` of a request holds its `Connection`."""
 
 
-class Connection(H11Protocol):  # uvicorn's other parser has no limit for headers
+class Connection(H11Protocol):
+    """An HTTP connection. It uses h11 because uvicorn's other parser has no header size limit."""
+
     def __init__(self, *, app_state: dict[str, Any], **others: Any) -> None:
         super().__init__(app_state={**app_state, STATE: self}, **others)
         self.is_lost = False
         self.has_room = asyncio.Event()
-        """Set while a write would not only add to a full buffer."""
+        """An event that is set while the write buffer is not full, or the connection is lost."""
         self.has_room.set()
         self._requests = 0
-        """Two for a moment if the client sends a request before it has the last reply."""
+        """The number of requests being served. It is briefly 2 if the client pipelines them."""
 
     @contextmanager
     def serving(self) -> Iterator[None]:
-        """The connection is not idle in this block."""
+        """Suspend the idle timeout while a request is served in the `with` block."""
         self._idle_timer.cancel()
         self._requests += 1
         try:
@@ -41,7 +45,7 @@ class Connection(H11Protocol):  # uvicorn's other parser has no limit for header
                 self._begin_idling()
 
     def abort(self) -> None:
-        """Close it now, whatever is left in its buffer."""
+        """Close the connection immediately, discarding any unsent data."""
         self.transport.abort()
 
     def connection_made(self, transport: Any) -> None:

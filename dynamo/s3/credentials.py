@@ -1,11 +1,12 @@
-"""The credentials of S3 clients, and the keys with which gateways act for them.
+"""The credentials of S3 clients, and the CURVE keys with which gateways act for those clients.
 
-An access key is a random name. Its secret, and a second key of its person, follow from that name
-and the servers' secret key, by HMAC. `dynamo.people` lists the second key like any other, so nodes
-apply the person's rights to it, and the store has no secret.
+An access key is a random name. HMAC derives two things from that name and the servers' secret
+key: the S3 secret, and a second CURVE key for the user. `dynamo.people` lists the second key
+like any other, so nodes apply the user's permissions to it, and no secret is stored.
 
-A tool has no key file, so gateways are its only way in, and they keep it to its buckets. Its key
-follows from the buckets too, under a purpose that gateways of 0.2.0 don't know: they refuse it.
+A *tool* is a client that is restricted to certain buckets. It has no key file, so it can reach
+the store only through gateways, which enforce the restriction. Its CURVE key also depends on
+its buckets, and is derived with a label that gateways of 0.2.0 don't know, so they refuse it.
 """
 
 import base64
@@ -31,24 +32,28 @@ class Credentials(NamedTuple):
 
 
 class Grant(NamedTuple):
-    """What an access key permits: what `key` does, and if there are `buckets`, only in those."""
+    """The permissions of an access key: those of `key`, limited to `buckets` if any are listed."""
 
     key: KeyFile
     buckets: tuple[str, ...]
 
 
 SHARED_BUCKETS = ("tmp", "uploads")
-"""Everybody's jobs keep data there, as in the folders that begin with an underscore."""
+"""Buckets in which all users' jobs keep data, so tools can't be given access to them."""
 OPEN = Credentials("anyone", "anyone")
-"""Those of a cluster without keys."""
+"""The credentials that S3 clients use in a cluster without keys."""
 
 
 def of(servers: KeyFile, access_key: str) -> Credentials:
+    """Return the credentials of an access key, deriving its secret from the servers' key."""
     return Credentials(access_key, _derived(servers, "secret", access_key).hex()[:40])
 
 
 def key_of(servers: KeyFile, person: Person) -> KeyFile:
-    """The key for the access key of `person`. It is theirs only if its public part is."""
+    """Derive the CURVE key that belongs to `person.access_key`.
+
+    The key is valid for that user only if its public part equals `person.public`.
+    """
     purpose = "tool-key" if person.buckets else "key"
     public, secret = key_pair(_derived(servers, purpose, person.access_key))
     own = {"name": person.name, "role": person.role, "public": public, "secret": secret}
@@ -56,7 +61,10 @@ def key_of(servers: KeyFile, person: Person) -> KeyFile:
 
 
 def valid(servers: KeyFile, everyone: list[Person]) -> dict[str, Grant]:
-    """The grant of each access key that counts: neither it nor its person's own key is revoked."""
+    """Return the grants of all valid access keys, by access key.
+
+    An access key becomes invalid when it is revoked, or when its user's own key is revoked.
+    """
     current = [one for one in everyone if not one.revoked_at]
     owners = {(one.name, one.role) for one in current if not one.access_key}
     return {
@@ -68,7 +76,7 @@ def valid(servers: KeyFile, everyone: list[Person]) -> dict[str, Grant]:
 
 
 def issue(store: Store, servers: KeyFile, name: str) -> tuple[Credentials, KeyFile]:
-    """The credentials of `name`, and their key. For a person, the first call makes them."""
+    """Return the S3 credentials and the derived key of `name`, creating them if necessary."""
     everyone = people.everyone(store)
     for access_key, (key, _) in valid(servers, everyone).items():
         if key.name == name:
@@ -85,7 +93,10 @@ def issue(store: Store, servers: KeyFile, name: str) -> tuple[Credentials, KeyFi
 def issue_for_tool(
     store: Store, servers: KeyFile, name: str, role: Role, buckets: Collection[str]
 ) -> tuple[Credentials, KeyFile]:
-    """Like `issue`, for a tool that may use only `buckets`, of which there is at least one."""
+    """Return the S3 credentials and the derived key of a tool, creating them if necessary.
+
+    The tool may use only `buckets`, which must not be empty.
+    """
     wanted = tuple(sorted(set(map(_checked, buckets))))
     for one in people.everyone(store):
         if one.name != name or one.revoked_at:

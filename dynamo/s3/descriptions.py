@@ -1,4 +1,4 @@
-"""What S3 says about a file beside its bytes: its ETag, and the headers that are kept with it."""
+"""The S3 metadata of a file: its ETag, and the HTTP headers that are stored with it."""
 
 from collections.abc import Mapping
 from email.utils import formatdate
@@ -20,12 +20,12 @@ DEFAULT_TYPE = "binary/octet-stream"
 
 
 def etag_of(manifest: Manifest) -> str:
-    """With its quotes."""
+    """Return the file's ETag in double quotes, as HTTP requires."""
     return f'"{manifest.entity_tag}"'
 
 
 def kept(headers: Mapping[str, str]) -> Headers:
-    """Those of a request that stay with its file."""
+    """Return the request headers to store with a file: those in `KEPT`, and user metadata."""
     metadata = {name: value for name, value in headers.items() if name.startswith(METADATA)}
     size_bytes = sum(len(name) - len(METADATA) + len(value) for name, value in metadata.items())
     if size_bytes > METADATA_LIMIT_BYTES:
@@ -42,7 +42,10 @@ def kept(headers: Mapping[str, str]) -> Headers:
 
 
 def headers_of(manifest: Manifest) -> dict[str, str]:
-    """Those of a reply. Any user can write a manifest, so it can't choose other headers."""
+    """Return the headers that describe a file in a reply.
+
+    The stored headers are filtered, because any user can write a manifest with any headers.
+    """
     return {
         "content-type": DEFAULT_TYPE,
         **{name: value for name, value in manifest.headers if name.startswith((*KEPT, METADATA))},

@@ -9,7 +9,7 @@ from dynamo.s3.errors import S3Error
 from dynamo.s3.messages import Reply
 
 LIMIT_BYTES = 4 << 20
-"""Enough for 1,000 long keys, or for 10,000 parts with checksums."""
+"""The maximum size of an XML request. It fits 1,000 long keys or 10,000 parts with checksums."""
 NAMESPACE = "http://s3.amazonaws.com/doc/2006-03-01/"
 
 _ESCAPED = re.compile(r"[&<>\x00-\x1f\ufffe\uffff]")
@@ -17,11 +17,11 @@ _ENTITIES = {"&": "&amp;", "<": "&lt;", ">": "&gt;"}
 
 
 class Xml(str):
-    """A text that is XML already."""
+    """A string that is already XML, and so must not be escaped again."""
 
 
 def elements(**values: object) -> Xml:
-    """An element for each value, several for a list, and none for None.
+    """Return one XML element for each argument. A list repeats its element, and None omits it.
 
     >>> elements(Key="a&b", Marker=None, Part=[elements(Size=1), elements(IsLast=True)])
     '<Key>a&amp;b</Key><Part><Size>1</Size></Part><Part><IsLast>true</IsLast></Part>'
@@ -51,7 +51,7 @@ def _entity(found: re.Match[str]) -> str:
 
 
 def can_hold(text: str) -> bool:
-    """False if parsers of XML 1.0 refuse a character of `text`, even as an escape."""
+    """Return whether XML 1.0 allows all characters of `text`, at least in escaped form."""
     return not re.search(r"[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]", text)
 
 
@@ -72,22 +72,23 @@ def _reply(status: int, xml: str) -> Reply:
 
 
 def timestamp(at: float) -> str:
-    """In whole seconds, as in the header Last-Modified."""
+    """Format a Unix time for XML, in whole seconds so that it agrees with Last-Modified."""
     return time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(at))
 
 
 class _Builder(TreeBuilder):
     def doctype(self, *_: object) -> None:
-        raise malformed("it has a document type")  # whose entities could expand without a limit
+        # A document type could declare entities that expand without limit.
+        raise malformed("it has a document type")
 
 
 def parse(data: bytes, root: str) -> Element:
-    """The document, without namespaces in its tags."""
+    """Parse an XML document whose root must be `root`, and strip the namespaces from its tags."""
     parser = XMLParser(target=_Builder())
     try:
         parser.feed(data)
         document: Element = parser.close()
-    except (ParseError, LookupError, ValueError) as error:  # the last two for its encoding
+    except (ParseError, LookupError, ValueError) as error:  # a bad encoding raises the last two
         raise malformed(str(error)) from None
     for element in document.iter():
         element.tag = element.tag.rpartition("}")[2]
@@ -97,7 +98,7 @@ def parse(data: bytes, root: str) -> Element:
 
 
 def receive(body: Body) -> Steps[bytes]:
-    """All of a body that is not a file's."""
+    """Receive a whole XML request body into memory, up to `LIMIT_BYTES`."""
     data = bytearray()
 
     def write(block: bytes) -> None:

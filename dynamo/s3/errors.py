@@ -1,4 +1,4 @@
-"""The errors of S3, and which of them stands for an error of the store."""
+"""S3 error codes, and the translation of the store's errors into them."""
 
 from dynamo import errors
 
@@ -49,7 +49,7 @@ STATUS = {
     "ServiceUnavailable": 503,
     "InsufficientStorage": 507,
 }
-"""Clients repeat a request after 500 and 503."""
+"""The HTTP status of each S3 error code. Clients retry a request after 500 and 503."""
 
 _CODES: tuple[tuple[type[errors.DynamoError], str], ...] = (
     (errors.NotPermitted, "AccessDenied"),
@@ -65,8 +65,10 @@ _CODES: tuple[tuple[type[errors.DynamoError], str], ...] = (
 
 
 class S3Error(Exception):
-    """The reply to a request that fails. Clients decide by `code`, and show the message.
-    `details` are further elements of the reply."""
+    """An error that is sent to the client as an S3 error reply.
+
+    Clients act on `code` and display the message. `details` are additional XML elements.
+    """
 
     def __init__(
         self,

@@ -1,6 +1,6 @@
-"""One request and its reply, in the event loop. All waits for a client are here.
+"""The I/O of one request and its reply, in the event loop. All waiting for clients happens here.
 
-A wait may be cancelled and begun again: no byte is lost, and the client's silence goes on counting.
+A wait may be cancelled and restarted. That loses no bytes and does not reset the timeout.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ from dynamo.s3.errors import S3Error
 from dynamo.s3.messages import Reply
 
 SILENCE_S = 60.0
-"""A request ends if its client neither sends nor reads for so long."""
+"""A request times out if its client neither sends nor reads for this long."""
 
 Message = Mapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
@@ -21,11 +21,13 @@ Result = TypeVar("Result")
 
 
 class Exchange:
+    """Receives the body of one HTTP request and sends its reply."""
+
     def __init__(self, scope: Message, receive: Receive, send: Send) -> None:
         self.scope = scope
         self.connection: connections.Connection = scope["state"][connections.STATE]
         self.call = "other"
-        """Its name, once that is known."""
+        """The name of the S3 call, for logs and metrics. It is set when the request is routed."""
         self.received_bytes = 0
         self.sent_bytes = 0
         self.has_replied = False
@@ -37,16 +39,22 @@ class Exchange:
         headers = dict(scope["headers"])
         is_chunked = b"transfer-encoding" in headers
         self.announced_bytes = None if is_chunked else int(headers.get(b"content-length", 0))
-        """The size of the request's body; None if the client does not tell."""
+        """The declared size of the request body, or None with chunked transfer encoding."""
         self.has_all = self.announced_bytes == 0 and b"expect" not in headers
-        """True once the whole body has arrived. A client that expects "100 Continue" gets it for an
-        empty body too: else many releases of botocore misread the next reply on the connection."""
+        """Whether the whole request body has arrived.
+
+        With an Expect header this starts as False even for an empty body, so that "100 Continue"
+        is sent. Otherwise many botocore releases misread the next reply on the connection.
+        """
         self._must_close = b"expect" in headers
-        """True while the rest of the body can't be told from the next request: the client waits for
-        the word to send it, or has fallen silent."""
+        """Whether the connection must be closed after the reply.
+
+        A client that awaits "100 Continue" or has timed out may or may not send the rest of its
+        body, so the start of the next request could not be recognized.
+        """
 
     async def gather(self, size_bytes: int) -> None:
-        """Wait until `take` has so many bytes, or the rest of the body."""
+        """Wait until `size_bytes` of the body are buffered for `take`, or the body has ended."""
         self._must_close = False
         while not self.has_all and self.received_bytes - self._taken_bytes < size_bytes:
             message = await self._from_client(self._receive())
@@ -55,21 +63,22 @@ class Exchange:
             self._packets.append(message["body"])
             self.received_bytes += len(message["body"])
             self.has_all = not message["more_body"]
-            if len(self._packets) > 100:  # tiny packets would cost many times their bytes
+            if len(self._packets) > 100:  # join tiny packets to limit their memory overhead
                 self._packets = [b"".join(self._packets)]
 
     def take(self) -> bytes:
+        """Return the buffered bytes of the body, and empty the buffer."""
         packets, self._packets, self._taken_bytes = self._packets, [], self.received_bytes
         return b"".join(packets)
 
     async def room(self) -> None:
-        """Wait until the client has read most of what was sent."""
+        """Wait until the client has read enough that the write buffer is no longer full."""
         if not self.connection.has_room.is_set():
             await self._from_client(self.connection.has_room.wait())
         self._silent_since = None
 
     async def reply(self, reply: Reply, block: bytes, *, has_more: bool = False) -> None:
-        """Send the head of `reply`, and the beginning of its body."""
+        """Send the status and headers of `reply`, and `block` as the start of its body."""
         headers = dict(reply.headers)
         if reply.status not in (204, 304):
             headers.setdefault("content-length", str(len(block)))
@@ -83,11 +92,12 @@ class Exchange:
         await self.send(b"" if self.scope["method"] == "HEAD" else block, has_more=has_more)
 
     async def send(self, block: bytes, *, has_more: bool) -> None:
-        """Call it when there is `room`."""
+        """Send a block of the reply's body. Call this only when the write buffer is not full."""
         await self._send({"type": "http.response.body", "body": block, "more_body": has_more})
         self.sent_bytes += len(block)
 
     async def _from_client(self, event: Awaitable[Result]) -> Result:
+        """Await `event`, but raise RequestTimeout once the client was silent for `SILENCE_S`."""
         if self._silent_since is None:
             self._silent_since = asyncio.get_running_loop().time()
         try:

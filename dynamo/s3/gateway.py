@@ -1,4 +1,4 @@
-"""Answers one request: checks its signature, and runs its call with the rights of its person."""
+"""Authenticates an S3 request, and prepares its call with the permissions of its user."""
 
 import time
 from dataclasses import replace
@@ -15,8 +15,12 @@ from dynamo.s3.routes import Route
 
 
 class Gateway:
-    """`address` is where clients call it. One that `is_local` trusts all programs of its machine,
-    and must keep out web pages whose own name leads there."""
+    """Authenticates, routes and authorizes S3 requests.
+
+    `address` is the address that clients use. With `is_local`, the gateway trusts all programs
+    on its machine. It then refuses host names other than localhost, because a web page could
+    point its own name at this machine (DNS rebinding).
+    """
 
     def __init__(
         self, callers: Callers, address: str, *, is_local: bool, strict_listings: bool = False
@@ -27,11 +31,15 @@ class Gateway:
         self._strict_listings = strict_listings
 
     def admit(self, signed: Request) -> tuple[Route, Call]:
-        """Raises `S3Error` or `DynamoError`."""
+        """Check a request's signature and permissions, and return its route and its `Call`.
+
+        Raise `S3Error` if the request is refused, or `DynamoError` if the store fails.
+        """
         self._check_host(signed.headers.get("host", ""))
         is_form = signed.headers.get("content-type", "").startswith("multipart/form-data")
         if signed.method == "OPTIONS" or (signed.method == "POST" and is_form and not signed.key):
-            raise not_implemented("CORS and uploads from HTML forms")  # not signed as others are
+            # Refuse these requests first, because they don't have the usual signature.
+            raise not_implemented("CORS and uploads from HTML forms")
         claim = signatures.claim_of(signed, time.time())
         signer = signatures.Signer(claim, self._callers.secret_of(claim.access_key))
         signer.check_request(signed)
@@ -41,7 +49,8 @@ class Gateway:
         if request.method not in ("GET", "HEAD") and not caller.may_write:
             name = caller.store.person
             raise S3Error("AccessDenied", f"{name} may not write: that needs the role user")
-        # The checksums in a request that completes an upload are those of the file.
+        # The checksum headers of CompleteMultipartUpload describe the whole file, so the
+        # request body must not be checked against them.
         of_file = checksums.BY_HEADER if route.run is completion.complete else ()
         headers = {name: value for name, value in request.headers.items() if name not in of_file}
         body = Body(headers, claim.payload, signer)
@@ -62,7 +71,7 @@ class Gateway:
 
 
 def _without_signature(request: Request) -> Request:
-    """A presigned URL has the signature, and may have headers, among its parameters."""
+    """Remove the signature from a presigned URL, and turn its `x-amz-` parameters into headers."""
     if not request.query:
         return request
     query = {name: v for name, v in request.query.items() if name not in signatures.PARAMETERS}

@@ -1,4 +1,4 @@
-"""The health URL, for load balancers: whether this gateway can read the store."""
+"""The health check, which tells load balancers whether this gateway can read the store."""
 
 import asyncio
 import time
@@ -9,18 +9,18 @@ from dynamo.store import Store
 
 PATH = "/health"
 FRESH_S = 1.0
-"""An answer is used for so long. Strangers can't make the gateway ask the store more often."""
+"""How long a health result is cached, so that anonymous requests can't overload the store."""
 TIMEOUT_S = 2.0
 
 
 def is_asked(request: Request) -> bool:
-    """With a signature, the same path is a bucket."""
+    """Return whether `request` is a health check. If signed, it is for a bucket named `health`."""
     is_signed = "authorization" in request.headers or request.query
     return request.path == PATH and request.method in ("GET", "HEAD") and not is_signed
 
 
 class Health:
-    """It has a thread of its own, so it answers while all others wait for the store."""
+    """The health check. It uses its own thread, so it answers when all request threads are busy."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -35,7 +35,10 @@ class Health:
         return await asyncio.shield(self._answer)
 
     def _ask(self) -> Reply:
-        """The error would tell strangers the names and addresses of nodes."""
+        """Read a key from the store, and return a reply that says whether the read succeeded.
+
+        The reply omits the error, which would reveal the nodes' names and addresses to anyone.
+        """
         headers = {"content-type": "text/plain", "cache-control": "no-store"}
         try:
             self._store.get("health", timeout_s=TIMEOUT_S)

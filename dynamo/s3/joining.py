@@ -1,7 +1,8 @@
-"""Makes one file from ranges of others, out of their own extents.
+"""Builds one file from byte ranges of other files, sharing their stored data where possible.
 
-A manifest can name only whole extents. Clients copy a large file in ranges that cut through them,
-so neighbouring pieces of an extent are united first. Only what is still cut then is stored again.
+A manifest can refer only to whole extents (runs of chunks), but clients copy a large file in
+ranges that cut through extents. Adjacent ranges of an extent are therefore merged first. Only
+the ranges that still don't cover a whole extent are stored again.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -15,7 +16,7 @@ from dynamo.store import Store
 
 
 class Piece(NamedTuple):
-    """The bytes from `start` up to `stop` of an extent, whose offset is 0."""
+    """A byte range within one extent of a file. `start` and `stop` are relative to the extent."""
 
     extent: Extent
     digests: bytes
@@ -28,11 +29,12 @@ class Piece(NamedTuple):
 
     @property
     def covering(self) -> Manifest:
-        """The file that consists of the whole extent."""
+        """A manifest for the whole extent that contains this range."""
         return of_extents([self.extent], self.digests)
 
 
 def pieces_of(store: Store, file: Manifest, start: int, stop: int) -> Iterator[Piece]:
+    """Split a byte range of `file` into one `Piece` for each extent that it overlaps."""
     for extent, digests in files.extents_between(store, file, start, stop):
         low = max(start - extent.offset, 0)
         high = min(stop - extent.offset, extent.size_bytes)
@@ -44,11 +46,15 @@ def pieces_of(store: Store, file: Manifest, start: int, stop: int) -> Iterator[P
 def as_files(
     pieces: Iterable[Piece], store_again: Callable[[Piece], Manifest]
 ) -> Iterator[Manifest]:
-    """Files whose concatenation consists of exactly these pieces."""
+    """Return manifests whose concatenation contains exactly the bytes of `pieces`.
+
+    `store_again` is called to copy each merged range that does not cover its whole extent.
+    """
     return (one.covering if one.is_whole else store_again(one) for one in _united(pieces))
 
 
 def _united(pieces: Iterable[Piece]) -> Iterator[Piece]:
+    """Merge consecutive pieces that are adjacent ranges of the same extent."""
     last = None
     for piece in pieces:
         if last and last[:2] == piece[:2] and last.stop == piece.start:

@@ -1,4 +1,4 @@
-"""The keys of a bucket, in the order and in the groups of S3's listings."""
+"""Lists the keys of a bucket in S3's order, grouped by common prefix."""
 
 from collections.abc import Iterator
 from itertools import accumulate, islice
@@ -14,7 +14,7 @@ from dynamo.store import Store, entries_of
 from dynamo.values.groups import end_of, group_of
 
 HIDDEN_NAMES = 2
-"""A bucket has its marker and its folder of uploads beside its keys."""
+"""How many entries of a bucket's listing are not S3 keys: its marker and its uploads folder."""
 
 
 class ListedKey(NamedTuple):
@@ -23,7 +23,7 @@ class ListedKey(NamedTuple):
     name: str
     is_group: bool
     summary: bytes = b""
-    """As in `entries_of`."""
+    """The file's encoded metadata, if the node sent it with the listing (see `entries_of`)."""
 
 
 def entries(
@@ -34,10 +34,13 @@ def entries(
     after: str = "",
     expected: int = 1,
 ) -> Iterator[ListedKey]:
-    """The entries that sort after `after`. The caller will probably take `expected` of them.
+    """Yield a bucket's keys and common prefixes that sort after `after`.
 
-    Nodes group by slashes. Other delimiters may be in the names of markers, which are not part of
-    the keys. So their groups are formed here, and skipped once they have filled a page.
+    `expected` is the number of entries that the caller will probably consume.
+
+    The nodes do the grouping if the delimiter is "/". Any other delimiter may occur in the file
+    name of a folder marker, which is not part of the S3 key, so this function forms those
+    groups. Once a group has filled a page, the listing restarts after that group.
     """
     root = f"/{bucket}/"
     page = Listing(root + prefix, "", "/" * (delimiter == "/"), expected + HIDDEN_NAMES, "etag")
@@ -57,11 +60,16 @@ def entries(
 
 
 def _keys(store: Store, bucket: str, page: Listing, after: str) -> Iterator[tuple[str, bytes]]:
-    """Keys and the nodes' groups, with their summaries."""
+    """Yield the S3 keys, and the common prefixes formed by nodes, each with its summary.
+
+    A folder marker is yielded as the key `FOLDER/`, at that key's position in S3's order.
+    """
     root = f"/{bucket}/"
     prefix = page.prefix.removeprefix(root)
     rest = _listed(store, root, replace(page, after=root + after))
-    while batch := dict(islice(rest, page.expected - 1)):  # the uploads may have been in the page
+    # A batch is one entry shorter than a page, because `_listed` may have dropped the uploads
+    # folder from the page.
+    while batch := dict(islice(rest, page.expected - 1)):
         for listed, summary in batch.items():
             name = listed.removesuffix("/") if page.delimiter else listed
             key = listed.removesuffix(MARKER) if f"/{listed}".endswith(f"/{MARKER}") else listed
@@ -78,8 +86,11 @@ def _keys(store: Store, bucket: str, page: Listing, after: str) -> Iterator[tupl
 def _marked(
     store: Store, bucket: str, folder: str, batch: dict[str, bytes]
 ) -> Iterator[tuple[str, bytes]]:
-    """The key of a folder, if it has a marker. `batch` is a part of the listing that begins before
-    that marker, so the store is asked only if it also ends before it."""
+    """Yield the key and summary of `folder` if that folder has a marker file.
+
+    `batch` is a part of the listing that begins before the marker's position. The store is
+    therefore read only if the batch also ends before that position.
+    """
     marker = folder + MARKER
     path = names.path_of(bucket, folder)
     if path and (marker in batch or (next(reversed(batch)) < marker and store.get(path).values)):
@@ -87,7 +98,9 @@ def _marked(
 
 
 def _folders_ahead(key: str) -> list[str]:
-    """The folders of `key` whose markers the store lists after it, and S3 before it.
+    """Return the parent folders of `key` whose marker files the store lists after `key`.
+
+    S3 lists a folder before its contents, so these markers must be looked up ahead of time.
 
     >>> _folders_ahead("a/b/-c"), _folders_ahead("a/b/c")
     (['a/b/'], [])
@@ -97,7 +110,7 @@ def _folders_ahead(key: str) -> list[str]:
 
 
 def _listed(store: Store, root: str, page: Listing) -> Iterator[tuple[str, bytes]]:
-    """What follows `root` in the paths, without the parts of uploads."""
+    """Yield the listed paths, relative to `root`, with their summaries. Skip multipart uploads."""
     uploads = f"{root}{parts.FOLDER}/"
     skipped = 0
     paths = entries_of(store, page)

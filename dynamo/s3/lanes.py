@@ -1,8 +1,9 @@
-"""The right to hold large buffers, which transfers have in turns.
+"""Limits the gateway's memory by making uploads and downloads take turns with large buffers.
 
-A transfer needs some 12 MB to be fast, and there may be thousands. Only those in a lane have such
-buffers. While a lane is free, a turn lasts as long as its client keeps up. Else it is short, and
-ends as soon as the client makes it wait, so slow clients can't keep others out.
+A transfer needs about 12 MB to be fast, and there may be thousands of transfers. A *lane* is
+a permit to hold such buffers, and a *turn* is the period for which a transfer holds a lane.
+While another lane is free, a turn lasts as long as its client keeps up. Otherwise a turn is
+short and ends as soon as its client causes a wait, so slow clients can't keep others out.
 """
 
 import asyncio
@@ -12,13 +13,16 @@ from contextlib import asynccontextmanager, suppress
 
 LANES = 16
 TURN_BYTES = 16 << 20
+"""When all lanes are taken, a transfer gives up its lane after moving this many bytes."""
 TURN_WAIT_S = 0.05
-"""While no lane is free, a turn moves so many bytes, and waits so long for its client in all."""
+"""When all lanes are taken, a transfer gives up its lane after this total wait for its client."""
 LONGEST_WAIT_S = 5.0
-"""A single wait of this length ends any turn."""
+"""A transfer gives up its lane after a single wait of this length, even if other lanes are free."""
 
 
 class Turn:
+    """The period for which a transfer holds a lane. `is_crowded` tells if all lanes are taken."""
+
     def __init__(self, is_crowded: Callable[[], bool]) -> None:
         self.is_crowded = is_crowded
         self.moved_bytes = 0
@@ -45,7 +49,7 @@ class Turn:
 
 
 class Lanes:
-    """Transfers get them in the order in which they ask."""
+    """The permits to hold large buffers, granted to transfers in the order of their requests."""
 
     def __init__(self) -> None:
         self._free = asyncio.Semaphore(LANES)

@@ -1,4 +1,4 @@
-"""The listings of a bucket. Nodes send all that a page says about its keys."""
+"""The S3 calls that list a bucket. Nodes send each file's metadata along with the listing."""
 
 import base64
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -20,7 +20,7 @@ from dynamo.store import Store
 
 PAGE_KEYS = 1000
 BATCH_FILES = 250
-"""So many manifests are in memory at once."""
+"""The number of manifests that `manifests_at` reads into memory at once."""
 
 
 def first_version(call: Call) -> Reply:
@@ -51,7 +51,7 @@ def second_version(call: Call) -> Reply:
 
 
 def versions(call: Call) -> Reply:
-    """Each key has the one version `null`."""
+    """Handle ListObjectVersions. Files are not versioned, so each has the one version `null`."""
     query = call.request.query
     encode = encoder(call.request)
     after = query.get("key-marker", "")
@@ -72,14 +72,17 @@ def versions(call: Call) -> Reply:
 
 
 def encoder(request: Request) -> Callable[[str], str]:
-    """How the reply writes keys. XML can't hold all characters, so clients ask for URL encoding."""
+    """Return the function that encodes keys in the reply to a listing request.
+
+    Clients can ask for URL encoding, because XML can't represent all characters.
+    """
     if (encoding := request.query.get("encoding-type")) not in (None, "url"):
         raise S3Error("InvalidArgument", "encoding-type must be url")
     return partial(quote, safe="/") if encoding else str
 
 
 def manifests_at(store: Store, paths: Iterable[str]) -> Iterator[tuple[str, Manifest]]:
-    """Paths that hold no file are left out: it may just have been deleted."""
+    """Yield each path with its manifest, skipping paths without a file, such as deleted ones."""
     rest = iter(paths)
     while batch := list(islice(rest, BATCH_FILES)):
         for path, reading in store.multi_get(batch).items():
@@ -87,7 +90,12 @@ def manifests_at(store: Store, paths: Iterable[str]) -> Iterator[tuple[str, Mani
 
 
 def _page(call: Call, after: str, with_owners: bool) -> tuple[dict[str, object], int, str]:
-    """What both versions say, the number of entries, and the last one if more follow."""
+    """List one page of a bucket.
+
+    Returns:
+        The XML fields that all listing calls share, the number of entries, and the name of the
+        last entry if more pages follow (otherwise "").
+    """
     request = call.request
     store = call.store
     encode = encoder(call.request)
@@ -102,7 +110,8 @@ def _page(call: Call, after: str, with_owners: bool) -> tuple[dict[str, object],
     last = found[most - 1].name if 0 < most < len(found) else ""
     contents = _contents(call, [one for one in page if not one.is_group], with_owners)
     groups = [elements(Prefix=encode(one.name)) for one in page if one.is_group]
-    # In the first version clients don't decode the prefix. But XML must be able to hold it.
+    # Clients of ListObjects (version 1) don't URL-decode the prefix, so it is sent unencoded
+    # unless XML can't represent it.
     is_raw = "list-type" not in request.query and documents.can_hold(prefix)
     shown: dict[str, object] = {
         "Name": request.bucket,
@@ -120,7 +129,7 @@ def _page(call: Call, after: str, with_owners: bool) -> tuple[dict[str, object],
 def _entries(
     call: Call, prefix: str, delimiter: str, after: str, count: int
 ) -> list[keys.ListedKey]:
-    """The first entries, after a brief wait for the commits of jobs."""
+    """Return up to `count` entries, waiting briefly for any job that is publishing output there."""
     store = call.store
     bucket = call.request.bucket
     root = f"/{bucket}/"
@@ -133,7 +142,8 @@ def _entries(
     def paths_in(entries: list[keys.ListedKey]) -> list[str]:
         return [root + entry.name for entry in entries]
 
-    # The first page of a whole folder has the folder's marks itself.
+    # `outside` holds the job output folders whose `_PUBLISHING` marker needs a separate read.
+    # The first page of a whole folder needs none, because it would list that marker itself.
     outside = publishing.outputs_of([root + prefix, root + (after or prefix)])
     if not after and (root + prefix).endswith("/"):
         outside.discard((root + prefix).removesuffix("/"))
@@ -141,7 +151,8 @@ def _entries(
 
 
 def _contents(call: Call, listed: Sequence[keys.ListedKey], with_owners: bool) -> list[Xml]:
-    """Keys whose paths hold no file are left out. `elements` would take most of a page's time."""
+    """Return the XML that describes each listed file, skipping keys without a file."""
+    # The XML is formatted by hand, because `elements` would take most of a listing's time.
     root = f"/{call.request.bucket}/"
     encode = encoder(call.request)
     key_at = {root + one.name + MARKER * one.name.endswith("/"): one for one in listed}

@@ -1,8 +1,8 @@
-"""Requests and replies, as the calls see them.
+"""HTTP requests and replies, in the form that the S3 handlers use.
 
     target = "/" [BUCKET ["/" KEY]] ["?" QUERY]
 
-Values of headers are bytes, held as Latin-1 texts, so they return as they came.
+Header values are decoded as Latin-1, so that any bytes can be sent back unchanged.
 """
 
 import re
@@ -16,9 +16,9 @@ from dynamo.s3.errors import S3Error
 from dynamo.store import Store
 
 HEAD_LIMIT_BYTES = 16 << 10
-"""Of the target and all headers together."""
+"""The maximum total size of a request's URL and headers."""
 SLICE_BYTES = 128 << 10
-"""A connection may hold so much of a file while it waits for its client."""
+"""How much file data a connection may keep in memory while it waits for its client."""
 
 _NOT_IN_HEADERS = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 _TOKEN = re.compile(r"[0-9a-z!#$%&'*+.^_`|~-]+")
@@ -26,7 +26,7 @@ _TOKEN = re.compile(r"[0-9a-z!#$%&'*+.^_`|~-]+")
 
 @dataclass(frozen=True)
 class Request:
-    """Names of headers are in lower case."""
+    """A parsed HTTP request without its body. Header names are in lower case."""
 
     method: str
     raw_path: bytes
@@ -48,7 +48,7 @@ class Request:
 
 
 class Download(NamedTuple):
-    """The bytes of a file from `start` up to `stop`. They are read as the client takes them."""
+    """A reply body that streams a byte range of a file from the store as the client reads it."""
 
     store: Store
     file: Manifest
@@ -58,7 +58,7 @@ class Download(NamedTuple):
 
 @dataclass
 class Reply:
-    """If `body` is a download, the headers have its length."""
+    """An HTTP reply. If `body` is a `Download`, `headers` must contain the content-length."""
 
     status: int = 200
     headers: dict[str, str] = field(default_factory=dict)
@@ -71,7 +71,8 @@ def parse(
     raw_query: bytes,
     raw_headers: Iterable[tuple[bytes, bytes]],
 ) -> Request:
-    """
+    """Decode the URL and headers of a request, and raise `S3Error` if they are invalid.
+
     >>> request = parse("GET", b"/books/a%20b", b"uploads&prefix=x+y", [(b"Host", b"here")])
     >>> request.bucket, request.key, request.query, request.headers
     ('books', 'a b', {'uploads': '', 'prefix': 'x y'}, {'host': 'here'})
@@ -101,7 +102,7 @@ def parse(
 
 
 def header_of(name: str, text: str) -> tuple[str, str]:
-    """The header that a parameter of the URL stands for."""
+    """Convert a URL parameter into a header name and value, refusing invalid characters."""
     if _NOT_IN_HEADERS.search(text) or not _TOKEN.fullmatch(name.lower()):
         raise S3Error("InvalidArgument", f"the parameter {name!r} can't be a header")
     return name.lower(), text.strip(" \t").encode().decode("latin-1")

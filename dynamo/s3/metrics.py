@@ -1,4 +1,4 @@
-"""What a gateway counts, for Prometheus."""
+"""The Prometheus metrics of an S3 gateway."""
 
 import threading
 from collections import Counter
@@ -18,7 +18,7 @@ METRICS = (
 
 @dataclass
 class Counts:
-    """Thread-safe."""
+    """Thread-safe counters of a gateway's requests and transferred bytes."""
 
     requests: Counter[tuple[str, str]] = field(default_factory=Counter)
     received_bytes: int = 0

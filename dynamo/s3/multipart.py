@@ -1,8 +1,9 @@
-"""The calls of multipart uploads. All that they know is in the files of `catalog.parts`.
+"""The S3 calls for multipart uploads. All their state is stored as files (see `catalog.parts`).
 
-The record of an upload is an empty file with the headers of the future one, its key, and the kind
-of checksum that it is to have. A part has its checksums as headers. One that is a copy has the
-extents that cover it, and its range in them. `completion` joins the parts.
+An upload's *record* is an empty file whose headers hold the key, the headers and the checksum
+type of the future file. Each part is a file with its checksums as headers. A copied part
+refers to whole extents of its source, and a header gives its byte range within those extents.
+The module `completion` joins the parts.
 """
 
 import re
@@ -31,13 +32,15 @@ LEAST_PART_BYTES = 5 << 20
 SOURCE_RANGE = f"{objects.SOURCE}-range"
 CHECKSUM = (checksums.ALGORITHM, checksums.TYPE)
 KEY, RANGE = ":key", ":range"
-"""No header of a request has such a name."""
+"""`KEY` and `RANGE` are internal manifest headers. No HTTP header name contains a colon."""
 
 
 class Upload(NamedTuple):
+    """An open multipart upload, whose record and parts are files in `folder`."""
+
     folder: str
     record: Mapping[str, str]
-    """The headers of its record."""
+    """The upload's key, metadata and checksum settings, from the headers of its record file."""
 
     def path_of(self, number: int) -> str:
         return f"{self.folder}{number:05d}"
@@ -49,7 +52,7 @@ def create(call: Call) -> Reply:
     path = names.writable_path(request.bucket, request.key)
     names.check_contents(request.key, LEAST_PART_BYTES)
     wanted = {name: request.headers[name] for name in CHECKSUM if name in request.headers}
-    checksums.asked_for(wanted)
+    checksums.asked_for(wanted)  # raises if the algorithm is not supported
     headers = ((KEY, request.key), *descriptions.kept(request.headers), *wanted.items())
     buckets.require(store, request.bucket)
     files.read_target(store, path)
@@ -73,7 +76,11 @@ def put_part(call: Call) -> Steps[Reply]:
 
 
 def copy_part(call: Call) -> Reply:
-    """No byte is read, so the ETag of a range is not its MD5."""
+    """Handle UploadPartCopy by referring to the source's chunks.
+
+    No data is read, so the ETag of a range is derived from the source's ETag, and is not the
+    MD5 of the bytes.
+    """
     upload = require(call)
     path = upload.path_of(_number(call))
     source = objects.source_of(call)
@@ -131,7 +138,7 @@ def list_parts(call: Call) -> Reply:
 
 
 class _Listed(NamedTuple):
-    """An upload, or without an id the common prefix of several."""
+    """An entry in a list of uploads. If `upload_id` is empty, `key` is a common prefix."""
 
     key: str
     upload_id: str = ""
@@ -196,6 +203,7 @@ def _folder_of(bucket: str, upload_id: str) -> str:
 
 
 def find(call: Call) -> Upload | None:
+    """Return the open upload that the request names, or None if there is none for its key."""
     request = call.request
     folder = _folder_of(request.bucket, request.query["uploadId"])
     if names.marker_of(request.bucket) and parts.folder_of(folder + parts.RECORD):
@@ -212,7 +220,7 @@ def require(call: Call) -> Upload:
 
 
 def missing(call: Call) -> S3Error:
-    """The error for an upload that is not there; raises that of its bucket."""
+    """Return a NoSuchUpload error, or raise NoSuchBucket if the bucket is missing too."""
     buckets.require(call.store, call.request.bucket)
     return S3Error(
         "NoSuchUpload",
@@ -221,7 +229,11 @@ def missing(call: Call) -> S3Error:
 
 
 def _confirm(call: Call, upload: Upload) -> None:
-    """Whoever has ended the upload may have missed the part that was just written."""
+    """Check that the upload is still open after a part was written.
+
+    If it is not, delete its parts and raise, because the request that completed or aborted the
+    upload may have missed the new part.
+    """
     if not find(call):
         parts.drop(call.store, upload.folder)
         raise missing(call)
@@ -245,9 +257,10 @@ def _source_range(text: str | None, size_bytes: int) -> tuple[int, int]:
 
 
 def range_of(part: Manifest) -> range:
-    """Which bytes of its file a part consists of."""
+    """Return the byte range of the manifest that belongs to the part: all, unless it is a copy."""
     return range(*map(int, dict(part.headers).get(RANGE, f"0 {part.size_bytes}").split()))
 
 
 def described(call: Call, file: Manifest, etag: str, headers: Headers) -> Manifest:
+    """Return a copy of a manifest with this ETag and these headers, and the caller as writer."""
     return msgspec.structs.replace(file, writer=call.store.person, etag=etag, headers=headers)

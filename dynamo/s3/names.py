@@ -1,10 +1,10 @@
-"""The paths of buckets and keys.
+"""Maps S3 buckets and keys to paths in the store.
 
     s3://BUCKET/KEY        /BUCKET/KEY
     s3://BUCKET/FOLDER/    /BUCKET/FOLDER/.s3-folder, an empty file: the marker of a folder
-    s3://BUCKET            the top-level folder. Its own marker keeps it while it has no files
+    s3://BUCKET            the top-level folder, whose marker lets it exist without files
 
-Other keys have no path: they can't be written, and are never found.
+Keys that form no valid path, such as `a//b`, can't be written and are never found.
 """
 
 from dynamo.files.catalog import parts
@@ -14,7 +14,7 @@ from dynamo.store import KEY_LIMIT_BYTES
 
 
 def path_of(bucket: str, key: str) -> str:
-    """The path of a key; "" if it has none.
+    """Return the store path of an S3 key, or "" if the key is invalid or reserved.
 
     >>> [path_of("b", key) for key in ("a/b", "a/", "a//b", "../a", "a/.s3-folder")]
     ['/b/a/b', '/b/a/.s3-folder', '', '', '']
@@ -38,7 +38,7 @@ def writable_path(bucket: str, key: str) -> str:
 
 
 def marker_of(bucket: str) -> str:
-    """The path of a bucket's own marker; "" if there can be no such bucket."""
+    """Return the path of a bucket's marker file, or "" if `bucket` can't be a folder name."""
     path = f"/{bucket}/{MARKER}"
     return path if is_path(path) and _fits(path) else ""
 

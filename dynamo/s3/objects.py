@@ -1,4 +1,4 @@
-"""The calls for single files, and the delete of many."""
+"""The S3 calls that get, put, copy and delete objects."""
 
 import time
 from collections.abc import Iterable
@@ -31,7 +31,7 @@ MOST_DELETED = 1000
 
 
 def find(store: Store, bucket: str, key: str) -> moves.Link:
-    """The file of a key, as the source of a copy needs it."""
+    """Return the path, stored value and manifest of an object, or raise if it does not exist."""
     if path := names.path_of(bucket, key):
         reading = store.get(path)
         for manifest in among(reading.values[:1]):
@@ -41,7 +41,7 @@ def find(store: Store, bucket: str, key: str) -> moves.Link:
 
 
 def get(call: Call) -> Reply:
-    """Also HEAD."""
+    """Handle GetObject and HeadObject."""
     request = call.request
     file = find(call.store, request.bucket, request.key).manifest
     headers = descriptions.headers_of(file)
@@ -68,7 +68,7 @@ def get(call: Call) -> Reply:
 
 
 def attributes(call: Call) -> Reply:
-    """A file does not know the parts of its upload."""
+    """Handle GetObjectAttributes. ObjectParts is omitted, as files don't record their parts."""
     request = call.request
     file = find(call.store, request.bucket, request.key).manifest
     known = {
@@ -98,13 +98,15 @@ def put(call: Call) -> Steps[Reply]:
 def upload(
     call: Call, path: str, headers: Headers, condition: Condition | None = None
 ) -> Steps[Reply]:
-    """Make the body the file at `path`, which keeps `headers` and the checksums of the body. If
-    that is broken, its chunks are deleted again."""
+    """Store the request body as the file `path`, with `headers` and the body's checksums.
+
+    If the body is incomplete or fails verification, the chunks written so far are deleted.
+    """
     request = call.request
     if "content-length" not in request.headers and "transfer-encoding" not in request.headers:
         raise S3Error("MissingContentLength", "the request lacks the header Content-Length")
     if int(request.headers.get("content-length", files.CHUNK_BYTES)) >= files.CHUNK_BYTES:
-        files.read_target(call.store, path)  # refuse before the bytes are sent
+        files.read_target(call.store, path)  # refuse an unwritable path before a large upload
 
     def write(block: bytes) -> None:
         names.check_contents(request.key, len(block))
@@ -150,7 +152,10 @@ def copy(call: Call) -> Reply:
 
 
 def _checksums_of_copy(call: Call, source: Manifest) -> dict[str, str]:
-    """Those of the source, unless the request asks for another: then the bytes are read."""
+    """Return the checksums to store with a copy, which are normally those of the source.
+
+    If the request asks for another algorithm, read the source to compute that checksum.
+    """
     kept = checksums.among(source.headers)
     wanted = checksums.asked_for(call.request.headers)
     if not wanted or wanted in kept:
@@ -160,7 +165,7 @@ def _checksums_of_copy(call: Call, source: Manifest) -> dict[str, str]:
 
 
 def source_of(call: Call) -> moves.Link:
-    """The file that a copy reads, if its conditions hold."""
+    """Return the source file of a copy request, after checking access and the copy's conditions."""
     headers = call.request.headers
     named, _, version = headers[SOURCE].partition("?")
     if version not in ("", "versionId=null"):
@@ -206,7 +211,7 @@ def delete_many(call: Call) -> Steps[Reply]:
 
 
 def _remove(call: Call, keys: Iterable[str]) -> dict[str, S3Error]:
-    """The errors by key. `dynamo undelete` restores the files."""
+    """Delete objects, and return the errors by key. `dynamo undelete` can restore the files."""
     store = call.store
     bucket = call.request.bucket
     has_marker = buckets.has_marker(store, bucket)
@@ -215,7 +220,9 @@ def _remove(call: Call, keys: Iterable[str]) -> dict[str, S3Error]:
     key_at = {path: key for key in keys if (path := names.path_of(bucket, key))}
     readings = {path: one for path, one in calls.read_all(store, key_at) if among(one.values)}
     if readings and not has_marker:
-        with suppress(DynamoError):  # on full disks, deletes must work
-            buckets.mark(store, bucket)  # first: a folder would end with its last file
+        # Write the bucket's marker first, or the bucket would vanish with its last file.
+        # A failed write is ignored because deletes must work when the disks are full.
+        with suppress(DynamoError):
+            buckets.mark(store, bucket)
     _, failed = naming.remove(store, readings)
     return {key_at[path]: translated(error) for path, error in failed.items()}

@@ -1,4 +1,4 @@
-"""Which call a request is, and which parameters and headers that call understands.
+"""Maps each request to its S3 call, and lists the parameters and headers that the call supports.
 
 Any other parameter, and any other header that could change the meaning, is refused: a client must
 never believe that a condition was checked, or that its file is encrypted.
@@ -28,8 +28,11 @@ from dynamo.s3.signatures import PAYLOAD
 
 
 class Route(NamedTuple):
-    """A request is this call if it has its `form`: method, target, and the parameters and the
-    header that follow them there."""
+    """An S3 call, with its handler and the optional parameters and headers that it supports.
+
+    `form` identifies the call's requests. Its words are the HTTP method, the target ("/",
+    "bucket" or "key"), and any URL parameters or header that must be present.
+    """
 
     name: str
     form: str
@@ -97,10 +100,10 @@ ROUTES = (
     Route("HeadObject", "HEAD key", objects.get, objects.OVERRIDES, _READ),
     Route("DeleteObject", "DELETE key", objects.delete),
 )  # fmt: skip
-"""Of those that fit, the first with the longest form is chosen."""
+"""All supported S3 calls. If several match a request, the first with the longest `form` wins."""
 
 MEANINGFUL = ("x-amz-", "if-", "range", "content-range")
-"""How the headers begin that can change the meaning of a request."""
+"""The name prefixes of headers that can change the meaning of a request."""
 HARMLESS = (
     PAYLOAD,
     "x-amz-api-version",
@@ -111,7 +114,7 @@ HARMLESS = (
     "x-amz-te",
     "x-amz-user-agent",
 )
-"""These describe the request, or ask for something that a reply may lack."""
+"""Headers that all calls accept, as they only describe the request or ask for optional output."""
 DEFAULTS: Mapping[str, tuple[str, ...]] = {
     "x-amz-acl": ("private", "bucket-owner-full-control"),
     "x-amz-bucket-namespace": ("global",),
@@ -126,7 +129,7 @@ DEFAULTS: Mapping[str, tuple[str, ...]] = {
     "x-amz-tagging": ("",),
     "x-amz-tagging-directive": ("copy", "replace"),
 }
-"""With these values a header asks for what happens anyway."""
+"""Unsupported headers, with the values that are accepted because they change nothing."""
 
 
 def route_of(request: Request) -> Route:
@@ -141,14 +144,14 @@ def route_of(request: Request) -> Route:
 
 @lru_cache
 def _routes_for(method: str, target: str) -> list[tuple[Route, list[str]]]:
-    """Each with the rest of its form."""
+    """Return the matching routes, most specific first, with the parameters that each requires."""
     forms = sorted(((route, route.form.split()) for route in ROUTES), key=lambda one: -len(one[1]))
     return [(route, form[2:]) for route, form in forms if form[:2] == [method, target]]
 
 
 def _check_understood(request: Request, route: Route, needed: list[str]) -> None:
     unknown = request.query.keys() - {*route.parameters, *needed, "x-id"}
-    if request.key and request.query.get("versionId") == "null":  # the one version of each file
+    if request.key and request.query.get("versionId") == "null":  # every file's only version
         unknown.remove("versionId")
     if unknown:
         raise not_implemented(f"the parameter {min(unknown)!r} in a {request.method} request")

@@ -1,4 +1,4 @@
-"""Runs a gateway in this process. uvicorn speaks HTTP and TLS."""
+"""Runs an S3 gateway in this process, using uvicorn for HTTP and TLS."""
 
 import contextlib
 import gc
@@ -49,9 +49,10 @@ def serve(config: ClusterConfig, me: GatewayConfig, ready: Callable[[], None]) -
         def stop(*_: object) -> None:
             server.should_exit = True
 
-        gc.freeze()  # or each full collection would look at all modules again
-        gc.set_threshold(10_000)  # more than the objects of the requests that are under way
-        with ending.handled(stop, (signal.SIGTERM, signal.SIGINT)):  # uvicorn repeats the signal
+        gc.freeze()  # keeps full collections from scanning all imported modules again
+        gc.set_threshold(10_000)  # high enough that open requests alone trigger no collection
+        # uvicorn raises the signal again after its shutdown, so a handler must be installed.
+        with ending.handled(stop, (signal.SIGTERM, signal.SIGINT)):
             metrics.is_ready = True
             ready()  # connections wait in the listener until the server accepts them
             server.run(sockets=[listener])
@@ -89,5 +90,6 @@ def _listener(me: GatewayConfig) -> socket.socket:
             f"s3 {me.name} can't listen on {address}: {os.strerror(error.errno or 0)}; stop what "
             "uses the port, or choose another address in a section [s3 NAME] of cluster.ini"
         ) from None
-    listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # its connections inherit it
+    # Accepted connections inherit this option from the listener.
+    listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return listener

@@ -1,4 +1,4 @@
-"""AWS Signature Version 4, in the header Authorization or in a presigned URL.
+"""Verifies AWS Signature Version 4, in the Authorization header or in a presigned URL.
 
 The client derives a key from its secret, the day and the region, and signs a digest of the method,
 the URL, some headers and the hash of the body. The chunks of a body may have signatures too: each
@@ -24,7 +24,7 @@ PAYLOAD = "x-amz-content-sha256"
 UNSIGNED = "UNSIGNED-PAYLOAD"
 SKEW_S = 15 * 60
 LONGEST_S = 7 * 24 * 3600
-"""For which a URL can be presigned."""
+"""The maximum lifetime of a presigned URL."""
 PARAMETERS = tuple(
     f"X-Amz-{name}"
     for name in ("Algorithm", "Credential", "Date", "Expires", "SignedHeaders", "Signature")
@@ -41,7 +41,7 @@ _NO_BYTES = hashlib.sha256().hexdigest()
 
 @dataclass(frozen=True)
 class Claim:
-    """What a request says about its signature."""
+    """The signature fields of a request, parsed but not yet verified."""
 
     access_key: str
     scope: str
@@ -49,11 +49,11 @@ class Claim:
     signed_headers: str
     signature: str
     payload: str
-    """The hash of the body, or the word that stands in its place."""
+    """The SHA-256 of the request body, or a keyword such as `UNSIGNED-PAYLOAD`."""
 
 
 class Signer:
-    """Checks the signatures of one request, in order."""
+    """Verifies the signatures of a request, of its chunks and of its trailer, in that order."""
 
     def __init__(self, claim: Claim, secret: str) -> None:
         self._claim = claim
@@ -98,7 +98,10 @@ def _key_of(secret: str, scope: str) -> bytes:
 
 
 def claim_of(request: Request, now: float) -> Claim:
-    """Raises unless the request has a signature that is valid at this time, if it is right."""
+    """Parse a request's signature fields, and raise if they are missing, malformed or expired.
+
+    The signature itself is verified later, by `Signer`.
+    """
     header = request.headers.get("authorization", "")
     if header.startswith("AWS ") or "AWSAccessKeyId" in request.query:
         raise S3Error(
@@ -151,6 +154,7 @@ def _of_url(request: Request, now: float) -> Claim:
 
 
 def _credential(text: str, signed_at: str, code: str) -> tuple[str, str]:
+    """Split a credential into its access key and its scope, or raise the S3 error `code`."""
     match = _CREDENTIAL.fullmatch(text)
     if not match or not signed_at.startswith(match[2][:8]):
         raise S3Error(code, f"the credential must be KEY/{signed_at[:8]}/REGION/s3/aws4_request")

@@ -1,8 +1,8 @@
 """Moves large bodies between clients and the store.
 
-A transfer waits for its client outside the lanes, with about `SLICE_BYTES` in memory. When the
-client is ready it takes a turn. At the end of a turn an upload stores what it has, and a download
-forgets what it has read ahead.
+While a transfer waits for its client, it keeps only about `SLICE_BYTES` in memory. When the
+client is ready, the transfer takes a turn with large buffers (see `lanes`). At the end of the
+turn, an upload stores its buffered data, and a download discards the data that it read ahead.
 """
 
 from collections.abc import Awaitable, Callable, Generator
@@ -18,7 +18,7 @@ from dynamo.s3.lanes import TURN_BYTES, Lanes, Turn
 from dynamo.s3.messages import SLICE_BYTES, Download, Reply
 
 BLOCK_BYTES = 1 << 20
-"""A thread takes an upload in such blocks: a change of threads for each packet costs too much."""
+"""The block size in which uploads are passed to threads. A switch per packet would be too slow."""
 
 InThread = Callable[[Callable[[], Any]], Awaitable[Any]]
 
@@ -29,11 +29,11 @@ class Transfers:
         self._lanes = Lanes()
 
     async def receive(self, exchange: Exchange, running: Running) -> Reply:
-        """Give the body to a call until it has its reply."""
+        """Feed the request body to a running handler, and return the handler's reply."""
         try:
             while running.reply is None:
                 await exchange.gather(SLICE_BYTES)
-                if exchange.has_all:  # so a small body of unknown size needs no lane
+                if exchange.has_all:  # a small remainder need not wait for large buffers
                     await self._in_thread(partial(running.take, Arrival(exchange.take(), True)))
                 else:
                     async with self._lanes.turn() as turn:
@@ -53,9 +53,13 @@ class Transfers:
             await self._in_thread(partial(running.take, Arrival(block, exchange.has_all, is_over)))
 
     async def send(self, exchange: Exchange, reply: Reply, download: Download) -> None:
-        """The first block is read before the status is sent, so that it can still be an error."""
+        """Stream a download to the client.
+
+        The first block is read before the status is sent, so that a failure of that read can
+        still be reported as an error reply.
+        """
         store, file, at, stop = download
-        likely_bytes = SLICE_BYTES  # what the client will take before it makes us wait
+        likely_bytes = SLICE_BYTES  # an estimate of how much the client reads without stalling
         while at < stop and not exchange.connection.is_lost:
             await exchange.room()
             async with self._lanes.turn() as turn:
@@ -78,11 +82,14 @@ class Transfers:
             await self._in_thread(blocks.close)
             raise
         if block:
-            await self._in_thread(blocks.close)  # it waits for the reads that are under way
+            await self._in_thread(blocks.close)  # in a thread, as it waits for pending reads
 
 
 def _blocks_of(download: Download) -> Generator[bytes, None, None]:
-    """Any user can write a manifest, also one whose chunks don't add up to its size."""
+    """Yield the blocks of a download, and raise `CorruptData` if their total size is wrong.
+
+    The check is needed because any user can write a manifest with a wrong size.
+    """
     left_bytes = download.stop - download.start
     for block in filter(None, files.read_range(*download)):
         left_bytes -= len(block)
@@ -92,7 +99,11 @@ def _blocks_of(download: Download) -> Generator[bytes, None, None]:
 
 
 async def _send_block(exchange: Exchange, reply: Reply, block: bytes, turn: Turn) -> bool:
-    """False if the turn or the connection has ended, perhaps within the block."""
+    """Send a block in slices, and return whether the next block may follow in this turn.
+
+    Sending stops within the block if the client stalls or disconnects. The bytes that were
+    actually sent are added to `turn.moved_bytes`.
+    """
     connection = exchange.connection
     if not exchange.has_replied:
         await exchange.reply(reply, b"", has_more=True)

@@ -1,7 +1,8 @@
-"""`If-None-Match: *` and `If-Match` on the calls that write a file.
+"""Conditional writes: the headers `If-None-Match: *` and `If-Match`.
 
-A loser gets 412, and never the 409 that S3 has for a race: obstore takes that for "exists". The
-gateway decides races itself, and answers 503 only when its patience has run out.
+The loser of a race between writers receives status 412. S3 may also answer 409, but the client
+library obstore takes that to mean "already exists". So the gateway resolves races itself, and
+answers 503 only if that takes longer than `PATIENCE_S`.
 """
 
 from collections.abc import Iterator, Mapping
@@ -14,13 +15,15 @@ from dynamo.s3.errors import S3Error, not_implemented
 
 HEADERS = MATCH, NONE_MATCH = "if-match", "if-none-match"
 PATIENCE_S = 20.0
-"""Less than clients wait for a reply. After a 503 they repeat the request, and may then get 412
-because of their own file."""
+"""How long a conditional write keeps trying. This is shorter than the clients' timeouts.
+
+The gateway then answers 503. The client's retry may fail with 412 because of its own file.
+"""
 
 
 @contextmanager
 def condition_of(headers: Mapping[str, str]) -> Iterator[Condition | None]:
-    """The condition of a request, if it has one. An `Unmet` in the block becomes the reply."""
+    """Yield the request's write condition or None, and turn `Unmet` into the matching S3 error."""
     if headers.get(NONE_MATCH, "*").strip() != "*":
         raise not_implemented("a write with another If-None-Match than *")
     condition = Condition(lambda file: _refusal(headers, file) is None, PATIENCE_S)
@@ -41,6 +44,9 @@ def _refusal(headers: Mapping[str, str], file: Manifest | None) -> S3Error | Non
 
 
 def _failed(header: str, why: str) -> S3Error:
-    """Only with `Condition` does s3fs raise `FileExistsError`."""
+    """Return a PreconditionFailed error for a write.
+
+    The error has a `Condition` element, without which s3fs does not raise `FileExistsError`.
+    """
     message = f"{header} does not hold: {why}; nothing was written"
     return S3Error("PreconditionFailed", message, details={"Condition": header})
