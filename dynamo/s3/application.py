@@ -58,23 +58,23 @@ class Application:
         scope = exchange.scope
         head = scope["method"], scope["raw_path"], scope["query_string"], scope["headers"]
         request = messages.parse(*head)
-        whole = None
+        whole_body = None
         if health.is_asked(request):
             exchange.call = "health"
             return await self._health.reply()
         if exchange.announced_bytes is not None and exchange.announced_bytes <= SLICE_BYTES:
             # Receive a small body first, so that the request switches to a thread only once.
             await exchange.gather(SLICE_BYTES + 1)
-            whole = Arrival(exchange.take(), is_last=True)
-        running = await self._in_thread(partial(self._begin, exchange, request, whole))
+            whole_body = Arrival(exchange.take(), is_last=True)
+        running = await self._in_thread(partial(self._begin, exchange, request, whole_body))
         return running.reply or await self._transfers.receive(exchange, running)
 
-    def _begin(self, exchange: Exchange, request: Request, whole: Arrival | None) -> Running:
+    def _begin(self, exchange: Exchange, request: Request, whole_body: Arrival | None) -> Running:
         route, call = self._gateway.admit(request)
         exchange.call = route.name
         running = Running(route.run, call)
-        if whole:
-            running.take(whole)
+        if whole_body:
+            running.take(whole_body)
         return running
 
     async def _send(self, exchange: Exchange, reply: Reply) -> None:

@@ -76,15 +76,17 @@ class Body:
         hashes = {name: checksums.BY_HEADER[name]() for name in {*self.checksums, *self._trailing}}
         sha256 = hashlib.sha256()
         size_bytes = 0
-        every = (self.md5, *hashes.values(), *[sha256] * bool(self._sha256))
+        all_hashes: list[checksums.Hash] = [self.md5, *hashes.values()]
+        if self._sha256:
+            all_hashes.append(sha256)
 
         def take(arrival: Arrival) -> bool:
             """Hash and write the bytes that arrived, and return whether more will follow."""
             # This is a separate function so that the suspended generator references no block.
             nonlocal size_bytes
             for block in self._decoder.take(arrival.block) if self._decoder else [arrival.block]:
-                for one in every:
-                    one.update(block)
+                for hasher in all_hashes:
+                    hasher.update(block)
                 size_bytes += len(block)
                 write(block)
             if arrival.is_before_pause:

@@ -59,22 +59,22 @@ def mark(store: Store, bucket: str) -> None:
 def list_all(call: Call) -> Reply:
     """Handle ListBuckets. The cluster's own folders, which begin with `_`, are omitted."""
     query = call.request.query
-    most = call.request.number("max-buckets", MOST_LISTED)
+    limit = call.request.number("max-buckets", MOST_LISTED)
     folders = filter(files.is_folder, files.names_in(call.store, "/"))
-    found = sorted(
+    bucket_names = sorted(
         name
         for name in (folder[1:-1] for folder in folders)
         if name.startswith(query.get("prefix", "")) and name > query.get("continuation-token", "")
         if names.marker_of(name) and not name.startswith("_") and call.may_use(name)
     )
-    markers = {name: names.marker_of(name) for name in found[:most]}
-    made_at = {
+    markers = {name: names.marker_of(name) for name in bucket_names[:limit]}
+    created_at = {
         path: manifest.modified_at
         for path, reading in calls.read_all(call.store, markers.values())
         for manifest in among(reading.values[:1])
     }
     buckets = [
-        elements(Name=name, CreationDate=documents.timestamp(made_at.get(path, 0.0)))
+        elements(Name=name, CreationDate=documents.timestamp(created_at.get(path, 0.0)))
         for name, path in markers.items()
     ]
     return documents.reply(
@@ -82,7 +82,7 @@ def list_all(call: Call) -> Reply:
         Owner=elements(ID=call.store.person, DisplayName=call.store.person),
         Buckets=elements(Bucket=buckets),
         Prefix=query.get("prefix"),
-        ContinuationToken=found[most - 1] if 0 < most < len(found) else None,
+        ContinuationToken=bucket_names[limit - 1] if 0 < limit < len(bucket_names) else None,
     )
 
 

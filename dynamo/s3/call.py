@@ -34,8 +34,10 @@ class Call(NamedTuple):
         """Raise AccessDenied if the caller may not use `bucket`, whether or not it exists."""
         if not self.may_use(bucket):
             name = self.store.person
-            own = ", ".join(self.buckets)
-            raise S3Error("AccessDenied", f"{name} may not use the bucket {bucket!r}, only {own}")
+            allowed = ", ".join(self.buckets)
+            raise S3Error(
+                "AccessDenied", f"{name} may not use the bucket {bucket!r}, only {allowed}"
+            )
 
 
 Run = Callable[[Call], Reply | Steps[Reply]]

@@ -102,7 +102,7 @@ class Callers:
         with self._lock:
             self._servers = servers
             self._grants = grants
-            revoked = [self._clients.pop(one) for one in self._clients.keys() - grants.keys()]
+            revoked = [self._clients.pop(key) for key in self._clients.keys() - grants.keys()]
         for client in revoked:
             client.close()
 

@@ -71,11 +71,11 @@ def of(header: str, blocks: Iterable[bytes]) -> str:
     return text_of(checksum)
 
 
-def composite(header: str, of_parts: Sequence[str]) -> str:
-    return f"{of(header, map(base64.b64decode, of_parts))}-{len(of_parts)}"
+def composite(header: str, part_checksums: Sequence[str]) -> str:
+    return f"{of(header, map(base64.b64decode, part_checksums))}-{len(part_checksums)}"
 
 
-def combined(header: str, of_parts: Sequence[str], sizes: Sequence[int]) -> str:
+def combined(header: str, part_checksums: Sequence[str], sizes: Sequence[int]) -> str:
     """Return the checksum of a whole file, computed from the checksums and sizes of its parts.
 
     Only CRCs can be combined in this way. For other algorithms, return "".
@@ -86,8 +86,8 @@ def combined(header: str, of_parts: Sequence[str], sizes: Sequence[int]) -> str:
     """
     if not isinstance(checksum := BY_HEADER[header](), _Crc):
         return ""
-    for text, size_bytes in zip(of_parts, sizes):
-        checksum.append(base64.b64decode(text), size_bytes)
+    for encoded, size_bytes in zip(part_checksums, sizes):
+        checksum.append(base64.b64decode(encoded), size_bytes)
     return text_of(checksum)
 
 
@@ -104,17 +104,22 @@ def among(headers: Iterable[tuple[str, str]]) -> dict[str, str]:
     return {name: value for name, value in headers if name in BY_HEADER}
 
 
-def type_of(kept: Mapping[str, str]) -> str | None:
+def type_of(stored: Mapping[str, str]) -> str | None:
     """Return the type of a file's checksums: `COMPOSITE`, `FULL_OBJECT`, or None if it has none."""
-    return (COMPOSITE if "-" in min(kept.values()) else FULL_OBJECT) if kept else None
+    if not stored:
+        return None
+    return COMPOSITE if "-" in min(stored.values()) else FULL_OBJECT
 
 
-def as_headers(kept: Mapping[str, str]) -> dict[str, str]:
-    return {**kept, TYPE: kind} if (kind := type_of(kept)) else {}
+def as_headers(stored: Mapping[str, str]) -> dict[str, str]:
+    return {**stored, TYPE: kind} if (kind := type_of(stored)) else {}
 
 
-def as_elements(kept: Mapping[str, str]) -> dict[str, str | None]:
-    return {**{tag_of(name): value for name, value in kept.items()}, "ChecksumType": type_of(kept)}
+def as_elements(stored: Mapping[str, str]) -> dict[str, str | None]:
+    return {
+        **{tag_of(name): value for name, value in stored.items()},
+        "ChecksumType": type_of(stored),
+    }
 
 
 def tag_of(header: str) -> str:
@@ -125,9 +130,9 @@ def text_of(checksum: Hash) -> str:
     return base64.b64encode(checksum.digest()).decode()
 
 
-def check(header: str, sent: str, found: str) -> None:
-    if sent != found:
+def check(header: str, sent: str, actual: str) -> None:
+    if sent != actual:
         raise S3Error(
             "BadDigest",
-            f"{header} is {sent!r}, but the bytes have {found!r}; nothing was stored",
+            f"{header} is {sent!r}, but the bytes have {actual!r}; nothing was stored",
         )

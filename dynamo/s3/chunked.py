@@ -42,18 +42,20 @@ class Decoder:
 
     def take(self, block: bytes) -> Iterator[bytes]:
         """Decode the next block of the body, and yield the chunk data that it contains."""
-        at = 0
-        while at < len(block):
+        offset = 0
+        while offset < len(block):
             if self._left_bytes:
-                data = block[at : at + self._left_bytes]
+                data = block[offset : offset + self._left_bytes]
                 self._left_bytes -= len(data)
                 if self._signer:
                     self._sha256.update(data)
                 yield data
             else:
-                data = block[at : block.find(b"\n", at, at + LINE_BYTES) + 1 or at + LINE_BYTES]
+                newline = block.find(b"\n", offset, offset + LINE_BYTES)
+                stop = newline + 1 if newline >= 0 else offset + LINE_BYTES
+                data = block[offset:stop]
                 self._extend_line(data)
-            at += len(data)
+            offset += len(data)
 
     def end(self) -> dict[str, str]:
         """Check that the body is complete, and return the headers in its trailer.
@@ -81,7 +83,8 @@ class Decoder:
     def _begin_chunk(self, line: str) -> None:
         if not (match := _CHUNK.fullmatch(line)):
             raise broken_body("a chunk does not begin with its size")
-        self._left_bytes, self._signature = int(match[1], 16), match[2] or ""
+        self._left_bytes = int(match[1], 16)
+        self._signature = match[2] or ""
         self._sha256 = hashlib.sha256()
         self._take_line = self._end_chunk
         if not self._left_bytes:

@@ -90,14 +90,14 @@ def _published_before(call: Call, path: str, etag: str) -> Manifest:
 
 
 def _join(call: Call, upload: Upload, chosen: Sequence[Chosen], etag: str) -> moves.Link:
-    sources = dict(calls.read_all(call.store, (upload.path_of(one.number) for one in chosen)))
-    found = _checked_parts(upload, chosen, sources)
-    size_bytes = sum(len(range_of(part)) for part in found)
-    said = call.request.headers.get(OBJECT_SIZE, str(size_bytes))
-    if whole_number(said, OBJECT_SIZE) != size_bytes:
+    sources = dict(calls.read_all(call.store, (upload.path_of(part.number) for part in chosen)))
+    manifests = _checked_parts(upload, chosen, sources)
+    size_bytes = sum(len(range_of(part)) for part in manifests)
+    declared_size = call.request.headers.get(OBJECT_SIZE, str(size_bytes))
+    if whole_number(declared_size, OBJECT_SIZE) != size_bytes:
         raise S3Error("InvalidRequest", f"{OBJECT_SIZE} is wrong: it is {size_bytes}")
-    with files.concatenated(call.store, _contents(call, upload, found, sources)) as file:
-        sums = _checksums(call, upload, found, file)
+    with files.concatenated(call.store, _contents(call, upload, manifests, sources)) as file:
+        sums = _checksums(call, upload, manifests, file)
         headers = (*descriptions.kept(upload.record), *sums.items())
         return parts.join(call.store, multipart.described(call, file, etag, headers), sources)
 
@@ -106,48 +106,48 @@ def _chosen(document: bytes) -> list[Chosen]:
     listed = documents.parse(document, "CompleteMultipartUpload").findall("Part")
     chosen = [
         Chosen(
-            whole_number(one.get("PartNumber", "").strip(), "PartNumber"),
-            one.get("ETag", "").strip().strip('"'),
-            {name: one[tag] for name, tag in _TAGS.items() if one.get(tag)},
+            whole_number(fields.get("PartNumber", "").strip(), "PartNumber"),
+            fields.get("ETag", "").strip().strip('"'),
+            {name: fields[tag] for name, tag in _TAGS.items() if fields.get(tag)},
         )
-        for one in map(documents.fields, listed)
+        for fields in map(documents.fields, listed)
     ]
     if not chosen:
         raise documents.malformed("it names no part")
-    if any(one.number >= following.number for one, following in pairwise(chosen)):
+    if any(part.number >= following.number for part, following in pairwise(chosen)):
         raise S3Error("InvalidPartOrder", "the numbers of the parts must ascend")
     return chosen
 
 
 def _joined_etag(chosen: Sequence[Chosen]) -> str:
     """Return the file's ETag: the MD5 of the parts' MD5s, then "-" and the number of parts."""
-    for one in chosen:
-        if one.number > MOST_PARTS or not re.fullmatch(r"[0-9a-f]{32}", one.etag):
-            raise _invalid(one)
-    digests = bytes.fromhex("".join(one.etag for one in chosen))
+    for part in chosen:
+        if part.number > MOST_PARTS or not re.fullmatch(r"[0-9a-f]{32}", part.etag):
+            raise _invalid(part)
+    digests = bytes.fromhex("".join(part.etag for part in chosen))
     return f"{checksums.md5(digests).hexdigest()}-{len(chosen)}"
 
 
 def _checked_parts(
     upload: Upload, chosen: Sequence[Chosen], readings: Mapping[str, Reading]
 ) -> list[Manifest]:
-    found = []
-    for one in chosen:
-        path = upload.path_of(one.number)
+    manifests = []
+    for choice in chosen:
+        path = upload.path_of(choice.number)
         part = newest(path, readings[path]) if path in readings else None
-        if part is None or part.etag != one.etag:
-            raise _invalid(one)
-        if any(dict(part.headers).get(name) != sent for name, sent in one.checksums.items()):
-            raise _invalid(one)
-        found.append(part)
-    for one, part in zip(chosen[:-1], found):
+        if part is None or part.etag != choice.etag:
+            raise _invalid(choice)
+        if any(dict(part.headers).get(name) != sent for name, sent in choice.checksums.items()):
+            raise _invalid(choice)
+        manifests.append(part)
+    for choice, part in zip(chosen[:-1], manifests):
         if (size_bytes := len(range_of(part))) < LEAST_PART_BYTES:
             raise S3Error(
                 "EntityTooSmall",
-                f"part {one.number} has {size_bytes:,} bytes; all but the last need "
+                f"part {choice.number} has {size_bytes:,} bytes; all but the last need "
                 f"{LEAST_PART_BYTES:,}",
             )
-    return found
+    return manifests
 
 
 def _invalid(part: Chosen) -> S3Error:
@@ -155,7 +155,7 @@ def _invalid(part: Chosen) -> S3Error:
 
 
 def _contents(
-    call: Call, upload: Upload, found: Sequence[Manifest], sources: dict[str, Reading]
+    call: Call, upload: Upload, manifests: Sequence[Manifest], sources: dict[str, Reading]
 ) -> Iterator[Manifest]:
     """Return the manifests whose concatenation is the content of the completed file.
 
@@ -173,15 +173,17 @@ def _contents(
         sources[path] = store.get(path)
         return writer.manifest
 
-    spans = zip(found, map(range_of, found))
+    spans = zip(manifests, map(range_of, manifests))
     pieces = (
-        one for part, span in spans for one in joining.pieces_of(store, part, span.start, span.stop)
+        piece
+        for part, span in spans
+        for piece in joining.pieces_of(store, part, span.start, span.stop)
     )
     return joining.as_files(pieces, store_again)
 
 
 def _checksums(
-    call: Call, upload: Upload, found: Sequence[Manifest], file: Manifest
+    call: Call, upload: Upload, manifests: Sequence[Manifest], file: Manifest
 ) -> dict[str, str]:
     """Return the checksums to store with the completed file, by header name.
 
@@ -189,33 +191,35 @@ def _checksums(
     that CreateMultipartUpload asked for, provided that the parts' checksums determine it.
     """
     if sent := checksums.among(call.request.headers.items()):
-        return {name: _checked(call, name, text, found, file) for name, text in sent.items()}
+        return {name: _checked(call, name, value, manifests, file) for name, value in sent.items()}
     name = checksums.asked_for(upload.record)
-    usual = checksums.FULL_OBJECT if name.endswith("crc64nvme") else checksums.COMPOSITE
-    kind = upload.record.get(checksums.TYPE, usual).upper()
-    return {name: text} if (text := _from_parts(name, kind, found)) else {}
+    default_kind = checksums.FULL_OBJECT if name.endswith("crc64nvme") else checksums.COMPOSITE
+    kind = upload.record.get(checksums.TYPE, default_kind).upper()
+    return {name: value} if (value := _from_parts(name, kind, manifests)) else {}
 
 
-def _checked(call: Call, name: str, sent: str, found: Sequence[Manifest], file: Manifest) -> str:
+def _checked(
+    call: Call, name: str, sent: str, manifests: Sequence[Manifest], file: Manifest
+) -> str:
     """Verify a checksum that the client sent for the completed file, and return its full form.
 
     The client may omit the number of parts from a composite checksum. The file is read only
     if its checksum can't be computed from the parts' checksums.
     """
-    composite = _from_parts(name, checksums.COMPOSITE, found)
+    composite = _from_parts(name, checksums.COMPOSITE, manifests)
     if composite and sent in (composite, composite.partition("-")[0]):
         return composite
     blocks = files.read_range(call.store, file, 0, file.size_bytes)
-    whole = _from_parts(name, checksums.FULL_OBJECT, found) or checksums.of(name, blocks)
+    whole = _from_parts(name, checksums.FULL_OBJECT, manifests) or checksums.of(name, blocks)
     checksums.check(name, sent, whole)
     return whole
 
 
-def _from_parts(name: str, kind: str, found: Sequence[Manifest]) -> str:
+def _from_parts(name: str, kind: str, manifests: Sequence[Manifest]) -> str:
     """Compute the file's checksum from its parts' checksums, or return "" if that is impossible."""
-    of_parts = [dict(part.headers).get(name, "") for part in found]
-    if not all(of_parts):
+    part_checksums = [dict(part.headers).get(name, "") for part in manifests]
+    if not all(part_checksums):
         return ""
     if kind == checksums.COMPOSITE:
-        return checksums.composite(name, of_parts)
-    return checksums.combined(name, of_parts, [part.size_bytes for part in found])
+        return checksums.composite(name, part_checksums)
+    return checksums.combined(name, part_checksums, [part.size_bytes for part in manifests])

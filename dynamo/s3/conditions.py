@@ -31,7 +31,7 @@ def failed(why: str) -> S3Error:
 
 
 def is_among(etag: str, listed: str) -> bool:
-    return any(one.strip(' "') in ("*", etag.strip('"')) for one in listed.split(","))
+    return any(tag.strip(' "') in ("*", etag.strip('"')) for tag in listed.split(","))
 
 
 def time_of(text: str) -> float | None:

@@ -23,8 +23,8 @@ STATE = "connection"
 class Connection(H11Protocol):
     """An HTTP connection. It uses h11 because uvicorn's other parser has no header size limit."""
 
-    def __init__(self, *, app_state: dict[str, Any], **others: Any) -> None:
-        super().__init__(app_state={**app_state, STATE: self}, **others)
+    def __init__(self, *, app_state: dict[str, Any], **options: Any) -> None:
+        super().__init__(app_state={**app_state, STATE: self}, **options)
         self.is_lost = False
         self.has_room = asyncio.Event()
         """An event that is set while the write buffer is not full, or the connection is lost."""

@@ -56,8 +56,8 @@ def key_of(servers: KeyFile, person: Person) -> KeyFile:
     """
     purpose = "tool-key" if person.buckets else "key"
     public, secret = key_pair(_derived(servers, purpose, person.access_key))
-    own = {"name": person.name, "role": person.role, "public": public, "secret": secret}
-    return msgspec.structs.replace(servers, **own, path="", accepts_plain=False)
+    fields = {"name": person.name, "role": person.role, "public": public, "secret": secret}
+    return msgspec.structs.replace(servers, **fields, path="", accepts_plain=False)
 
 
 def valid(servers: KeyFile, everyone: list[Person]) -> dict[str, Grant]:
@@ -65,13 +65,13 @@ def valid(servers: KeyFile, everyone: list[Person]) -> dict[str, Grant]:
 
     An access key becomes invalid when it is revoked, or when its user's own key is revoked.
     """
-    current = [one for one in everyone if not one.revoked_at]
-    owners = {(one.name, one.role) for one in current if not one.access_key}
+    current = [user for user in everyone if not user.revoked_at]
+    owners = {(user.name, user.role) for user in current if not user.access_key}
     return {
-        one.access_key.partition("/")[0]: Grant(key, one.buckets)
-        for one in current
-        if one.buckets or (one.access_key and (one.name, one.role) in owners)
-        if (key := key_of(servers, one)).public == one.public
+        user.access_key.partition("/")[0]: Grant(key, user.buckets)
+        for user in current
+        if user.buckets or (user.access_key and (user.name, user.role) in owners)
+        if (key := key_of(servers, user)).public == user.public
     }
 
 
@@ -81,13 +81,15 @@ def issue(store: Store, servers: KeyFile, name: str) -> tuple[Credentials, KeyFi
     for access_key, (key, _) in valid(servers, everyone).items():
         if key.name == name:
             return of(servers, access_key), key
-    own = [one for one in everyone if one.name == name and not (one.revoked_at or one.access_key)]
-    if not own:
+    own_keys = [
+        user for user in everyone if user.name == name and not (user.revoked_at or user.access_key)
+    ]
+    if not own_keys:
         raise RequestError(
             f"{name} has no valid key; make one with `mapreduce keys add {name}`, or for a tool "
             "name its buckets with --bucket"
         )
-    return _add(store, servers, name, own[0].role, ())
+    return _add(store, servers, name, own_keys[0].role, ())
 
 
 def issue_for_tool(
@@ -98,16 +100,16 @@ def issue_for_tool(
     The tool may use only `buckets`, which must not be empty.
     """
     wanted = tuple(sorted(set(map(_checked, buckets))))
-    for one in people.everyone(store):
-        if one.name != name or one.revoked_at:
+    for user in people.everyone(store):
+        if user.name != name or user.revoked_at:
             continue
-        if not one.buckets:
+        if not user.buckets:
             raise RequestError(
                 f"{name} is a person, whose key reads everything; give the tool a name of its own"
             )
-        if (one.role, one.buckets) != (role, wanted):
+        if (user.role, user.buckets) != (role, wanted):
             raise RequestError(
-                f"{name} has the role {one.role} for {', '.join(one.buckets)}; to change that, "
+                f"{name} has the role {user.role} for {', '.join(user.buckets)}; to change that, "
                 f"first run `mapreduce keys revoke {name}`"
             )
         return issue(store, servers, name)

@@ -28,10 +28,10 @@ def elements(**values: object) -> Xml:
     """
     return Xml(
         "".join(
-            f"<{name}>{_text(one)}</{name}>"
+            f"<{name}>{_text(item)}</{name}>"
             for name, value in values.items()
-            for one in (value if isinstance(value, list) else [value])
-            if one is not None
+            for item in (value if isinstance(value, list) else [value])
+            if item is not None
         )
     )
 
@@ -46,8 +46,8 @@ def escaped(text: str) -> str:
     return _ESCAPED.sub(_entity, text)
 
 
-def _entity(found: re.Match[str]) -> str:
-    return _ENTITIES.get(found[0]) or f"&#{ord(found[0])};"
+def _entity(match: re.Match[str]) -> str:
+    return _ENTITIES.get(match[0]) or f"&#{ord(match[0])};"
 
 
 def can_hold(text: str) -> bool:

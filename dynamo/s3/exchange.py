@@ -68,7 +68,9 @@ class Exchange:
 
     def take(self) -> bytes:
         """Return the buffered bytes of the body, and empty the buffer."""
-        packets, self._packets, self._taken_bytes = self._packets, [], self.received_bytes
+        packets = self._packets
+        self._packets = []
+        self._taken_bytes = self.received_bytes
         return b"".join(packets)
 
     async def room(self) -> None:

@@ -51,8 +51,8 @@ class Gateway:
             raise S3Error("AccessDenied", f"{name} may not write: that needs the role user")
         # The checksum headers of CompleteMultipartUpload describe the whole file, so the
         # request body must not be checked against them.
-        of_file = checksums.BY_HEADER if route.run is completion.complete else ()
-        headers = {name: value for name, value in request.headers.items() if name not in of_file}
+        ignored = checksums.BY_HEADER if route.run is completion.complete else ()
+        headers = {name: value for name, value in request.headers.items() if name not in ignored}
         body = Body(headers, claim.payload, signer)
         call = Call(request, body, caller.store, self._strict_listings, caller.buckets)
         if route.run is not buckets.list_all:

@@ -39,8 +39,8 @@ def pieces_of(store: Store, file: Manifest, start: int, stop: int) -> Iterator[P
         low = max(start - extent.offset, 0)
         high = min(stop - extent.offset, extent.size_bytes)
         if low < high:
-            alone = msgspec.structs.replace(extent, offset=0, ends_record=False)
-            yield Piece(alone, digests, low, high)
+            standalone = msgspec.structs.replace(extent, offset=0, ends_record=False)
+            yield Piece(standalone, digests, low, high)
 
 
 def as_files(
@@ -50,7 +50,7 @@ def as_files(
 
     `store_again` is called to copy each merged range that does not cover its whole extent.
     """
-    return (one.covering if one.is_whole else store_again(one) for one in _united(pieces))
+    return (piece.covering if piece.is_whole else store_again(piece) for piece in _united(pieces))
 
 
 def _united(pieces: Iterable[Piece]) -> Iterator[Piece]:

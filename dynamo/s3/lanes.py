@@ -45,7 +45,8 @@ class Turn:
                     await for_client()
                 is_done = True
             waited_s = time.monotonic() - began_at
-            self._waited_s, self._has_stalled = before_s + waited_s, waited_s >= LONGEST_WAIT_S
+            self._waited_s = before_s + waited_s
+            self._has_stalled = waited_s >= LONGEST_WAIT_S
 
 
 class Lanes:

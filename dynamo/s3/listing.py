@@ -27,8 +27,8 @@ def first_version(call: Call) -> Reply:
     encode = encoder(call.request)
     after = call.request.query.get("marker", "")
     page, _, last = _page(call, after, with_owners=True)
-    following = encode(last) if last and call.request.query.get("delimiter") else None
-    return documents.reply("ListBucketResult", Marker=encode(after), NextMarker=following, **page)
+    next_marker = encode(last) if last and call.request.query.get("delimiter") else None
+    return documents.reply("ListBucketResult", Marker=encode(after), NextMarker=next_marker, **page)
 
 
 def second_version(call: Call) -> Reply:
@@ -66,7 +66,7 @@ def versions(call: Call) -> Reply:
         VersionIdMarker=version,
         NextKeyMarker=encode(last) or None,
         NextVersionIdMarker="null" if last else None,
-        Version=[Xml(one + latest) for one in cast(list[Xml], page.pop("Contents"))],
+        Version=[Xml(entry + latest) for entry in cast(list[Xml], page.pop("Contents"))],
         **page | {"Prefix": encode(query.get("prefix", ""))},
     )
 
@@ -101,29 +101,29 @@ def _page(call: Call, after: str, with_owners: bool) -> tuple[dict[str, object],
     encode = encoder(call.request)
     prefix = request.query.get("prefix", "")
     delimiter = request.query.get("delimiter", "")
-    asked = request.number("max-keys", PAGE_KEYS)
-    most = min(asked, PAGE_KEYS)
-    found = _entries(call, prefix, delimiter, after, most + 1)
-    if not found:
+    max_keys = request.number("max-keys", PAGE_KEYS)
+    limit = min(max_keys, PAGE_KEYS)
+    entries = _entries(call, prefix, delimiter, after, limit + 1)
+    if not entries:
         buckets.require(store, request.bucket)
-    page = found[:most]
-    last = found[most - 1].name if 0 < most < len(found) else ""
-    contents = _contents(call, [one for one in page if not one.is_group], with_owners)
-    groups = [elements(Prefix=encode(one.name)) for one in page if one.is_group]
+    page = entries[:limit]
+    last = entries[limit - 1].name if 0 < limit < len(entries) else ""
+    contents = _contents(call, [entry for entry in page if not entry.is_group], with_owners)
+    groups = [elements(Prefix=encode(entry.name)) for entry in page if entry.is_group]
     # Clients of ListObjects (version 1) don't URL-decode the prefix, so it is sent unencoded
     # unless XML can't represent it.
     is_raw = "list-type" not in request.query and documents.can_hold(prefix)
-    shown: dict[str, object] = {
+    fields: dict[str, object] = {
         "Name": request.bucket,
         "Prefix": prefix if is_raw else encode(prefix),
         "Delimiter": encode(delimiter) or None,
-        "MaxKeys": asked,
+        "MaxKeys": max_keys,
         "EncodingType": request.query.get("encoding-type"),
         "IsTruncated": bool(last),
         "Contents": contents,
         "CommonPrefixes": groups,
     }
-    return shown, len(contents) + len(groups), last
+    return fields, len(contents) + len(groups), last
 
 
 def _entries(
@@ -155,8 +155,10 @@ def _contents(call: Call, listed: Sequence[keys.ListedKey], with_owners: bool) -
     # The XML is formatted by hand, because `elements` would take most of a listing's time.
     root = f"/{call.request.bucket}/"
     encode = encoder(call.request)
-    key_at = {root + one.name + MARKER * one.name.endswith("/"): one for one in listed}
-    found = summaries(call.store, ((path, one.summary) for path, one in key_at.items()), "etag")
+    key_at = {root + key.name + MARKER * key.name.endswith("/"): key for key in listed}
+    file_summaries = summaries(
+        call.store, ((path, key.summary) for path, key in key_at.items()), "etag"
+    )
     time_of = cache(documents.timestamp)
     owner_of = cache(lambda name: elements(Owner=elements(ID=name, DisplayName=name)))
     return [
@@ -166,7 +168,7 @@ def _contents(call: Call, listed: Sequence[keys.ListedKey], with_owners: bool) -
             f'<ETag>"{escaped(file.tag)}"</ETag><Size>{file.size_bytes}</Size>'
             f"{owner_of(file.writer) if with_owners else ''}<StorageClass>STANDARD</StorageClass>"
         )
-        for path, file in found.items()
+        for path, file in file_summaries.items()
         if file.modified_at is not None
     ]
 

@@ -31,7 +31,8 @@ MOST_PARTS = 10_000
 LEAST_PART_BYTES = 5 << 20
 SOURCE_RANGE = f"{objects.SOURCE}-range"
 CHECKSUM = (checksums.ALGORITHM, checksums.TYPE)
-KEY, RANGE = ":key", ":range"
+KEY = ":key"
+RANGE = ":range"
 """`KEY` and `RANGE` are internal manifest headers. No HTTP header name contains a colon."""
 
 
@@ -108,18 +109,21 @@ def list_parts(call: Call) -> Reply:
     request = call.request
     upload = require(call)
     after = min(request.number("part-number-marker", 0), MOST_PARTS)
-    most = min(request.number("max-parts", PAGE_KEYS), PAGE_KEYS)
+    limit = min(request.number("max-parts", PAGE_KEYS), PAGE_KEYS)
     listed = call.store.list(upload.folder, after=upload.path_of(after))
-    found = list(islice((path for path in listed if re.search(r"/[0-9]{5}$", path)), most + 1))
-    shown = [
+    paths = list(islice((path for path in listed if re.search(r"/[0-9]{5}$", path)), limit + 1))
+    part_elements = [
         elements(
             PartNumber=int(path[-5:]),
             LastModified=documents.timestamp(part.modified_at),
             ETag=etag_of(part),
             Size=len(range_of(part)),
-            **{checksums.tag_of(name): one for name, one in checksums.among(part.headers).items()},
+            **{
+                checksums.tag_of(name): value
+                for name, value in checksums.among(part.headers).items()
+            },
         )
-        for path, part in manifests_at(call.store, found[:most])
+        for path, part in manifests_at(call.store, paths[:limit])
     ]
     return documents.reply(
         "ListPartsResult",
@@ -128,12 +132,12 @@ def list_parts(call: Call) -> Reply:
         UploadId=request.query["uploadId"],
         StorageClass="STANDARD",
         PartNumberMarker=after,
-        NextPartNumberMarker=int(found[:most][-1][-5:]) if found[:most] else after,
-        MaxParts=most,
-        IsTruncated=0 < most < len(found),
+        NextPartNumberMarker=int(paths[:limit][-1][-5:]) if paths[:limit] else after,
+        MaxParts=limit,
+        IsTruncated=0 < limit < len(paths),
         ChecksumAlgorithm=upload.record.get(checksums.ALGORITHM),
         ChecksumType=upload.record.get(checksums.TYPE),
-        Part=shown,
+        Part=part_elements,
     )
 
 
@@ -154,20 +158,20 @@ def list_uploads(call: Call) -> Reply:
     key = query.get("key-marker", "")
     upload_id = query.get("upload-id-marker", "")
     after = key, upload_id or groups.LAST
-    found = sorted({one for one in _uploads(call) if one[:2] > after})
-    most = min(request.number("max-uploads", PAGE_KEYS), PAGE_KEYS)
-    page = found[:most]
+    entries = sorted({entry for entry in _uploads(call) if entry[:2] > after})
+    limit = min(request.number("max-uploads", PAGE_KEYS), PAGE_KEYS)
+    page = entries[:limit]
     uploads = [
         elements(
-            Key=encode(one.key),
-            UploadId=one.upload_id,
-            Initiator=elements(ID=one.person, DisplayName=one.person),
-            Owner=elements(ID=one.person, DisplayName=one.person),
+            Key=encode(entry.key),
+            UploadId=entry.upload_id,
+            Initiator=elements(ID=entry.person, DisplayName=entry.person),
+            Owner=elements(ID=entry.person, DisplayName=entry.person),
             StorageClass="STANDARD",
-            Initiated=documents.timestamp(one.began_at),
+            Initiated=documents.timestamp(entry.began_at),
         )
-        for one in page
-        if one.upload_id
+        for entry in page
+        if entry.upload_id
     ]
     return documents.reply(
         "ListMultipartUploadsResult",
@@ -179,10 +183,12 @@ def list_uploads(call: Call) -> Reply:
         Prefix=encode(query.get("prefix", "")),
         Delimiter=encode(query.get("delimiter", "")) or None,
         EncodingType=query.get("encoding-type"),
-        MaxUploads=most,
-        IsTruncated=0 < most < len(found),
+        MaxUploads=limit,
+        IsTruncated=0 < limit < len(entries),
         Upload=uploads,
-        CommonPrefixes=[elements(Prefix=encode(one.key)) for one in page if not one.upload_id],
+        CommonPrefixes=[
+            elements(Prefix=encode(entry.key)) for entry in page if not entry.upload_id
+        ],
     )
 
 

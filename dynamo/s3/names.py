@@ -21,8 +21,8 @@ def path_of(bucket: str, key: str) -> str:
     """
     names = key.split("/")
     path = f"/{bucket}/{key}{MARKER * key.endswith('/')}"
-    is_ours = MARKER in names or names[0] == parts.FOLDER
-    return path if is_path(path) and _fits(path) and not is_ours else ""
+    is_reserved = MARKER in names or names[0] == parts.FOLDER
+    return path if is_path(path) and _fits(path) and not is_reserved else ""
 
 
 def writable_path(bucket: str, key: str) -> str:

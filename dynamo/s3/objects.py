@@ -78,8 +78,8 @@ def attributes(call: Call) -> Reply:
         "ObjectSize": file.size_bytes,
     }
     wanted = request.headers.get(ATTRIBUTES, "").replace(",", " ").split()
-    shown = {name: value for name, value in known.items() if name in wanted}
-    reply = documents.reply("GetObjectAttributesResponse", **shown)
+    fields = {name: value for name, value in known.items() if name in wanted}
+    reply = documents.reply("GetObjectAttributesResponse", **fields)
     reply.headers["last-modified"] = descriptions.headers_of(file)["last-modified"]
     return reply
 
@@ -131,12 +131,12 @@ def copy(call: Call) -> Reply:
     if source.source == path and directive == "COPY":
         raise S3Error("InvalidRequest", f"a copy of a key to itself needs {DIRECTIVE}: REPLACE")
     names.check_contents(request.key, source.manifest.size_bytes)
-    described = descriptions.kept(
+    metadata = descriptions.kept(
         request.headers if directive == "REPLACE" else dict(source.manifest.headers)
     )
     files.read_target(store, path)
     sums = _checksums_of_copy(call, source.manifest)
-    headers = (*described, *sums.items())
+    headers = (*metadata, *sums.items())
     new = msgspec.structs.replace(
         source.manifest, modified_at=time.time(), writer=call.store.person, headers=headers
     )
@@ -193,20 +193,22 @@ def delete(call: Call) -> Reply:
 
 def delete_many(call: Call) -> Steps[Reply]:
     document = documents.parse((yield from documents.receive(call.body)), "Delete")
-    objects = [documents.fields(one) for one in document.findall("Object")]
-    if not 0 < len(objects) <= MOST_DELETED or not all(one.get("Key") for one in objects):
+    objects = [documents.fields(item) for item in document.findall("Object")]
+    if not 0 < len(objects) <= MOST_DELETED or not all(item.get("Key") for item in objects):
         raise documents.malformed(f"it must have 1 to {MOST_DELETED:,} objects, each with a key")
-    for one in objects:
-        if one.keys() - {"Key", "VersionId"} or one.get("VersionId", "null") != "null":
+    for item in objects:
+        if item.keys() - {"Key", "VersionId"} or item.get("VersionId", "null") != "null":
             raise not_implemented("deletes with versions or conditions")
-    versions = {one["Key"]: one.get("VersionId") for one in objects}
+    versions = {item["Key"]: item.get("VersionId") for item in objects}
     failed = _remove(call, versions)
     deleted = [key for key in versions if key not in failed]
     is_quiet = document.findtext("Quiet", "").strip().lower() == "true"
     return documents.reply(
         "DeleteResult",
         Deleted=[elements(Key=key, VersionId=versions[key]) for key in deleted if not is_quiet],
-        Error=[elements(Key=key, Code=one.code, Message=str(one)) for key, one in failed.items()],
+        Error=[
+            elements(Key=key, Code=error.code, Message=str(error)) for key, error in failed.items()
+        ],
     )
 
 
@@ -218,7 +220,9 @@ def _remove(call: Call, keys: Iterable[str]) -> dict[str, S3Error]:
     if not has_marker:
         buckets.require(store, bucket)
     key_at = {path: key for key in keys if (path := names.path_of(bucket, key))}
-    readings = {path: one for path, one in calls.read_all(store, key_at) if among(one.values)}
+    readings = {
+        path: reading for path, reading in calls.read_all(store, key_at) if among(reading.values)
+    }
     if readings and not has_marker:
         # Write the bucket's marker first, or the bucket would vanish with its last file.
         # A failed write is ignored because deletes must work when the disks are full.

@@ -133,10 +133,15 @@ DEFAULTS: Mapping[str, tuple[str, ...]] = {
 
 
 def route_of(request: Request) -> Route:
-    target = "key" if request.key else "bucket" if request.bucket else "/"
-    has = {*request.query, *(request.headers.keys() & {_SOURCE})}
+    if request.key:
+        target = "key"
+    elif request.bucket:
+        target = "bucket"
+    else:
+        target = "/"
+    present = {*request.query, *(request.headers.keys() & {_SOURCE})}
     for route, needed in _routes_for(request.method, target):
-        if has.issuperset(needed):
+        if present.issuperset(needed):
             _check_understood(request, route, needed)
             return route
     raise not_implemented(f"this {request.method} request")
@@ -145,7 +150,9 @@ def route_of(request: Request) -> Route:
 @lru_cache
 def _routes_for(method: str, target: str) -> list[tuple[Route, list[str]]]:
     """Return the matching routes, most specific first, with the parameters that each requires."""
-    forms = sorted(((route, route.form.split()) for route in ROUTES), key=lambda one: -len(one[1]))
+    forms = sorted(
+        ((route, route.form.split()) for route in ROUTES), key=lambda pair: -len(pair[1])
+    )
     return [(route, form[2:]) for route, form in forms if form[:2] == [method, target]]
 
 

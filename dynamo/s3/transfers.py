@@ -58,22 +58,22 @@ class Transfers:
         The first block is read before the status is sent, so that a failure of that read can
         still be reported as an error reply.
         """
-        store, file, at, stop = download
+        store, file, offset, stop = download
         likely_bytes = SLICE_BYTES  # an estimate of how much the client reads without stalling
-        while at < stop and not exchange.connection.is_lost:
+        while offset < stop and not exchange.connection.is_lost:
             await exchange.room()
             async with self._lanes.turn() as turn:
-                end = min(at + likely_bytes, stop) if turn.is_crowded() else stop
-                await self._send_range(exchange, reply, Download(store, file, at, end), turn)
-            at += turn.moved_bytes
+                end = min(offset + likely_bytes, stop) if turn.is_crowded() else stop
+                await self._send_range(exchange, reply, Download(store, file, offset, end), turn)
+            offset += turn.moved_bytes
             likely_bytes = min(max(2 * turn.moved_bytes, SLICE_BYTES), TURN_BYTES)
         await exchange.room()
         await exchange.send(b"", has_more=False)
 
     async def _send_range(
-        self, exchange: Exchange, reply: Reply, one: Download, turn: Turn
+        self, exchange: Exchange, reply: Reply, download: Download, turn: Turn
     ) -> None:
-        blocks = _blocks_of(one)
+        blocks = _blocks_of(download)
         try:
             while block := await self._in_thread(partial(next, blocks, b"")):
                 if not await _send_block(exchange, reply, block, turn):
@@ -107,12 +107,12 @@ async def _send_block(exchange: Exchange, reply: Reply, block: bytes, turn: Turn
     connection = exchange.connection
     if not exchange.has_replied:
         await exchange.reply(reply, b"", has_more=True)
-    for at in range(0, len(block), SLICE_BYTES):
+    for offset in range(0, len(block), SLICE_BYTES):
         if not connection.has_room.is_set():
             await turn.wait(exchange.room)
         if not connection.has_room.is_set() or connection.is_lost:
             return False
-        part = block[at : at + SLICE_BYTES]
+        part = block[offset : offset + SLICE_BYTES]
         await exchange.send(part, has_more=True)
         turn.moved_bytes += len(part)
     return not turn.is_over
