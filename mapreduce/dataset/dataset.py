@@ -15,7 +15,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from typing import Any, Literal, TypeVar, get_args, overload
+from typing import Any, Literal, Never, TypeVar, get_args, overload
 
 from mapreduce.api import JOB_INPUTS, Items, Result
 from mapreduce.data import formats
@@ -26,6 +26,7 @@ from mapreduce.dataset.base.arguments import (
     bounds_of,
     check_choice,
     check_count,
+    check_read_options,
     check_reducers,
     checked_needs,
     checked_per_task,
@@ -105,10 +106,12 @@ class Dataset(Computable[T_co]):
         *paths: str | os.PathLike[str] | Result,
         format: str | None = None,
         types: field_types.Types | None = None,
-        nulls: Collection[str] = (),
+        infer_types: bool | None = None,
+        nulls: Collection[str] | None = None,
         on_error: Literal["fail", "reject"] = "fail",
         columns: Iterable[str] | None = None,
         partitions: Mapping[str, Any] | None = None,
+        **unknown: Never,
     ) -> Dataset[Any]:
         """The lines or rows of files, folders, globs, URLs or results of jobs. Without `paths`, a
         job file reads the inputs of its command. On a cluster, "scan:PREFIX" gives the keys of the
@@ -120,9 +123,12 @@ class Dataset(Computable[T_co]):
         - `types` converts fields from strings, as in `{"price": float}`. A type is `int`, `float`,
           `bool`, `Decimal`, `date`, `datetime`, `time` (in ISO 8601), `str`, or any function of the
           string. Without a header, name the fields by their index. An empty field becomes None,
-          except for `str`. `int` also reads "3.0". A string that does not fit is an error: types
-          are never guessed.
-        - `nulls` lists further strings that become None in these fields, as in `["NA", "-"]`.
+          except for `str`. `int` also reads "3.0". A string that does not fit is an error.
+        - `infer_types=True` infers the types of the other CSV and TSV fields from a sample of the
+          files: see docs/reference/dataset-methods.md#csv-types. By default these fields are
+          strings, with a warning if they hold numbers. False keeps the strings without a warning.
+        - `nulls` lists further strings that become None, as in `["NA", "-"]`. It applies to the
+          fields of `types`, or with `infer_types=True` to all fields.
         - `on_error="reject"` rejects bad records, as `FunctionContext.reject` does, instead of
           failing the job: rows that lack a field of `types` or don't fit its type, rows with more
           or fewer fields than their header, and lines that are not valid JSON.
@@ -139,6 +145,7 @@ class Dataset(Computable[T_co]):
         Columns that the pipeline does not use are not read:
         see docs/reference/dataset-methods.md#unused-columns.
         """
+        check_read_options(format, infer_types, unknown)
         if format is not None:
             formats.reading(sources.with_header(format))
         if wrong := [one for one in paths if not isinstance(one, str | os.PathLike | Result)]:
@@ -149,16 +156,19 @@ class Dataset(Computable[T_co]):
         rejects = on_error == "reject"
         selected = rows.of_columns(columns)
         names = selected[0].names if selected else ()
-        conversions = (*field_types.conversions(types, nulls, names, rejects=rejects), *selected)
+        nulls = field_types.checked_nulls(nulls, has_types=types is not None or bool(infer_types))
+        typed = [] if types is None else [field_types.Typed(types, nulls or (), rejects, names)]
         chosen = () if partitions is None else hive.partitions_of(partitions)
         return Dataset(
             Source(
                 (),
                 unique,
                 format,
-                conversions=conversions,
+                conversions=(*typed, *selected),
                 rejects_invalid=rejects,
                 partitions=chosen,
+                infer_types=infer_types,
+                nulls=nulls,
             )
         )
 

@@ -2,10 +2,12 @@
 
 import itertools
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from numbers import Real
 from typing import Any
 
+from mapreduce.data.formats.options import Spelling
+from mapreduce.data.formats.separators import delimiter_name
 from mapreduce.errors import JobError
 
 
@@ -31,6 +33,30 @@ def checked_per_task(per_task: int | None) -> int:
         return 0
     check_count("per_task", per_task, 1)
     return int(per_task)
+
+
+def check_read_options(
+    input_format: str | None, infer_types: object, unknown: Mapping[str, object]
+) -> None:
+    """Check `infer_types`, and refuse unknown arguments of `read`, such as pandas' `sep`."""
+    if not isinstance(infer_types, bool | None):
+        raise JobError(f"infer_types must be True or False, not {infer_types!r}")
+    if not unknown:
+        return
+    options = {}
+    if delimiter := unknown.get("sep", unknown.get("delimiter")):
+        options["delimiter"] = delimiter_name(str(delimiter))
+    if encoding := unknown.get("encoding"):
+        options["encoding"] = str(encoding)
+    if options:
+        advised = Spelling.of(input_format or "csv").with_defaults(**options)
+        remedy = f'such options are part of the format, as in format="{advised}"'
+    else:
+        remedy = (
+            "it takes format, types, infer_types, nulls, on_error, columns and partitions; "
+            "docs/reference/formats.md lists the options of format="
+        )
+    raise JobError(f"read has no argument {' or '.join(unknown)}: {remedy}")
 
 
 def check_reducers(reducers: Any) -> None:

@@ -41,6 +41,9 @@ class Source(Node):
     rejects_invalid: bool = False
     """True if bad records are rejected, instead of an error. Such a source is read only once."""
     partitions: Partitions = ()
+    infer_types: bool | None = None
+    nulls: tuple[str, ...] | None = None
+    """The arguments of `Dataset.read`. None means that the user has left the argument out."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "depth", self.earlier_depth)

@@ -207,13 +207,15 @@ def _remedy(text: str) -> str:
     )
 
 
-def conversions(
-    types: Types | None, nulls: Collection[str], columns: tuple[str, ...], *, rejects: bool
-) -> tuple[Operation, ...]:
-    """What follows the reader. Raises `JobError` for bad arguments."""
+def checked_nulls(nulls: Collection[str] | None, *, has_types: bool) -> tuple[str, ...] | None:
+    """Return the `nulls` argument of `Dataset.read` in sorted order, or raise `JobError`."""
+    if nulls is None:
+        return None
     is_list = isinstance(nulls, Collection) and not isinstance(nulls, str)
     if not is_list or not all(isinstance(text, str) for text in nulls):
         raise JobError(f'nulls is a list of strings, as in ["NA", "-"], not {shown(nulls)}')
-    if nulls and types is None:
-        raise JobError('nulls is for the fields that types names: add types={"name": str}')
-    return () if types is None else (Typed(types, tuple(sorted(nulls)), rejects, columns),)
+    if nulls and not has_types:
+        raise JobError(
+            'nulls is for the fields that types names: add types={"name": str}, or infer_types=True'
+        )
+    return tuple(sorted(nulls))
