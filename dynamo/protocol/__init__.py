@@ -1,1 +1,5 @@
-"""The node as a state machine: no I/O, no clock, no randomness of its own."""
+"""A node of the store as a state machine, without sockets, clocks or randomness of its own.
+
+Read `node.py` first, then follow a put through `requests/coordinator.py`, `requests/put.py`
+and `replica/replica.py`. All messages are defined in `messages.py`.
+"""

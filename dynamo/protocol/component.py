@@ -1,4 +1,4 @@
-"""What the components of a node have in common; see `dynamo.protocol.node`."""
+"""The shared state and the base class of a node's components; see `dynamo.protocol.node`."""
 
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
@@ -12,23 +12,27 @@ from dynamo.protocol.settings import Settings
 
 
 class NodeContext(NamedTuple):
-    """What the components of one node share."""
+    """The state that all components of one node share."""
 
     view: View
     staging: WriteBatch
+    """Collects the writes of the current step, which the driver commits afterwards."""
     settings: Settings
     members: FailureDetector
     incarnation: int
-    """A new random number at each start of the node, never read from a disk."""
+    """A random number that identifies this start of the node. It is never read from disk."""
     wall: Callable[[], float]
-    """This machine's clock, in seconds since 1970."""
+    """Returns this machine's wall-clock time, in seconds since 1970."""
     ids: Iterator[Callable[[], int]]
-    """A range of request ids for each `Requester`."""
+    """Yields a request id generator for each `Requester`. Their ids never overlap."""
     admission: Controller
 
 
 class Requester:
-    """A component that sends requests to other nodes, and handles some of theirs."""
+    """Base class of the components that send requests to other nodes.
+
+    A subclass lists the incoming requests that it serves in `handlers`.
+    """
 
     def __init__(self, node: NodeContext) -> None:
         self.handlers: Handlers = {}
@@ -41,13 +45,16 @@ class Requester:
         self._next_id = next(node.ids)
 
     def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
-        """Handle the reply to one of its requests, which may have ended in the meantime."""
+        """Handle a reply to this component's request, which may already have ended."""
         raise NotImplementedError
 
     def on_lost(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
-        """Handle the loss of one of its requests: no reply will come."""
+        """Handle the news that a request of this component will never be answered."""
         return []
 
     def on_progress(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
-        """One of its requests is on a slow link: to give it up or repeat it would not help."""
+        """Handle the news that a request of this component is advancing over a slow link.
+
+        Abandoning or resending such a request would not help.
+        """
         return []

@@ -12,13 +12,13 @@ by an `ErrorReply`, and get any number of `Progress` before its reply.
     Put, Get with a `round`                          RoundReply
     Prepare, Accept, Commit                          Vote, Outbid
 
-Clients send Put, Get, ListKeys and GetRing; a node without the keys forwards them to one that has
-them. Commands of operators send GetCluster, StageChange, ClearPlan and CommitPlan, FetchHints
-(`dynamo explain`), DropCorrupt and GiveUpPartitions (`dynamo give-up`). Masters send DropEphemeral.
-All others travel between nodes only.
+Clients send Put, Get, ListKeys and GetRing. A node that does not own the keys forwards the
+request to an owner. Operators' commands send GetCluster, StageChange, ClearPlan, CommitPlan,
+FetchHints (`dynamo explain`), DropCorrupt and GiveUpPartitions (`dynamo give-up`). Masters
+send DropEphemeral. All other messages travel only between nodes.
 
-These messages carry a *batch*, one or more keys that the same nodes store: Put and StoreCopies keys
-with the same owners, Get and FetchCopies keys of one partition.
+Some messages carry a *batch* of keys. The keys of a Put or StoreCopies must have the same
+owners, and the keys of a Get or FetchCopies must be in the same partition.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -63,56 +63,65 @@ class Condition(StrEnum):
 
 
 class Item(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """One write of a `Put`; `dynamo.values.versions.update` says what it replaces."""
+    """The write of one key in a `Put`; see `dynamo.values.versions.update` for its effect."""
 
     key: str
     value: bytes | None
-    """None deletes the key."""
+    """The value to store, or None to delete the key."""
     context: Context | None = None
-    """What the client has read of the key; None for a blind write."""
+    """The context from the client's earlier read of the key, or None for a blind write."""
     dot: Dot | None = None
-    """The dot that an earlier coordinator has given this write, before it gave the put back."""
+    """The dot that a previous coordinator assigned before its slow disk made it return the put.
+
+    The next coordinator uses the dot to avoid applying the write twice.
+    """
 
 
 class Round(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Makes a put of one key a compare-and-set, and a get the read that goes with it: see
-    `dynamo.protocol.paxos`."""
+    """The Paxos parameters that turn a put into a compare-and-set, or a get into its read.
+
+    The request must have a single key. See `dynamo.protocol.paxos`.
+    """
 
     ballot: int
-    """0 for a read that only looks whether a majority agrees."""
+    """The ballot of this try, or 0 for a read that only checks whether a majority agrees."""
     first_ballot: int
-    """That of the call's first try that may have proposed its write."""
+    """The ballot of the call's earliest try that may have proposed the write."""
     call: int
-    """The same in all tries of one call."""
+    """The id of the client's call, which is the same in all its tries."""
     clock: float
-    """Seconds since 1970 by the client's clock."""
+    """The client's wall-clock time, in seconds since 1970."""
     version: str = ""
-    """What a put expects: see `dynamo.values.register`."""
+    """The version that a put expects the key to have; see `dynamo.values.register`."""
 
 
 class Put(Request, frozen=True):
-    """Write the items of one batch. Of several items with one key only the last is written.
+    """Write a batch of items. If a key occurs several times, only its last item is written.
 
-    The reply comes when all are written. After an error some may have been written.
+    The reply is sent when all items are stored. After an error, some may have been stored.
     """
 
     items: tuple[Item, ...]
     written_at: float
-    """Seconds since 1970 by the client's clock."""
+    """The write's timestamp, in seconds since 1970 by the client's clock."""
     n: int = 0
     w: int = 0
     timeout_s: float = 0.0
     durable: bool = True
     expires_at: float = 0.0
-    """When the values expire, in seconds since 1970; 0 for never. Then the keys read as absent."""
+    """When the values expire and begin to read as absent, in seconds since 1970; 0 for never."""
     ephemeral: bool = False
-    """The values leave no tombstone when they expire. The keys must hold ephemeral values only."""
+    """Whether the values expire without a tombstone. The keys may hold only ephemeral values."""
     condition: Condition = Condition.NONE
-    """A put with a condition has one item."""
+    """The condition to check before writing. A conditional put must have exactly one item."""
     first_try: bool = False
-    """The coordinator is to reject overtaken items: their writer can tell that no other try has
-    written them. Whoever sends a put again that a node may have written, or hands it to a node
-    again, must clear this: see `repeated`. With a `round`, each ballot has its own first try."""
+    """Whether no node can have written this put before.
+
+    If so, the coordinator rejects items for which it has a newer write, and the client can
+    safely retry them with a later timestamp (`dynamo.protocol.overtaken`). Code that resends
+    or redelivers a put that may have been written must clear the flag with `repeated`. In a
+    compare-and-set, each ballot has its own first try.
+    """
     round: Round | None = None
 
     @property
@@ -121,42 +130,45 @@ class Put(Request, frozen=True):
 
     @property
     def key(self) -> str:
-        """The first key, which determines the owners of all."""
+        """The first key, which determines the owners of the whole batch."""
         return self.items[0].key
 
 
 def is_first_try(message: Request | Reply) -> bool:
-    """True for a put that no node has had before."""
+    """Return whether `message` is a put that no node can have written before."""
     return isinstance(message, Put) and message.first_try
 
 
 def repeated(message: _AnyMessage) -> _AnyMessage:
-    """A message as it must be sent when it may have arrived before."""
+    """Return `message` without its `first_try` flag, so that it is safe to send again."""
     if isinstance(message, Put) and message.first_try:
         return msgspec.structs.replace(message, first_try=False)
     return message
 
 
 class Overtaker(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The writes on one replica that have overtaken an item of a put."""
+    """A replica's report that it has writes of a key with later timestamps than a put."""
 
     key: str
     written_at: float
-    """The time of the newest, by its writer's clock."""
+    """The timestamp of the newest such write, by its writer's clock."""
     age_s: float
-    """How long before the put arrived the replica first acknowledged a newer write, even one that
-    was replaced since. 0.0 if it has not done so yet; infinite if it does not remember."""
+    """How long before the put arrived the replica first acknowledged a newer write.
+
+    Writes that have since been replaced are included. The age is 0.0 if the replica has not
+    acknowledged a newer write yet, and infinite if it has forgotten when it did.
+    """
     node: str = ""
-    """The replica."""
+    """The name of the reporting replica."""
 
 
 class PutReply(Reply, frozen=True):
     nodes: tuple[str, ...]
     """The nodes that had stored the values when the write quorum was complete."""
     overtakers: tuple[Overtaker, ...] = ()
-    """With these the put is not finished: see `dynamo.protocol.overtaken`."""
+    """Reports of newer writes, which the client must resolve; see `dynamo.protocol.overtaken`."""
     rejected: tuple[str, ...] = ()
-    """The keys of a first try that the coordinator found overtaken, and did not write."""
+    """The keys of a first try that the coordinator did not write because of a newer write."""
 
 
 class Get(Request, frozen=True):
@@ -168,51 +180,58 @@ class Get(Request, frozen=True):
     timeout_s: float = 0.0
     round: Round | None = None
     asked: tuple[str, ...] = ()
-    """If the client coordinates: all nodes that it asks. Each replies with its own copy, but only
-    the first with the values; and with none unless these nodes are a read quorum."""
+    """The nodes that a client reads from directly, if it does without a coordinator.
+
+    Each node replies with its own copy, but only the first node includes the values. If these
+    nodes are not a read quorum, the replies are empty.
+    """
 
     @property
     def key(self) -> str:
-        """The first key, which determines the owners of all."""
+        """The first key, which determines the owners of the whole batch."""
         return self.keys[0]
 
 
 class GetReply(Reply, frozen=True):
     siblings: tuple[Siblings, ...]
-    """Those of the first keys, in the order of the request, as many as fit one reply."""
+    """The merged copy of each key, in request order, for as many keys as fit in one reply."""
     nodes: tuple[str, ...]
     """The nodes whose copies were merged."""
 
 
 PAGE_LIMIT = 2000
-"""The largest `limit` of a listing."""
+"""The maximum value of `ListKeys.limit`."""
 
 
 class Verdict(StrEnum):
+    """The outcome of one Paxos round."""
+
     YES = "yes"
     NO = "no"
-    """The key has another version than the put expects, and nothing was written."""
+    """The key's version is not the expected one, so nothing was written."""
     UNKNOWN = "unknown"
-    """So many others have written since the first try that nobody knows whether that has won."""
+    """An earlier try may have succeeded, but too many writes have followed to find out."""
     AGAIN = "again"
-    """The round has not ended. Its proposal may be chosen all the same, unless `is_unwritten`."""
+    """The caller must retry. The proposal may still be chosen, unless `is_unwritten` is set."""
 
 
 class RoundReply(Reply, frozen=True):
     verdict: Verdict
     version: str = ""
-    """That which a put has written; otherwise that of `copy`."""
+    """The version that a successful put wrote; otherwise the version of `copy`."""
     copy: Siblings = EMPTY
-    """For a get; after `NO` with empty values."""
+    """The key's current copy, for a get. After the verdict `NO`, its values are left empty."""
     promised: int = 0
-    """With `AGAIN`: the ballot that the next try must exceed."""
+    """The ballot that the next try must exceed, if the verdict is `AGAIN`."""
     is_unwritten: bool = False
-    """With `AGAIN`, as in `ErrorReply`: nothing was proposed under this ballot, or ever will be."""
+    """Set with the verdict `AGAIN` if nothing was, or ever will be, proposed under this ballot."""
 
 
 class ListKeys(Request, frozen=True):
-    """List one page of the live keys that begin with `prefix` and sort after `after`. Each member
-    sends up to `limit`, so a page may have more."""
+    """List one page of the live keys that begin with `prefix` and sort after `after`.
+
+    Each member contributes up to `limit` keys, so the merged page may be longer than `limit`.
+    """
 
     prefix: str
     after: str
@@ -221,22 +240,25 @@ class ListKeys(Request, frozen=True):
     r: int = 0
     timeout_s: float = 0.0
     delimiter: str = ""
-    """Groups are listed instead of their keys: see `dynamo.values.groups`."""
+    """If set, keys are grouped at this delimiter, like subfolders; see `dynamo.values.groups`."""
     summary: str = ""
-    """Which kind of summary of the values to send: see `Settings.summarize`."""
+    """The kind of value summary to return with each key; see `Settings.summarize`."""
     partition: int | None = None
-    """Makes it a page of a scan, whose summaries are values: see `dynamo.protocol.requests.scan`.
-    Nodes before 0.5.0 ignore this, so a key without a summary may be of any partition."""
+    """If set, only this partition is scanned, and the reply's summaries are the values.
+
+    See `dynamo.protocol.requests.scan`. Nodes before 0.5.0 ignore this field, so a key that is
+    returned without a value may belong to any partition.
+    """
 
 
 class ListKeysReply(Reply, frozen=True):
     keys: tuple[str, ...]
     after: str
-    """`after` for the next page; "" at the end. An empty page need not be the last one."""
+    """Where the next page begins, or "" at the end. An empty page need not be the last."""
     summaries: tuple[bytes, ...] = ()
-    """If they were asked for, one for each key; b"" where there is none."""
+    """The summary of each key's value, if requested; b"" for a key without a summary."""
     unsure: tuple[str, ...] = ()
-    """The groups among `keys` that may have no live key. A listing of the group tells."""
+    """The groups (subfolders) in `keys` that may be empty. List such a group to find out."""
 
 
 class GetRing(Request, frozen=True):
@@ -253,11 +275,11 @@ class GetRingReply(Reply, frozen=True):
     timeout_s: float
     lists: Lists = ()
     node: str = ""
-    """The node that answers. A client may know it by another address, that of a tunnel."""
+    """The name of the replying node. Behind a tunnel, its address would not identify it."""
     can_drop: bool = False
-    """That node knows `DropEphemeral`; one of 0.2.0 does not."""
+    """Whether the replying node supports `DropEphemeral`, which release 0.2.0 does not."""
     has_application: bool = False
-    """Bulk work may have to wait at that node: see `dynamo.protocol.admission`."""
+    """Whether the node knows of an active application, to which bulk work may have to yield."""
 
     @property
     def ring(self) -> Ring:
@@ -272,9 +294,9 @@ class DropEphemeral(Request, frozen=True):
 
 class DropEphemeralReply(Reply, frozen=True):
     copies: int
-    """How many were dropped, including hints."""
+    """The number of copies and hints that were dropped."""
     members: tuple[str, ...]
-    """As the node knows them. The caller may not have heard of one that has just joined."""
+    """The cluster's members, so that the caller learns of nodes that have just joined."""
 
 
 class ErrorReason(StrEnum):
@@ -289,17 +311,18 @@ class ErrorReason(StrEnum):
     OVERDUE = "overdue"
     """The node's disk is slow or hangs; see `dynamo.protocol.cluster.disk_watch`."""
     KEY = "key"
-    """A key can't take the write; `detail` says why."""
+    """The write is not allowed for one of the keys; `detail` says why."""
     CONFLICT = "conflict"
-    """The condition of a put does not hold. `context` is that of the key, `values` the number of
-    its live values."""
+    """The condition of a put does not hold.
+
+    The reply's `context` is the key's context, and `values` is its number of live values.
+    """
     CORRUPT = "corrupt"
     """The copy of a key is corrupt. It counts neither as a value nor as the absence of one."""
     READ_ONLY = "read-only"
     """The node's disk is read-only; `detail` names the node and says why."""
     BOOTSTRAPPING = "filling"
-    """The node's partition is not complete, and `detail` says why; see
-    `dynamo.protocol.replica.bootstrap`."""
+    """The node is still bootstrapping the partition; `detail` says why."""
 
 
 class ErrorReply(Reply, frozen=True):
@@ -313,21 +336,23 @@ class ErrorReply(Reply, frozen=True):
     values: int = 0
     size_bytes: int = 0
     limit_bytes: int = 0
-    """With `KEY`, if the siblings would be too large: their size would be `size_bytes`, and
-    this is the limit; otherwise 0."""
+    """If a key's siblings would be too large, the limit that `size_bytes` exceeds; otherwise 0."""
     refusal: str = ""
     """Why the caller is refused: "NotPermitted" or "OverQuota". Earlier releases ignore it."""
     is_unwritten: bool = False
-    """The request is the first try of a put, which this node has not written and never will."""
+    """Whether the request is a put's first try that this node has not written and never will."""
     dots: dict[str, Dot] = {}
-    """With `OVERDUE`: for `Item.dot`, by key."""
+    """In an `OVERDUE` reply, the dot assigned to each key, to be resent as `Item.dot`."""
     is_disk_full: bool = False
-    """A round, or a vote in one, has failed because disks are full or read-only. The reason is not
-    `READ_ONLY`, for which clients of 0.2.0 would raise another error than their programs expect."""
+    """Whether a Paxos round or vote failed because disks are full or read-only.
+
+    The reason `READ_ONLY` is not used for this, because clients of 0.2.0 would then raise an
+    error that their programs don't expect.
+    """
 
     @property
     def concerns_one_key(self) -> bool:
-        """True if one key caused the error. The others of its batch may succeed alone."""
+        """Whether a single key caused the error, so the rest of the batch may succeed alone."""
         return self.reason in _KEY_ERRORS
 
 
@@ -335,7 +360,7 @@ _KEY_ERRORS = frozenset({ErrorReason.KEY, ErrorReason.CORRUPT})
 
 
 def with_dots(request: _AnyMessage, given_back: ErrorReply) -> _AnyMessage:
-    """A request as it must be sent to the next node after `given_back`."""
+    """Return `request` with the dots from an `OVERDUE` reply, ready for the next coordinator."""
     if not isinstance(request, Put) or not given_back.dots:
         return request
     items = [
@@ -349,18 +374,18 @@ def with_dots(request: _AnyMessage, given_back: ErrorReply) -> _AnyMessage:
 
 
 class Gossip(Request, frozen=True):
-    """Compare the cluster state with the receiver's. `digest` is that of the sender's."""
+    """Compare the receiver's cluster state with the sender's, whose hash is `digest`."""
 
     digest: bytes
 
 
 class GossipReply(Reply, frozen=True):
     cluster: ClusterState | None
-    """The replying node's state, if it differs."""
+    """The replying node's cluster state, or None if it equals the sender's."""
 
 
 class Rumour(Request, frozen=True):
-    """Changes of the cluster state that the sender has learned. It doesn't wait for the reply."""
+    """Spread recent changes of the cluster state. The sender doesn't wait for the reply."""
 
     news: Delta
 
@@ -380,15 +405,15 @@ class StageChange(Request, frozen=True):
 
 
 class ClearPlan(Request, frozen=True):
-    """Discard the plan."""
+    """Discard the staged membership changes."""
 
 
 class CommitPlan(Request, frozen=True):
-    """Carry out the plan, if the ring state still has the version `rank`."""
+    """Begin the staged membership changes, if the ring state's version is still `rank`."""
 
     rank: RingVersion
     layout: Layout | None = None
-    """None leaves the number of replicas and the sites as they are."""
+    """The new number of replicas and the nodes' sites, or None to keep the current ones."""
 
 
 class ClusterReply(Reply, frozen=True):
@@ -399,25 +424,29 @@ class ClusterReply(Reply, frozen=True):
 
 
 class StoreCopies(Request, frozen=True):
-    """Merge these copies into the receiver's, or store them as hints for the owner `hint_for`,
-    which is down."""
+    """Merge these copies into the receiver's own copies.
+
+    If `hint_for` names an owner that is down, store them as hints for that owner instead.
+    """
 
     copies: tuple[tuple[str, bytes], ...]
-    """Each key with the record of its copy (`dynamo.disk.record`), which has no actor. A receiver
-    without a copy stores the record unchanged."""
+    """Pairs of a key and its encoded copy (`dynamo.disk.record`).
+
+    The record omits the sender's actor, so a receiver that lacks the key can store it unchanged.
+    """
     durable: bool = True
     hint_for: str = ""
     written_at: float = 0.0
-    """The time of the put that the copies belong to, or 0.0. The reply reports newer writes."""
+    """The timestamp of the put being replicated, or 0.0. The reply reports any newer writes."""
     blind: bool = False
-    """True if that put has an item without a context."""
+    """Whether the put being replicated has an item without a context."""
 
 
 class StoreCopiesReply(Reply, frozen=True):
     hint_for: str = ""
-    """As in the request."""
+    """The owner for which the copies were stored as hints, or "" if they are not hints."""
     overtakers: tuple[Overtaker, ...] = ()
-    """As in `PutReply`."""
+    """Reports of this replica's writes that are newer than the put being replicated."""
 
 
 class FetchCopies(Request, frozen=True):
@@ -425,14 +454,15 @@ class FetchCopies(Request, frozen=True):
 
     keys: tuple[str, ...]
     even_if_incomplete: bool = False
-    """Answer even while the partition bootstraps. The requester does not count a missing copy as
-    the absence of a value."""
+    """Whether the receiver should answer even while it bootstraps the partition.
+
+    The requester must then not treat a missing copy as proof that the key has no value.
+    """
 
 
 class FetchCopiesReply(Reply, frozen=True):
     siblings: tuple[Siblings, ...]
-    """Those of the first keys, in the order of the request: as many as fit one reply, and none from
-    a corrupt copy on."""
+    """The copies in request order, ending early at the size limit or before a corrupt copy."""
 
 
 class FetchHints(Request, frozen=True):
@@ -443,7 +473,7 @@ class FetchHints(Request, frozen=True):
 
 class FetchHintsReply(Reply, frozen=True):
     hints: dict[str, Siblings]
-    """Owner -> siblings of the hint for it."""
+    """The hinted copy of the key, by the owner that it is meant for."""
 
 
 class DropCorrupt(Request, frozen=True):
@@ -457,7 +487,7 @@ class DropCorruptReply(Reply, frozen=True):
 
 
 class GiveUpPartitions(Request, frozen=True):
-    """Serve those of these partitions that are unknown, without what absent disks have of them."""
+    """Serve these unknown partitions again, accepting the loss of the data on absent disks."""
 
     partitions: tuple[int, ...]
 
@@ -467,8 +497,7 @@ class GiveUpPartitionsReply(Reply, frozen=True):
 
 
 class CheckTombstones(Request, frozen=True):
-    """Ask which of these deleted keys of a partition can be reaped, as far as the receiver
-    knows."""
+    """Ask the receiver which of these deleted keys of a partition it considers safe to reap."""
 
     rank: RingVersion
     """The sender's version of the ring state."""
@@ -503,21 +532,29 @@ class Pong(Reply, frozen=True):
 
 
 class RequestLost(Reply, frozen=True):
-    """From a node's own driver: the envelope's sender will not answer the request `id`."""
+    """A notice from the node's own driver that a peer will not answer the request `id`.
+
+    The peer is named as the envelope's sender.
+    """
 
     silent: bool = True
     """True if the peer does not respond; False if it has restarted and lost the request."""
 
 
 class Progress(Reply, frozen=True):
-    """The request `id` is not answered yet because a link is slow, and bytes are moving on that.
-    From the requester's own driver, or from a coordinator that waits for such a link. A node also
-    sends it after each slice of a drop, and while bulk work waits."""
+    """A notice that the request `id` is still advancing, so it should not time out.
+
+    The requester's own driver sends it while bytes move over a slow link, and so does a
+    coordinator that waits for such a link. A node also sends it after each slice of a
+    `DropEphemeral` sweep, and while bulk work is queued.
+    """
 
 
 class ListCopies(Request, frozen=True):
-    """List the receiver's copies that have a value: at most `limit`, in order, and of each group
-    only the first. The fields are those of `ListKeys`."""
+    """List up to `limit` of the receiver's copies that contain a value, in key order.
+
+    Only the first key of each group is listed. The fields mean the same as in `ListKeys`.
+    """
 
     prefix: str
     after: str
@@ -528,39 +565,38 @@ class ListCopies(Request, frozen=True):
 
 
 class ListedCopy(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A key in a member's page. Copies with equal `dots` have the same versions."""
+    """One key in a `ListCopiesReply`. Copies with equal `dots` contain the same versions."""
 
     key: str
     dots: bytes
     expires_at: float = 0.0
-    """When its last value expires; 0 for never."""
+    """When the key's last value expires, in seconds since 1970; 0 for never."""
     summary: bytes = b""
 
 
 class ListCopiesReply(Reply, frozen=True):
     copies: tuple[ListedCopy, ...]
     end: str
-    """The page says nothing about keys after this one; "" if it is complete."""
+    """The key at which the page was cut off, or "" if no more keys follow."""
     epoch: int
     """The epoch of the ring that determined the node's partitions."""
     filling: tuple[int, ...] = ()
-    """Partitions that the listing may lack keys of, because they bootstrap or have a corrupt
-    copy."""
+    """The partitions whose keys may be missing, because of a bootstrap or a corrupt copy."""
     obstacle: str = ""
-    """Why it may lack them, for an error message."""
+    """Why keys of the `filling` partitions may be missing, for an error message."""
 
 
 class OutlineCopies(Request, frozen=True):
-    """Send the versions of keys about which the pages of a listing disagree."""
+    """Read copies without their values, for keys on which the members' listings disagree."""
 
     keys: tuple[str, ...]
 
 
 class OutlineCopiesReply(Reply, frozen=True):
-    """The last three fields are those of `ListCopiesReply`."""
+    """Copies without their values. The other fields mean the same as in `ListCopiesReply`."""
 
     outlines: dict[str, Siblings]
-    """Their values are empty; tombstones stay None."""
+    """The copy of each key, with every value replaced by b"". Tombstones remain None."""
     epoch: int
     filling: tuple[int, ...] = ()
     obstacle: str = ""
@@ -570,7 +606,10 @@ class OutlineCopiesReply(Reply, frozen=True):
 
 
 class Winner(NamedTuple):
-    """A call whose write is in a proposal, or was replaced by one that is."""
+    """A compare-and-set call in a proposal's history.
+
+    The proposal contains either this call's write or a later write that replaced it.
+    """
 
     ballot: int
     call: int
@@ -578,16 +617,16 @@ class Winner(NamedTuple):
 
 
 class Proposal(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The next copy of a key. Nodes also store it in this form."""
+    """A Paxos proposal for the next copy of a key. Acceptors store it in this form too."""
 
     ballot: int = 0
     copy: Siblings = EMPTY
     winners: tuple[Winner, ...] = ()
-    """The latest ones, in order."""
+    """The most recent calls that wrote the key, oldest first."""
 
 
 class Prepare(Request, frozen=True):
-    """Promise to accept no proposal below `ballot`. With 0 nothing is promised."""
+    """Promise to accept no proposal below `ballot`. Ballot 0 only reads, without a promise."""
 
     key: str
     ballot: int
@@ -601,58 +640,69 @@ class Accept(Request, frozen=True):
 
 
 class Commit(Request, frozen=True):
-    """Merge a copy that has been chosen."""
+    """Store the copy that a Paxos round has chosen, by merging it into the receiver's copy."""
 
     key: str
     copy: Siblings
 
 
 class Vote(Reply, frozen=True):
-    """After `Prepare` it has the acceptor's copy, and the proposal that it has accepted last."""
+    """An acceptor's positive reply.
+
+    A reply to `Prepare` contains the acceptor's copy and its last accepted proposal.
+    """
 
     copy: Siblings = EMPTY
     accepted: Proposal = Proposal()
     read_only: str = ""
-    """After a look: why the acceptor's disk would refuse a round, if it would."""
+    """In a reply to ballot 0, why the acceptor's disk could not store a round; "" if it could."""
 
 
 class Outbid(Reply, frozen=True):
+    """An acceptor's refusal of a ballot. The next ballot must exceed `promised`."""
+
     promised: int
 
 
 Trip = Prepare | Accept | Commit
+"""The requests of the three round trips in a Paxos round."""
 
 
 class ListProposals(Request, frozen=True):
-    """One page of the values in the receiver's open proposals for keys with `prefix`."""
+    """List a page of the values that the receiver has accepted but not committed.
+
+    Only keys that begin with `prefix` are included.
+    """
 
     prefix: str
     after: tuple[int, str] = (0, "")
-    """A partition, and a key in it."""
+    """The partition and key after which the page begins."""
 
 
 class ListProposalsReply(Reply, frozen=True):
     values: tuple[bytes, ...]
     after: tuple[int, str] | None = None
-    """For the next page; None at the end."""
+    """The `after` argument for the next page, or None on the last page."""
 
 
 # Anti-entropy between nodes: see `dynamo.values.hashtree` -----------------------------------------
 
 
 class Completeness(IntEnum):
-    """How much a node has of the writes that it should have in a partition."""
+    """How complete a node's data for one partition is."""
 
     LACKING = 0
-    """It may lack any: the partition is new to it, or its disk is new, damaged or an old copy."""
+    """Any write may be missing: the partition is new here, or the disk is new, damaged or old."""
     BEHIND = 1
-    """It lacks only the latest, which other owners have: its disk was absent and has returned."""
+    """The disk was absent for a while, so it misses only recent writes that other owners store."""
     COMPLETE = 2
 
 
 class GetTreeRoots(Request, frozen=True):
-    """Read the roots of these partitions' hash trees. Those of releases up to 0.4.0 lag behind
-    their writes, by at most `max_age_s`."""
+    """Read the roots of these partitions' hash trees.
+
+    In releases up to 0.4.0, the trees lag behind the writes by at most `max_age_s`.
+    """
 
     partitions: tuple[int, ...]
     max_age_s: float
@@ -660,7 +710,7 @@ class GetTreeRoots(Request, frozen=True):
 
 class GetTreeRootsReply(Reply, frozen=True):
     roots: tuple[tuple[int, bytes], ...]
-    """Partition and root. Trees that are not hashed yet are left out."""
+    """Pairs of a partition and its root hash. Trees that are not built yet are left out."""
     filling: dict[int, Completeness]
     """The requested partitions that this node is bootstrapping."""
 
@@ -675,11 +725,11 @@ class GetTreeNodes(Request, frozen=True):
 
 class GetTreeNodesReply(Reply, frozen=True):
     nodes: tuple[tuple[int, Hashes], ...]
-    """Index and children; empty if the tree is not hashed yet."""
+    """Pairs of a tree node's index and its children's hashes; empty if the tree is not built."""
 
 
 class ListSegments(Request, frozen=True):
-    """List the keys of these segments, with the digests of the receiver's copies."""
+    """List the keys in these segments (hash tree leaves), with the digests of their copies."""
 
     partition: int
     segments: tuple[int, ...]
@@ -687,14 +737,14 @@ class ListSegments(Request, frozen=True):
 
 class ListSegmentsReply(Reply, frozen=True):
     segments: tuple[tuple[int, dict[str, bytes]], ...]
-    """The first of the requested segments: at least one, and as many as fit a message."""
+    """Each segment with its digests by key, for as many as fit in a message (at least one)."""
     completeness: Completeness
     fetches_slowly: bool = False
-    """The node's own exchanges fill a slow link, so it wants no copies pushed to it."""
+    """Whether the node's own fetches saturate a slow link, so no copies should be pushed to it."""
 
 
 KeyRequest = Put | Get
-"""Requests to the owners of a batch."""
+"""A client request that is routed to the owners of its keys."""
 ClientRequest = KeyRequest | ListKeys | GetRing
 
 if TYPE_CHECKING:
@@ -710,33 +760,37 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True, gc=False):
     receiver: str
     message: Message
     may_return: bool = False
-    """The sender has another node for this request, so an overdue receiver is to give it back."""
+    """Whether a receiver with a slow disk should give the request back with `OVERDUE`.
+
+    The sender sets this if it has another node to try.
+    """
     is_application: bool = False
-    """Bulk work yields to this request: see `dynamo.protocol.admission`."""
+    """Whether this is an application's request, which has priority over bulk work."""
     may_wait_s: float = 0.0
-    """Marks a request as bulk work, which may wait so long before it is coordinated. If this is
-    less than the request's `timeout_s`, the wait counts towards the timeout."""
+    """How long a bulk request may be queued before it starts; 0.0 if it is not bulk work.
+
+    If this is less than the request's `timeout_s`, the wait counts towards the timeout.
+    """
     latency_s: float = 0.0
-    """From a node: the 99th percentile of an application that it knows of; 0.0 for none."""
+    """The 99th-percentile application latency known to the sending node; 0.0 if none is known."""
 
     def reply(self, message: Message) -> "Envelope":
-        """An envelope with `message` to the sender of this one."""
+        """Return an envelope that carries `message` back to the sender."""
         return Envelope(self.receiver, self.sender, message)
 
     def repeated(self) -> "Envelope":
-        """This envelope as it must be delivered when it may have arrived before."""
+        """Return this envelope without `Put.first_try`, so that it is safe to deliver again."""
         return msgspec.structs.replace(self, message=repeated(self.message))
 
     def decline(self, reason: ErrorReason, detail: str) -> "Envelope":
-        """The error reply to a request for which this node has done nothing, and will do
-        nothing."""
+        """Return an error reply for a request that this node has not started and never will."""
         is_unwritten = is_first_try(self.message)
         return self.reply(ErrorReply(self.message.id, reason, detail, is_unwritten=is_unwritten))
 
     def refuse(self, reason: ErrorReason, detail: str = "") -> list["Envelope"]:
-        """The error reply to the request in this envelope, as the only one to send."""
+        """Return an error reply to this request, in a list as message handlers return it."""
         return [self.reply(ErrorReply(self.message.id, reason, detail))]
 
 
 Handlers = Mapping[type, Callable[[Envelope, float], Iterable[Envelope]]]
-"""Message class -> handles a message that arrives at this time; returns the envelopes to send."""
+"""The handler of each message class: it takes an envelope and the time, and returns envelopes."""

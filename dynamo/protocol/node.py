@@ -67,8 +67,10 @@ from dynamo.protocol.settings import Settings
 from dynamo.values.cluster import ClusterState
 
 _REQUESTERS = 16
-"""A power of two, at least the number of components that send requests. The remainder of a
-request's id identifies the component, so its reply can be dispatched."""
+"""The number of request id ranges: a power of two, with a range for each requesting component.
+
+A request's id modulo this number identifies the component that must receive the reply.
+"""
 
 
 class Ticker(Protocol):
@@ -76,36 +78,44 @@ class Ticker(Protocol):
 
     @property
     def idle_until(self) -> float:
-        """No `tick` is needed before this time, and `next_wake` is not earlier. The component
-        updates it whenever it gets work. Every step reads it, so it must be cheap."""
+        """The time before which no `tick` is needed; never later than `next_wake`.
+
+        The component updates it whenever work arrives. Every step reads it, so it must be cheap.
+        """
 
     def tick(self, now: float) -> Iterable[Envelope]:
         """Do the work that is due."""
 
     def next_wake(self) -> float:
-        """When work is due next; infinite for never."""
+        """Return when the next work is due, or infinity if there is none."""
 
 
 def _id_ranges(incarnation: int) -> Iterator[Callable[[], int]]:
-    """A range of request ids for each requester.
+    """Return a request id generator for each requesting component.
 
-    They depend on the incarnation: a late reply to a request from before a restart must not match a
-    new request.
+    The ids depend on the incarnation, so that a late reply to a request from before a restart
+    does not match a new request.
     """
     first = (incarnation << 24) + _REQUESTERS
     return (count(first + place, _REQUESTERS).__next__ for place in range(_REQUESTERS))
 
 
 _BEFORE_COMMIT = (StoreCopies, FetchCopies, Prepare, Accept, Commit)
-"""Requests that say nothing about what is on this node's disk. If its commit fails, or the node
-crashes, a copy that it has sent is a write without an acknowledgement. No later write has the same
-dot, because the next incarnation uses other actors (`dynamo.protocol.replica.replica`). And a
-proposer counts the votes of others only in a later step, when its own is on the disk."""
+"""Requests that may be sent before the commit, because they promise nothing about this disk.
+
+If the commit fails or the node crashes, a copy that was already sent is just an unacknowledged
+write. Its dot is never reused, because a restarted node uses new actors
+(`dynamo.protocol.replica.replica`). Paxos is safe too: a proposer counts other nodes' votes
+only in a later step, when its own vote is on disk.
+"""
 
 
 class Step(NamedTuple):
-    """What the driver must do after a step: send `before_commit`, commit `writes`, with fsync if
-    `sync`, and only then send `after_commit`."""
+    """The result of one step, which the driver must carry out.
+
+    The driver sends `before_commit`, commits `writes` (with fsync if `sync` is set), and only
+    then sends `after_commit`.
+    """
 
     writes: list[Write]
     sync: bool
@@ -125,16 +135,16 @@ class Step(NamedTuple):
 class Node:
     """One member of the store.
 
-    `initial` is the cluster that its configuration describes. `incarnation` must be a new random
-    number below 2**38 at every start of the node.
+    `initial` is the cluster state that the node's configuration describes. `incarnation` must be
+    a new random number below 2**38 at every start of the node.
 
-    `read_only` is the reason why the disk is read-only, or "". A read-only node answers writes with
-    `ErrorReason.READ_ONLY`, and its steps return no writes. But if its disk is only full, it is
-    `deletes_only`: it stores tombstones and does all work that frees space, and the driver commits
-    with `use_reserve`.
+    `read_only` is the reason why the disk is read-only, or "". A read-only node answers writes
+    with `ErrorReason.READ_ONLY`, and its steps return no writes. If the disk is merely full, the
+    node is `deletes_only`: it still stores tombstones and does the work that frees space, and
+    the driver commits with `use_reserve`.
 
-    After a failed commit the driver must replace the node by a new one that reads the disk, because
-    the old one's memory is ahead of it.
+    After a failed commit the driver must create a new `Node`, because the old node's memory
+    reflects writes that may not be on the disk.
 
     >>> from dynamo.disk.contract import MemoryDisk
     >>> from dynamo.protocol.messages import Item, Put
@@ -165,8 +175,10 @@ class Node:
         self.wall = 0.0
         """This machine's clock at the last step, in seconds since 1970."""
         self.now = 0.0
-        """The monotonic clock at the last step. A driver that gives a step envelopes which arrived
-        after its start sets this again before it does so."""
+        """The monotonic time of the last step.
+
+        The driver advances it before feeding a step envelopes that arrived after the step began.
+        """
         ids = _id_ranges(incarnation)
         self.deletes_only = bool(read_only) and disk.accepts_deletes()
         full, failed = (read_only, False) if self.deletes_only else ("", bool(read_only))
@@ -179,7 +191,7 @@ class Node:
             view, staging, settings, members, incarnation, lambda: self.wall, ids, admission
         )
 
-        # What this node stores:
+        # Components that manage the local data.
         self.bootstrap = bootstrap = Bootstrap(node)
         self.trees = trees = Trees(staging, admission)
         bootstrap.on_complete.append(trees.outdate)
@@ -190,7 +202,7 @@ class Node:
         self.pages = Pages(node, replica, bootstrap)
         self.scrub = scrub = Scrub(node, trees)
 
-        # How it votes on compare-and-sets:
+        # Components that vote in Paxos rounds, for compare-and-set.
         self.records = records = Records(staging, replica, trees)
         abstentions = Abstentions(node, records)
         bootstrap.on_synced.append(abstentions.on_synced)
@@ -199,7 +211,7 @@ class Node:
         )
         self._open_proposals = OpenProposals(node, replica, records)
 
-        # What it does with others. Each component has a range of request ids.
+        # Components that send requests to other nodes. Each takes the next range of request ids.
         self.hints = hints = HintedHandoff(node)
         self.proposer = Proposer(node, self.acceptor)
         self.coordinator = Coordinator(node, replica, self.pages, self.proposer, read_only)
@@ -235,7 +247,7 @@ class Node:
             self.ownership,
             self.ephemeral,
         )
-        """In the order of their ranges of request ids."""
+        """The components that send requests, in the order of their request id ranges."""
         if disk.needs_rebuild:
             abstentions.begin(view.local_partitions)
             antientropy.start_bootstrap(view.local_partitions, is_lost=True)
@@ -246,7 +258,7 @@ class Node:
         self._handlers = self._handler_table()
 
     def _tickers(self) -> tuple[Ticker, ...]:
-        """The components with periodic or delayed work, in the order in which a step runs them."""
+        """Return the components with periodic or delayed work, in the order that they run."""
         writing: tuple[Ticker, ...] = (self.hints, self.expiry, self.antientropy, self.scrub)
         writing += (self.ownership, self.ephemeral, self.corruption, self.reaper, self._drops)
         if self.deletes_only:  # anti-entropy would fetch the values that this node has refused
@@ -307,27 +319,36 @@ class Node:
         return Step(*self._staging.take(), self.monitor.tell(sent, now))
 
     def last_writes(self) -> list[Write]:
-        """What to commit when this node stops, if its last step has been committed. A read-only
-        node has none: a commit that has failed may still turn out to be applied."""
+        """Return the writes to commit at shutdown, which save the hash trees.
+
+        The last step must have been committed. A read-only node saves nothing, because a failed
+        commit may still turn out to be on the disk.
+        """
         return [] if self.read_only else self.trees.saved()
 
     def on_answered(self, request: Envelope, reply: Message, took_s: float, now: float) -> None:
-        """The driver has sent the reply to a client's request, `took_s` after its arrival. Only the
-        driver knows the time in the inbox and in commits. `next_wake` may change."""
+        """Record that a client's request was answered `took_s` after it arrived.
+
+        The driver reports this because only it knows the time spent in the inbox and in commits.
+        The call may change `next_wake`.
+        """
         if request.is_application and self.admission.target_s:
             self.monitor.on_answered(request.message, reply, took_s, now)
         elif request.may_wait_s and self.bulk.is_in_use:
             self.bulk.on_answered(request, reply, now)
 
     def give_back(self, now: float) -> list[Envelope]:
-        """The commit of the last step is overdue: end the requests that `may_return`. Returns
-        replies that need no commit; the driver sends those whose requests it has not answered."""
+        """Give requests marked `may_return` back to their senders, because the commit is overdue.
+
+        Returns `OVERDUE` replies, which need no commit. The driver sends each reply unless it
+        has already answered that request.
+        """
         returnable = self._deferred.take_returnable() + self.bulk.take_returnable()
         waiting = [self.coordinator.give_back(one, now) for one in returnable]
         return self.coordinator.give_back_begun(now) + self.proposer.give_back() + waiting
 
     def _refuse_removed(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
-        """Answer a removed node: it may learn of its removal by gossip; all else is refused."""
+        """Refuse a removed node's requests, except gossip, which tells it of its removal."""
         message = envelope.message
         if isinstance(message, Gossip):
             return self._handlers[Gossip](envelope, now)
@@ -336,8 +357,8 @@ class Node:
         return envelope.refuse(ErrorReason.REQUEST, detail) if refused else []
 
     def status(self, now: float, wall: float) -> dict[str, Any]:
-        """The status of each component, as text, numbers, lists and dicts with text keys only."""
-        self.admission.update(self.monitor.latency_s(now))  # an idle node makes no steps
+        """Return the status of each component, using only JSON-compatible types."""
+        self.admission.update(self.monitor.latency_s(now))  # on an idle node, no step updates it
         return {
             "name": self.name,
             "read_only": self.read_only,
@@ -385,12 +406,11 @@ class Node:
 
     @property
     def read_bytes(self) -> int:
-        """Bytes read from the disk so far. The replies of a step are about as large as what it has
-        read."""
+        """The bytes read from disk so far. Its growth approximates the size of a step's replies."""
         return self._staging.read_bytes
 
     def next_wake(self) -> float | None:
-        """When to call `step` next if no envelope comes before; None for never."""
+        """Return when to call `step` next if no envelope arrives first, or None for never."""
         first = math.inf
         for component in self._ticking:
             if component.idle_until < first:
@@ -403,7 +423,7 @@ class Node:
         """Store copies: as this node's own, or as hints for an owner that is down."""
         message: StoreCopies = envelope.message  # type: ignore[assignment]
         refuses = self.read_only and (message.hint_for or not self.deletes_only)
-        if refuses or self.name not in self.view.members:  # no read would find it here
+        if refuses or self.name not in self.view.members:  # reads never ask a non-member
             detail = self.read_only or f"{self.name} is not a member of the cluster"
             return envelope.refuse(ErrorReason.READ_ONLY, detail)
         if message.hint_for:
@@ -417,8 +437,7 @@ class Node:
         return self._requester_of(envelope.message.id).on_reply(envelope, now)
 
     def _on_lost(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
-        """Report a lost request to the component that sent it, and a silent peer to the failure
-        detector."""
+        """Report a lost request to the component that sent it, and mark a silent peer as down."""
         lost: RequestLost = envelope.message  # type: ignore[assignment]
         if lost.silent:
             self.members.mark_down(envelope.sender, now)
@@ -429,4 +448,5 @@ class Node:
         return requester.on_progress(envelope, now) if isinstance(requester, Requester) else []
 
     def _requester_of(self, id: int) -> FailureDetector | Requester:
-        return self._requesters[id % _REQUESTERS % len(self._requesters)]  # any id may arrive
+        # The second modulo keeps the index in range even for an id that this node never issued.
+        return self._requesters[id % _REQUESTERS % len(self._requesters)]

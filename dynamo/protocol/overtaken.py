@@ -1,25 +1,25 @@
-"""What a writer does when its put is *overtaken*: a replica has a write with a later time.
+"""How a client resolves an *overtaken* put: one that meets a write with a later timestamp.
 
-Either that write came after the put began; then it rightly wins, and the put is done. Or it came
-before, and the writer's clock is slow; then the put needs a later time. But a put that gets a later
-time takes effect again, even if it was read and deleted meanwhile. So the writer decides for each
-key, by the first row that holds:
+If the other write happened after the put began, it rightly wins, and the put is done. If it
+happened before, the client's clock is slow, and the put needs a later timestamp. But with a
+new timestamp the put takes effect again, even if its value was read and deleted meanwhile. So
+the client decides for each key, using the first row that applies:
 
-    no node has written the item                          write it with a later time
+    no node has written the item                          write it with a later timestamp
     a newer write was acknowledged before the put began,
         or a replica has forgotten when                   the outcome is unknown
     no newer write was acknowledged before the put began  done
     the reply took too long to tell                       send the same put again
 
-Replicas report how long ago they acknowledged a newer write, so no two clocks need to agree. If
-that write was complete before the put began, W replicas had acknowledged it then, and with 2 W > N
-one of them is in the put's quorum.
+Replicas report how long ago they acknowledged a newer write, so no two clocks need to agree.
+If that write was complete before the put began, W replicas had acknowledged it by then, and
+with 2 W > N at least one of them is in the put's quorum.
 
-A put that must keep its time (`dynamo.fencing`) is refused instead of getting a later one.
+A put that must keep its timestamp (`dynamo.fencing`) is refused instead of being rewritten.
 
-A put says whether it is a first try. A coordinator rejects the overtaken keys of a first try
-without writing them, which is how a writer knows that no node has written an item. A put that was
-sent to two nodes gets a later time only if both have rejected it.
+A coordinator rejects the overtaken keys of a first try (`Put.first_try`) without writing them,
+which is how the client knows that no node has written an item. A put that was sent to two
+nodes is rewritten only if both have rejected it.
 """
 
 from collections import defaultdict
@@ -33,13 +33,17 @@ from dynamo.values.contexts import has_later_mark
 from dynamo.values.versions import EMPTY, overtaken_by
 
 REWRITES = 3
-"""After this many later times the writer lets no coordinator reject its put any more: otherwise it
-would never finish while others write the key continuously."""
+"""After this many rounds, a put with a new timestamp is no longer sent as a first try.
+
+Otherwise coordinators could reject it forever while other clients keep writing the key.
+"""
 ROUNDS = 20
-"""After this many replies the outcome of the undecided keys is unknown."""
+"""After this many replies, keys that are still undecided are reported as unknown."""
 
 
 class Verdict(Enum):
+    """What to do about one overtaken key; see the table at the top of this module."""
+
     REWRITE = auto()
     DONE = auto()
     UNKNOWN = auto()
@@ -47,7 +51,7 @@ class Verdict(Enum):
 
 
 class OvertakenPut:
-    """The rounds of a put. Each round is one request, with an id of its own.
+    """The client's state while it resolves an overtaken put. Each round is a new request.
 
     `began_at` is the monotonic clock just before the writer read its wall clock for the put.
     `chance` returns a random number from 0 to 1.
@@ -59,23 +63,27 @@ class OvertakenPut:
         self._began_at = began_at
         self._keeps_time = keeps_time
         self.sent_at = began_at
-        """The current round was not sent before this time. A writer whose requests wait in a queue
-        sets a later one, which saves rounds."""
+        """A lower bound on when the current round's request was sent.
+
+        A client that queues requests should raise it, because a tighter bound saves rounds.
+        """
         self._chance = chance
         self.rounds = 0
-        """Replies so far."""
+        """The number of replies received so far."""
         self._cleared: dict[str, set[str]] = defaultdict(set)
         """Key -> the nodes that had certainly acknowledged no newer write when the put began."""
         self.waiting: list[Put] = []
-        """The requests of later rounds."""
+        """The requests that remain to be sent in later rounds."""
         self.unknown: dict[str, float] = {}
-        """Key whose outcome is unknown -> by how many seconds it was overtaken."""
+        """For each key with an unknown outcome, how many seconds newer the other write is."""
         self.refused: dict[str, float] = {}
-        """Key that would need a later time -> the time of the write that has overtaken it."""
+        """For each key that `keeps_time` forbids rewriting, the timestamp of the newer write."""
 
     def next_round(self, put: Put, reply: PutReply, now: float, wall: float) -> Put | None:
-        """The request to send after `reply`; None when all keys are decided. `put` is the request
-        of this round, as it was last sent."""
+        """Process `reply` and return the next request, or None when all keys are decided.
+
+        `put` is this round's request, exactly as it was last sent.
+        """
         self.rounds += 1
         overtakers: dict[str, list[Overtaker]] = defaultdict(list)
         for overtaker in reply.overtakers:
@@ -101,16 +109,17 @@ class OvertakenPut:
         self, put: Put, item: Item, reply: PutReply, overtakers: Sequence[Overtaker], now: float
     ) -> Verdict:
         rejected = item.key in reply.rejected
-        # No node writes an item that its own context overtakes, however often it was sent.
+        # If the item's own context contains a newer blind write, no node ever stores the item,
+        # however often it was sent.
         if (rejected and put.first_try) or overtaken_by(
             EMPTY, item.context, item.value, put.written_at
         ):
             return Verdict.REWRITE
-        if rejected:  # the reply to the first of several tries says nothing about the others
+        if rejected:  # the first try was rejected, but a later try may have been written
             return Verdict.REPEAT
         if has_later_mark(item.context or {}, put.written_at):
             return Verdict.UNKNOWN  # the writer has read a newer write, which may have survived
-        # Each replica has measured its age at some time between `sent_at` and `now`.
+        # Each replica measured `age_s` at some time between `sent_at` and `now`.
         if any(now - one.age_s < self._began_at for one in overtakers):
             return Verdict.UNKNOWN
         doubtful = {one.node for one in overtakers if self.sent_at - one.age_s < self._began_at}
@@ -121,9 +130,9 @@ class OvertakenPut:
         return Verdict.UNKNOWN if self.rounds >= ROUNDS else Verdict.REPEAT
 
     def _rewritten(self, put: Put, items: Sequence[Item], after: float, wall: float) -> Put:
-        """`items` with a time later than `after`."""
+        """Return a put of `items` with a timestamp later than `after`."""
         earliest = after + 2e-6
-        # Chance gives different times to several puts that one write has overtaken.
+        # Random jitter gives different timestamps to puts that the same write has overtaken.
         written_at = wall if wall > earliest else earliest + 1e-3 * self._chance()
         return msgspec.structs.replace(
             put, items=tuple(items), written_at=written_at, first_try=self.rounds < REWRITES

@@ -1,10 +1,11 @@
-"""When this node has acknowledged the latest writes.
+"""Remembers when this node acknowledged recent writes.
 
-A write that a node acknowledged after a put began was not complete with that node before it,
-whatever the writers' clocks say. That settles overtaken puts: see `dynamo.protocol.overtaken`.
+If a node acknowledged a write after some put began, then that acknowledgement can't have
+completed the write before the put, whatever the writers' clocks say. Clients use this to
+resolve puts that meet a later timestamp; see `dynamo.protocol.overtaken`.
 
-A replica acknowledges a write when it merges it, a coordinator only when it answers the client.
-The time between is what lets a racing writer prove that the writes were concurrent.
+A replica acknowledges a write when it merges it, but a coordinator does so only when it
+answers the client. That delay lets a racing writer prove that the two writes were concurrent.
 """
 
 import math
@@ -14,26 +15,28 @@ from collections.abc import Callable
 import msgspec
 
 REMEMBERED = 80_000
-"""A node remembers the newest write of at least this many keys and at most twice as many, in about
-25 MiB."""
+"""The number of keys per generation in the cache of newest writes.
+
+Two generations are kept, which take about 25 MiB.
+"""
 REPLACED = 10_000
-"""The same for writes that newer ones have followed. They matter only while a put is in flight."""
+"""The number of superseded writes per cache generation. They matter only to puts in flight."""
 
 
 class Acknowledged(msgspec.Struct, frozen=True, gc=False):
-    """A write that was newer than all that the node had acknowledged for its key."""
+    """The acknowledgement of a write that was, at that time, the newest of its key."""
 
     write: int
     at: float
-    """By the monotonic clock; minus infinity if it is not known."""
+    """The monotonic time of the acknowledgement, or minus infinity if it is unknown."""
     previous: int
-    """The newest write until then."""
+    """The timestamp (`clock_count`) of the key's previous newest write."""
 
 
 class Acknowledgements:
-    """Times by the monotonic clock `now`, in memory only.
+    """An in-memory cache of when writes were acknowledged, by the monotonic clock `now`.
 
-    A write is named by its `clock_count`. Of a key only the hash is kept: keys may be long.
+    A write is identified by its `clock_count`. Keys may be long, so only their hashes are kept.
 
     >>> clock = iter([10.0, 12.0, 15.0, 15.0]).__next__
     >>> known = Acknowledgements(clock)
@@ -51,8 +54,11 @@ class Acknowledgements:
         self._replaced_count = 0
 
     def add(self, key: str, write: int, had: int) -> None:
-        """The node acknowledges `write`. `had` is the newest write that its copy had before; it
-        counts only if the key is not remembered, and then as acknowledged long ago."""
+        """Record that the node acknowledges `write` now.
+
+        `had` is the newest write in the local copy before this one. It is used only if the key
+        is not in the cache, and is then assumed to have been acknowledged long ago.
+        """
         name = hash(key)
         last = self._last(name)
         if last is not None:
@@ -68,8 +74,10 @@ class Acknowledgements:
         self._newest[name] = Acknowledged(write, at, had)
 
     def age_s(self, key: str, after: int) -> float:
-        """How long ago the node first acknowledged a write of `key` that is newer than `after`.
-        0.0 if it has not done so yet; infinite if it does not remember."""
+        """Return how long ago the node first acknowledged a write of `key` newer than `after`.
+
+        The result is 0.0 if it has not done so yet, and infinite if it has forgotten.
+        """
         name = hash(key)
         last = self._last(name)
         if last is None:

@@ -12,7 +12,7 @@ after a full sync with that many. (For compare-and-set W counts as at most a maj
 With fewer complete sources the node syncs with all of them. That is enough if N - W + 1 owners
 *vouch* for the partition: they are complete, or only `BEHIND`. Otherwise a write may be on none of
 the disks that are present, and the partition is *unknown*. It stays so until a disk returns, or an
-operator gives up what the absent disks had: no node takes an empty disk for an empty partition.
+operator accepts the loss. So an empty disk is never mistaken for an empty partition.
 
 When the number of replicas shrinks, an owner that stays may lack writes that only departing owners
 have. It *catches up* in the same way, but goes on serving reads, which still ask the old quorum.
@@ -27,12 +27,11 @@ from dynamo.protocol.messages import Completeness
 from dynamo.values.wording import listed
 
 _MARKS = {Completeness.LACKING: b"", Completeness.BEHIND: b"behind"}
-"""What the disk has for a partition that is not complete."""
+"""The value of the on-disk marker for each state of an incomplete partition."""
 
 
 class Bootstrap:
-    """The partitions that one node is bootstrapping. They are marked on disk, so the state survives
-    a restart."""
+    """The partitions that a node is bootstrapping. Markers on disk let this survive a restart."""
 
     def __init__(self, node: NodeContext) -> None:
         self._view = node.view
@@ -40,15 +39,17 @@ class Bootstrap:
         self._settings = node.settings
         self._incomplete = self._load()
         self._synced: dict[int, dict[str, Completeness]] = {p: {} for p in self._incomplete}
-        """Partition -> peers synced with since its bootstrap began, and how complete they were.
-        A restart forgets the peers, but keeps the copies, so another sync is quick."""
+        """For each pending partition, the peers synced with so far and how complete they were.
+
+        A restart forgets the peers but keeps the copies, so syncing again is quick.
+        """
         self._began_at: dict[int, float] = {}
         self.unknown: dict[int, tuple[str, ...]] = {}
         """The unknown partitions, each with its owners that are `LACKING`."""
         self.on_complete: list[Callable[[int], None]] = []
         """Called with each partition that has become complete."""
         self.on_synced: list[Callable[[int, str], None]] = []
-        """Called with a partition and a peer after each full sync, also of a complete partition."""
+        """Called with the partition and the peer after each full sync, even outside a bootstrap."""
 
     def _load(self) -> dict[int, Completeness]:
         behind = Completeness.BEHIND
@@ -56,12 +57,12 @@ class Bootstrap:
         try:
             marks = self._staging.disk.scan(*BOOTSTRAPS)
             return {partition_of(k): behind if v == _MARKS[behind] else lacking for k, v in marks}
-        except CorruptData:  # any partition may be incomplete
+        except CorruptData:  # without the markers, assume that every partition is incomplete
             return dict.fromkeys(range(self._view.partitions), lacking)
 
     @property
     def pending(self) -> Collection[int]:
-        """The partitions that are not complete yet, or that catch up."""
+        """The partitions that must still sync, because they are incomplete or catching up."""
         return self._synced.keys()
 
     @property
@@ -79,7 +80,7 @@ class Bootstrap:
         return self._incomplete.get(partition, Completeness.COMPLETE)
 
     def obstacle(self, partition: int) -> str:
-        """Why this node serves no reads of an incomplete partition, for an error message."""
+        """Return an error message that says why an incomplete partition can't be read."""
         if lacking := self.unknown.get(partition):
             return (
                 f"partition {partition} is unknown, because data is missing on {listed(lacking)}; "
@@ -88,8 +89,11 @@ class Bootstrap:
         return f"{self._view.me} is still copying its data from other nodes"
 
     def start(self, partitions: Iterable[int], *, is_lost: bool) -> None:
-        """Mark these partitions as incomplete, durably with this step. Those that this node has had
-        so far are only `BEHIND`, unless their data `is_lost`."""
+        """Mark `partitions` as incomplete, durably with this step's commit.
+
+        Partitions that this node already stored become `BEHIND`, unless `is_lost` is set. All
+        others become `LACKING`.
+        """
         had = () if is_lost else frozenset(self._view.local_partitions)
         for partition in partitions:
             best = Completeness.BEHIND if partition in had else Completeness.LACKING
@@ -98,7 +102,7 @@ class Bootstrap:
             self._sync_anew(partition)
 
     def catch_up(self, partitions: Iterable[int]) -> None:
-        """Sync these partitions anew. Those that are complete stay so. A restart forgets this."""
+        """Sync `partitions` again without marking them incomplete. A restart cancels this."""
         for partition in partitions:
             self._sync_anew(partition)
 
@@ -115,15 +119,15 @@ class Bootstrap:
             self._staging.delete(bootstrap_key(partition))
 
     def began_at(self, partition: int, now: float) -> float:
-        """When the bootstrap of a partition began: the `now` of the first call."""
+        """Return when a partition's bootstrap began, which is the `now` of the first call."""
         return self._began_at.setdefault(partition, now)
 
     def synced_with(self, partition: int) -> Collection[str]:
-        """The peers fully synced with since the bootstrap of a partition began."""
+        """Return the peers with which a partition has fully synced since its bootstrap began."""
         return self._synced.get(partition, {}).keys()
 
     def synced(self, partition: int, peer: str, completeness: Completeness) -> None:
-        """This node has all copies that `peer` has in a partition."""
+        """Record that this node now has all of `peer`'s copies in a partition."""
         for callback in self.on_synced:
             callback(partition, peer)
         if partition in self._synced:
@@ -131,8 +135,10 @@ class Bootstrap:
             synced[peer] = max(completeness, synced.get(peer, completeness))
 
     def finish_if_complete(self, partition: int) -> None:
-        """End the bootstrap of a partition if it has synced with enough sources; or find that the
-        partition is unknown."""
+        """End a partition's bootstrap if it has synced with enough sources.
+
+        If all sources are synced but too many of them lack data, mark the partition as unknown.
+        """
         view = self._view
         owners = view.ring.partition_owners(partition, view.ring.n)
         synced = self._synced[partition]
@@ -148,15 +154,18 @@ class Bootstrap:
             present = {**sources, view.me: self.completeness(partition)}
             lacking = tuple(one for one in owners if present.get(one) is Completeness.LACKING)
             vouching = [one for one in owners if one in present and one not in lacking]
-            # W = 1 accepts that a lost disk takes writes with it, so the others still repair it.
+            # With W = 1, `enough` would demand all N owners. But that setting accepts that a lost
+            # disk loses writes, so the other N - 1 owners suffice.
             if not lacking or len(vouching) >= max(1, min(enough, len(owners) - 1)):
                 self._finish(partition)
             else:
                 self.unknown[partition] = tuple(sorted(lacking))
 
     def give_up(self, partitions: Iterable[int]) -> None:
-        """Call the unknown ones among these partitions complete, durably with this step. They have
-        all that any owner has."""
+        """Declare the unknown partitions among `partitions` complete, durably with this step.
+
+        They already contain everything that any owner still stores.
+        """
         for partition in sorted(self.unknown.keys() & partitions):
             self._finish(partition)
             self._staging.put(SYNC_MARKER, b"", durable=True)

@@ -28,13 +28,16 @@ from dynamo.protocol.repair.hinted_handoff import HintedHandoff
 from dynamo.values import versions
 
 SCAN_COST = 32
-"""A scan counts as so many records of a slice. Even an empty one takes time: until the next
-compaction, the engine steps over all that an earlier sweep has dropped."""
+"""The cost of starting a scan, counted in records against a slice's budget.
+
+Even an empty scan takes time, because until the next compaction the storage engine must skip
+the records that earlier sweeps deleted.
+"""
 SLICE_S = 0.005
-"""About how long a slice takes, with its commit."""
+"""The approximate duration of one slice of a sweep, including its commit."""
 
 Ranges = deque[tuple[bytes, bytes]]
-"""Start and stop of the scans that are left, in order."""
+"""The (start, stop) ranges of disk keys that remain to be scanned, in order."""
 
 
 @dataclass
@@ -45,7 +48,7 @@ class _Sweep:
 
 
 class Drops:
-    """The sweeps of one node."""
+    """Serves `DropEphemeral` requests by sweeping the disk, one slice per step."""
 
     def __init__(self, node: NodeContext, hints: HintedHandoff) -> None:
         self._view = node.view
@@ -63,7 +66,8 @@ class Drops:
             return envelope.refuse(ErrorReason.REQUEST, "a drop needs a prefix that is not empty")
         if self._staging.read_only:
             return envelope.refuse(ErrorReason.READ_ONLY, f"{self._view.me} can't write its disk")
-        # Hints come first, before they are delivered. Any partition may still have copies here.
+        # Hints are swept first, before handoff delivers them. All partitions are swept, because
+        # copies may remain in partitions that this node no longer owns.
         starts = [contract.hint_key(owner, request.prefix) for owner in self._hints.hint_counts]
         partitions = range(self._view.partitions)
         starts += [contract.copy_key(partition, request.prefix) for partition in partitions]
@@ -86,7 +90,7 @@ class Drops:
         if sweep.ranges:
             self._sweeps.append(sweep)
             return [sweep.request.reply(Progress(id))]
-        if sweep.dropped:  # or a power failure would bring them back
+        if sweep.dropped:  # force an fsync, or a power failure could bring the copies back
             self._staging.put(contract.SYNC_MARKER, b"", durable=True)
         if not self._sweeps:
             self.idle_until = math.inf
@@ -102,14 +106,15 @@ class Drops:
             room -= SCAN_COST
 
     def _next_records(self, ranges: Ranges, limit: int) -> Iterator[tuple[bytes, bytes]]:
-        """Up to `limit` outlines of the first range. Removes from `ranges` what is done.
+        """Yield up to `limit` records of the first range, and remove finished work from `ranges`.
 
-        The engine looks for the next key even beyond the range. All ranges before that key are
-        empty, and a scan of each would step over the same dropped records again.
+        Large values are not read. The storage engine finds the next key even if it lies beyond
+        the range. All ranges before that key are empty, so they are removed too: scanning each
+        would skip over the same deleted records again.
         """
         end = ranges[-1][1]
         start, stop = ranges.popleft()
-        with suppress(CorruptData):  # the rest of this range stays
+        with suppress(CorruptData):  # skip the rest of an unreadable range
             for number, (disk_key, outline) in enumerate(self._staging.disk.outlines(start, end)):
                 if disk_key >= stop:
                     end = disk_key
@@ -122,7 +127,10 @@ class Drops:
                 ranges.popleft()
 
     def _drop_if_ephemeral(self, disk_key: bytes, outline: bytes) -> bool:
-        """A corrupt record stays for the scrub: it may be of a lasting value."""
+        """Drop a copy or hint if it is ephemeral, and return whether it was dropped.
+
+        A corrupt record is left for the scrub, because it may hold a non-ephemeral value.
+        """
         if self._staging.changes(disk_key):
             outline = self._staging.outline(disk_key) or b""
         expires_at = versions.droppable_at(record.siblings_in(outline) or versions.EMPTY)

@@ -19,7 +19,7 @@ from dynamo.protocol.settings import Settings
 from dynamo.values import versions
 
 PAUSE_S = 0.05
-"""The pause between two slices of the sweep, for other work."""
+"""The pause between two slices of the sweep, which leaves time for other work."""
 
 
 class Expiry:
@@ -39,24 +39,26 @@ class Expiry:
         self.dropped = 0
         """Number of ephemeral copies dropped since the start."""
         self._start = EXPIRIES[0]
-        """No entry on the disk is before this key. A scan of the whole index would step over all
-        that earlier slices have deleted."""
+        """The disk key at which the next scan starts. No index entry precedes it.
+
+        Scanning from the beginning would have to skip everything that earlier slices deleted.
+        """
         self._first_noted = EXPIRIES[1]
-        """The first of the entries that were staged in this step."""
+        """The smallest disk key among the index entries staged in this step."""
         self._first = next((when for when, _, _ in self._notes()), math.inf)
         """When the first copy expires; it is dropped `clock_slack_s` later."""
         self._just_noted = math.inf
-        """The same for entries staged in this step, which a scan of the disk doesn't find yet."""
+        """The earliest expiry staged in this step, which a disk scan can't see yet."""
         self._wake_at = self.idle_until = math.inf if self._first == math.inf else -math.inf
 
     def note(self, when: float, partition: int, key: str) -> None:
-        """Stage the entry of a copy that expires at `when`."""
+        """Stage the index entry for a copy that expires at `when`."""
         note = expiry_key(when, partition, key)
         self._staging.put(note, b"", durable=False)
         self._start, self._first_noted = min(self._start, note), min(self._first_noted, note)
         self._just_noted = min(self._just_noted, when)
         self._first = min(self._first, when)
-        self.idle_until = -math.inf  # this machine's clock can be changed at any time
+        self.idle_until = -math.inf  # check in every step, because the wall clock may jump
 
     def next_wake(self) -> float:
         return self._wake_at
@@ -85,7 +87,7 @@ class Expiry:
         return self._first + self._settings.clock_slack_s - self._wall()
 
     def _sweep(self) -> float:
-        """Drop one slice. Returns the time of the first entry left; infinite if there is none."""
+        """Drop a slice of expired copies, and return the next expiry time (infinite if none)."""
         due_by = self._wall() - self._settings.clock_slack_s
         for number, (when, note, copy) in enumerate(self._notes()):
             self._start = min(note, self._first_noted)
@@ -96,8 +98,10 @@ class Expiry:
         return math.inf
 
     def _notes(self) -> Iterator[tuple[float, bytes, bytes]]:
-        """Expiry time, disk key of the entry and disk key of the copy, in order of time. Entries
-        that can't be read stay on the disk."""
+        """Yield each index entry's expiry time, its disk key and its copy's disk key, by time.
+
+        The scan ends at corrupt data, so unreadable entries remain on disk.
+        """
         for note, _ in until_corrupt(self._staging.disk.scan(self._start, EXPIRIES[1])):
             when, copy = when_and_copy_of_expiry(note)
             yield when, note, copy
@@ -107,7 +111,7 @@ class Expiry:
             stored = self._staging.outline(disk_key)
             siblings = record.decode(stored).siblings if stored is not None else versions.EMPTY
         except CorruptData:
-            return  # the next read or scrub finds it and starts its repair
+            return  # the next read or scrub finds the corrupt copy and starts its repair
         if versions.droppable_at(siblings) <= due_by:
             self._staging.delete(disk_key)
             self.dropped += 1

@@ -1,9 +1,9 @@
-"""This node's part of a listing; `dynamo.protocol.requests.listing` merges those of all members.
+"""Builds this node's page of a listing, for `dynamo.protocol.requests.listing` to merge.
 
-The disk has the keys in order within each partition, so a page is a merge of one scan for each. It
-costs what it returns: tombstones are dropped before the merge, and after the first key of a group
-the scans seek to the end of that group. A page of one partition needs no merge: see
-`dynamo.protocol.requests.scan`.
+Keys are sorted on disk within each partition, so a page merges one scan per partition. To
+keep the cost proportional to the result, tombstones are filtered out before the merge, and
+the scans skip the rest of a group after its first key. A page of a single partition needs no
+merge; see `dynamo.protocol.requests.scan`.
 """
 
 import heapq
@@ -30,23 +30,29 @@ from dynamo.values.groups import group_of
 from dynamo.values.versions import Siblings
 
 TOMBSTONES_IN_A_STRIDE = 16
-"""A scan returns to the merge after so many tombstones, so that it never runs far ahead."""
+"""How many tombstones a partition's scan skips (a *stride*) before it yields to the merge.
+
+This keeps one scan from running far ahead of the others.
+"""
 STRIDES_IN_A_PAGE = 1000
-"""A page ends after so many, because the node does nothing else meanwhile."""
+"""A page ends after this many strides of tombstones, because building it blocks the node."""
 PAGE_BYTES = 1 << 20
 """A page of one partition ends when its keys and values have this size."""
 BEYOND = b"\xff"
-"""No UTF-8 has this byte."""
+"""A suffix that sorts after every key with a given prefix, because UTF-8 never uses 0xFF."""
 
 Row = tuple[bytes, Sequence[VersionView]]
-"""A key in UTF-8, and the versions of its copy. The end of a stride has no versions."""
+"""A UTF-8 key and its copy's versions. A row without versions stands for skipped tombstones."""
 Head = tuple[bytes, int, Sequence[VersionView], Iterator[Row]]
 """The next row of a partition: its key, the partition, its versions, and the rest of the scan."""
 
 
 class Pages:
-    """Answers the two requests of a listing. A partition that is bootstrapping, or has a corrupt
-    copy, is a *gap*: the answer may lack keys of it, and says so."""
+    """Answers `ListCopies` and `OutlineCopies` requests from the local disk.
+
+    A partition that is bootstrapping or contains a corrupt copy is a *gap*. The reply lists the
+    gaps, because their keys may be missing.
+    """
 
     def __init__(self, node: NodeContext, replica: Replica, bootstrap: Bootstrap) -> None:
         self._view = node.view
@@ -55,13 +61,13 @@ class Pages:
         self._replica = replica
         self._bootstrap = bootstrap
         self._gaps: set[int] = set()
-        """Those of the current answer."""
+        """The partitions whose keys may be missing from the reply being built."""
         self.handlers: Handlers = dict.fromkeys((ListCopies, OutlineCopies), self._on_request)
 
     def answer(
         self, request: ListCopies | OutlineCopies
     ) -> ListCopiesReply | OutlineCopiesReply | None:
-        """None if the disk can't be read."""
+        """Return the reply to `request`, or None if the disk can't be read."""
         if isinstance(request, ListCopies) and request.partition is not None:
             return self.with_values(request, request.partition)[0]
         self._gaps = set(self._bootstrap.incomplete)
@@ -78,8 +84,10 @@ class Pages:
     def with_values(
         self, request: ListCopies, partition: int
     ) -> tuple[ListCopiesReply | None, Sequence[bytes]]:
-        """The page of one partition as in `answer`, and the value of each of its copies: b"" if
-        that is large or has siblings."""
+        """Return a page of one partition, and the value of each copy in it.
+
+        A value is b"" if it is large or has siblings. The page is None if the disk can't be read.
+        """
         epoch = self._view.ring.epoch
         if obstacle := self._obstacle(partition):
             return ListCopiesReply(request.id, (), "", epoch, (partition,), obstacle), ()
@@ -93,7 +101,7 @@ class Pages:
         return ListCopiesReply(request.id, copies, end, epoch, tuple(self._gaps), obstacle), values
 
     def _obstacle(self, partition: int) -> str:
-        """Why this node can't list a partition; "" if it can."""
+        """Return why this node can't list `partition`, or "" if it can."""
         if partition not in self._view.local_partitions:
             return f"{self._view.me} does not own the partition"
         return "" if self._bootstrap.is_complete(partition) else self._bootstrap.obstacle(partition)
@@ -103,7 +111,7 @@ class Pages:
         return envelope.refuse(ErrorReason.CORRUPT) if reply is None else [envelope.reply(reply)]
 
     def _coverage(self) -> tuple[int, tuple[int, ...], str]:
-        """The epoch of the ring, the gaps, and their reason."""
+        """Return the ring's epoch, the partitions whose keys may be missing, and the reason."""
         bootstrap = self._bootstrap
         obstacle = ""
         if bootstrap.incomplete:
@@ -122,7 +130,7 @@ class Pages:
         return outlines
 
     def _page(self, request: ListCopies) -> tuple[tuple[ListedCopy, ...], str]:
-        """The copies, and the key at which the page was cut off, if it was."""
+        """Return the page's copies, and the key at which it was cut off ("" if it was not)."""
         prefix = request.prefix
         delimiter = request.delimiter
         start, stop = _bounds(request)
@@ -153,7 +161,10 @@ class Pages:
     def _partition_page(
         self, request: ListCopies, partition: int
     ) -> tuple[tuple[ListedCopy, ...], list[bytes], str]:
-        """As `_page`, with the values. Owners with equal copies end their pages at the same key."""
+        """Return the copies, the values and the cut-off key for a page of one partition.
+
+        Owners with equal copies end their pages at the same key.
+        """
         copies: list[ListedCopy] = []
         values: list[bytes] = []
         strides = 0
@@ -173,7 +184,10 @@ class Pages:
         return tuple(copies), values, ""
 
     def _rows(self, partition: int, start: bytes, stop: bytes) -> Iterator[Row]:
-        """The copies of a partition that have a value, expired or not."""
+        """Yield a partition's copies that contain a value, expired or not.
+
+        After every `TOMBSTONES_IN_A_STRIDE` tombstones, yield a row without versions.
+        """
         first = copy_key(partition, "")
         tombstones = 0
         for disk_key, stored in self._disk.outlines(first + start, first + stop):
@@ -193,7 +207,10 @@ class Pages:
                     yield disk_key[len(first) :], ()
 
     def _listed(self, key: str, versions: Sequence[VersionView], kind: str) -> ListedCopy:
-        """Of siblings there is no summary: which is the newest may depend on the time."""
+        """Return the page entry for a key.
+
+        A key with siblings has no summary, because its newest live value may change over time.
+        """
         if len(versions) == 1:
             (only,) = versions
             summary = self._summarize(kind, key, only.value) if kind and only.value else b""
@@ -204,7 +221,7 @@ class Pages:
 
 
 def _bounds(request: ListCopies) -> tuple[bytes, bytes]:
-    """The first key that a page may have, and the end of its prefix."""
+    """Return the start (inclusive) and stop (exclusive) of the requested key range."""
     prefix = request.prefix.encode()
     return max(prefix, request.after.encode() + b"\0"), prefix + BEYOND
 

@@ -7,8 +7,9 @@ issue 679). A name with a random number for each start is not enough either, bec
 leave a running node and come back to it. So each copy has its own actor,
 `name-incarnation-number`. The node makes it when it first coordinates a write with a context, and
 stores it with the copy. It makes a new one after the copy was dropped or the node has restarted.
-Ephemeral writes have separate actors, marked in their names (see `dynamo.values.versions`); all
-other blind writes have the same one, on all nodes (see `dynamo.values.contexts`).
+
+Ephemeral writes use separate actors, whose names have a suffix (see `dynamo.values.versions`).
+All other blind writes share a single actor across all nodes (see `dynamo.values.contexts`).
 """
 
 import math
@@ -48,9 +49,11 @@ BATCH_BYTES = 4 << 20
 """Maximum size of the copies in one reply; a single copy may be larger."""
 
 MERGED_BYTES = 56 << 20
-"""Maximum size of all siblings of a key after the copies of all its owners are merged, so that the
-key can still be sent (`dynamo.net.wire.REFUSED_BYTES`). Owners that can't reach each other don't
-know the others' siblings, so each accepts puts only up to its share of this."""
+"""The maximum total size of a key's siblings after all owners' copies are merged.
+
+The merged copy must still fit in a message (`dynamo.net.wire.REFUSED_BYTES`). Disconnected
+owners can't see each other's siblings, so each owner accepts only 1/N of this size.
+"""
 
 
 class StagedWrite(msgspec.Struct, frozen=True):
@@ -59,7 +62,7 @@ class StagedWrite(msgspec.Struct, frozen=True):
     item: Item
     siblings: Siblings
     record: bytes
-    """For the other replicas."""
+    """The encoded copy to send to the other replicas."""
     overtaker: Overtaker | None
 
 
@@ -89,35 +92,36 @@ class Replica:
         self.corrupt_reads = 0
         """Number of reads that found a corrupt copy."""
         self.on_corrupt: list[Callable[[str], None]] = []
-        """Called with the key of a corrupt copy, each time one is read: see
-        `dynamo.protocol.repair.corruption_repair`."""
+        """Called with the key whenever a corrupt copy is read, to start its repair."""
         self.handlers: Handlers = {FetchCopies: self._on_fetch}
 
     def has_complete(self, key: str) -> bool:
-        """False while this node bootstraps the key's partition."""
+        """Return whether the key's partition is complete here, rather than bootstrapping."""
         return self._bootstrap.is_complete(self._view.partition_of(key))
 
     def obstacle(self, key: str) -> str:
-        """Why this node does not have the key's partition completely."""
+        """Return an error message that says why the key's partition is incomplete here."""
         return self._bootstrap.obstacle(self._view.partition_of(key))
 
     def read(self, key: str) -> Siblings | None:
-        """This node's copy of `key`; None if it is corrupt, which is not the same as empty."""
+        """Return the local copy of `key`, or None if it is corrupt. A missing key is `EMPTY`."""
         try:
             return self._load(key).siblings
         except CorruptData:
             return None
 
     def read_outline(self, key: str) -> Siblings | None:
-        """As `read`, but large values may be b"", and are not read."""
+        """Return the local copy like `read`, but skip large values, which may appear as b""."""
         try:
             return self._decoded(key, self._staging.outline).siblings
         except CorruptData:
             return None
 
     def read_first(self, keys: Iterable[str]) -> tuple[Siblings, ...] | None:
-        """The copies of the first of `keys`: as many as fit one reply, and none from a corrupt copy
-        on. None if the first copy is corrupt."""
+        """Return the copies of `keys` in order, stopping at `BATCH_BYTES` or at a corrupt copy.
+
+        Returns None if the very first copy is corrupt.
+        """
         copies: list[Siblings] = []
         size_bytes = 0
         for key in keys:
@@ -131,12 +135,13 @@ class Replica:
         return tuple(copies) or None
 
     def write(self, put: Put) -> list[StagedWrite]:
-        """Coordinate a put: give each write its dot, and stage the results.
+        """Apply a put as its coordinator: assign each item a dot and stage the new copies.
 
-        An overtaken item of a first try is not written, so its writer can give it a later time.
+        On a first try, an item is not written if a write with a later timestamp overtakes it. The
+        client can then safely retry it with a new timestamp.
 
         Raises `CorruptData` if a local copy is corrupt, and `TooLarge` if siblings would become too
-        large to send. Then nothing has changed.
+        large to send. In both cases nothing is staged.
         """
         items = {item.key: item for item in put.items}.values()
         before = [self._load(item.key, _blind_count(item, put)) for item in items]
@@ -150,12 +155,13 @@ class Replica:
             sent = record.of_siblings(new.siblings)
             stored = record.encode(new) if new.actor else sent
             self._stage(item.key, new, put.durable, old.siblings, stored)
+            # Record only the previous write for now. `acknowledge` records the new write later.
             self._acknowledgements.add(item.key, 0, had=versions.newest_write(old.siblings))
             written.append(StagedWrite(item, new.siblings, sent, newer))
         return written
 
     def acknowledge(self, put: Put) -> None:
-        """The coordinator is about to tell the client that `put` is stored."""
+        """Record the time at which the coordinator acknowledges `put` to the client."""
         write = clock_count(None, put.written_at)
         for item in put.items:
             self._acknowledgements.add(item.key, write, had=write)
@@ -167,11 +173,13 @@ class Replica:
         return self._report(item.key, newer, put.written_at) if newer else None
 
     def _report(self, key: str, newer: list[int], put_at: float) -> Overtaker:
-        after = min(clock_count(None, put_at), min(newer) - 1)  # also within one microsecond
+        # The second term includes newer writes from the same microsecond as the put.
+        after = min(clock_count(None, put_at), min(newer) - 1)
         age_s = self._acknowledgements.age_s(key, after)
         return Overtaker(key, clock_time(max(newer)), age_s, self._view.me)
 
     def _updated(self, copy: Copy, item: Item, put: Put) -> Copy:
+        """Return `copy` with `item` applied, unless it has already seen that write."""
         if item.dot and versions.seen(copy.siblings.context, item.dot):
             return copy
         ephemeral = put.ephemeral or _deletes_only_ephemeral(copy.siblings, item)
@@ -185,7 +193,7 @@ class Replica:
         return Copy(actor or copy.actor, siblings)
 
     def _actor_for(self, copy: Copy, ephemeral: bool) -> str:
-        """The actor of a write to `copy`: its own one, or a new one."""
+        """Return the actor for a write: the copy's actor if it is still usable, or a new one."""
         actor = copy.actor
         same_kind = actor.endswith(versions.EPHEMERAL) == ephemeral
         if same_kind and actor.startswith(self._incarnation):
@@ -194,7 +202,7 @@ class Replica:
         return f"{self._incarnation}{next(self._actor_numbers):x}{mark}"
 
     def _check_size(self, siblings: Siblings, before: Siblings, item: Item, n: int) -> None:
-        """Raise `TooLarge` if a write makes the siblings grow beyond this owner's share."""
+        """Raise `TooLarge` if a write grows the siblings beyond 1/N of `MERGED_BYTES`."""
         size_bytes = versions.values_bytes(siblings)
         limit_bytes = MERGED_BYTES // max(n, self._view.table.n)
         if size_bytes > max(limit_bytes, versions.values_bytes(before), len(item.value or b"")):
@@ -203,11 +211,13 @@ class Replica:
     def merge(
         self, key: str, siblings: Siblings, durable: bool, stored: bytes | None = None
     ) -> Siblings | None:
-        """Merge another replica's copy into the local one. `stored` is its record, if it was sent.
+        """Merge another replica's copy into the local copy, and return the previous local copy.
 
-        Does nothing if the copy is ephemeral and expired, so that this node may have dropped it, or
-        if this node is not a member. Returns the local copy that it was merged with, if any,
-        perhaps without its values. Raises `CorruptData` if the local copy is corrupt.
+        `stored` is the encoded form of `siblings`, if available. The result may lack its large
+        values, and is None if there was no local copy or the merge was skipped.
+
+        The merge is skipped on a non-member, and for an expired ephemeral copy, which this node
+        may already have dropped. Raises `CorruptData` if the local copy is corrupt.
         """
         if (
             versions.droppable_at(siblings) <= self._wall()
@@ -228,7 +238,7 @@ class Replica:
         return copy.siblings
 
     def has_room_for(self, key: str, siblings: Siblings) -> bool:
-        """False if the disk is full, and merging `siblings` would add a value to it."""
+        """Return False if the disk is full and merging `siblings` would add a value to it."""
         if not self._staging.full or key in self._reserved_keys:
             return True
         context = (self.read_outline(key) or versions.EMPTY).context
@@ -252,8 +262,10 @@ class Replica:
         self._tombstones.remove(partition, key)
 
     def on_store(self, envelope: Envelope) -> Iterable[Envelope]:
-        """Handle `StoreCopies` without a hint. A copy that is refused, because the local one is
-        corrupt or the disk is full, does not keep the others from being merged."""
+        """Handle a `StoreCopies` request that is not a hint.
+
+        If one copy is refused because of corruption or a full disk, the rest are still merged.
+        """
         request: StoreCopies = envelope.message  # type: ignore[assignment]
         overtakers: list[Overtaker] = []
         corrupt = full = False
@@ -289,8 +301,11 @@ class Replica:
         return [envelope.reply(FetchCopiesReply(request.id, siblings))]
 
     def _load(self, key: str, blind_count: int = 0) -> Copy:
-        """The copy of `key`. If a blind write with `blind_count` is about to replace all of it, its
-        large values are not read: to delete a file takes no reading of it."""
+        """Return the local copy of `key`.
+
+        `blind_count` is the `clock_count` of a blind write that is about to be applied. If that
+        write replaces the whole copy, the files of large values are not read.
+        """
         if blind_count:
             copy = self._decoded(key, self._staging.outline)
             if copy is NO_COPY or _needs_no_values(copy.siblings, blind_count):
@@ -306,13 +321,13 @@ class Replica:
             raise
 
     def report_corrupt(self, key: str) -> None:
-        """A read has found that the copy of `key` is corrupt."""
+        """Count a read that found the copy of `key` corrupt, and call the `on_corrupt` hooks."""
         self.corrupt_reads += 1
         for callback in self.on_corrupt:
             callback(key)
 
     def is_corrupt(self, key: str) -> bool:
-        """Read the copy again, without reporting it."""
+        """Return whether the copy of `key` is corrupt, without calling `report_corrupt`."""
         try:
             stored = self._staging.get(copy_key(self._view.partition_of(key), key))
             if stored is not None:
@@ -329,7 +344,7 @@ class Replica:
         before: Siblings = versions.EMPTY,
         stored: bytes | None = None,
     ) -> None:
-        """Stage a copy with its index entries. `stored` is its record, if that is known."""
+        """Stage a copy and its index entries. `stored` is the encoded copy, if available."""
         if not copy.siblings.context:  # an ephemeral put that had expired when it arrived
             self.drop(key)
             return
@@ -344,21 +359,26 @@ class Replica:
 
 
 def _deletes_only_ephemeral(siblings: Siblings, item: Item) -> bool:
-    """True if `item` deletes only ephemeral data, all of which is in `siblings`. Its tombstone can
-    then be dropped when that data would have been."""
+    """Return whether `item` deletes only ephemeral data, all of which `siblings` has seen.
+
+    The tombstone can then be dropped when that data would have expired.
+    """
     if item.value is not None or not versions.is_ephemeral(siblings):
         return False
     return versions.join([siblings.context, item.context or {}]) == siblings.context
 
 
 def _blind_count(item: Item, put: Put) -> int:
-    """The `clock_count` of a blind write; 0 for one with a context."""
+    """Return the `clock_count` of a blind write, or 0 for a write with a context."""
     return clock_count(item.value, put.written_at) if item.context is None else 0
 
 
 def _needs_no_values(outline: Siblings, blind_count: int) -> bool:
-    """True if `outline` lacks no value that is needed to apply a blind write. Other versions than
-    blind ones are recognized by their values."""
+    """Return whether a blind write can be applied without reading the copy's large values.
+
+    `outline` is the copy with b"" in place of each large value. The values of non-blind versions
+    are always needed, because those versions are identified partly by their values.
+    """
     if all(version.value != b"" for version in outline.versions):
         return True
     is_blind = all(version.dot.actor.startswith(BLIND) for version in outline.versions)

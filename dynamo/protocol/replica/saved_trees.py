@@ -5,9 +5,10 @@
 
 Both have a checksum as in `dynamo.disk.record`, and are written in one commit.
 
-The first write after a start outdates the trees, also if the node then runs an earlier release that
-knows nothing of them. So their keys are expiries that are long due, which every release sweeps. The
-list is the first of all expiries and goes with the first commit. Without it no tree is loaded.
+The first write after a start makes the saved trees stale, even if the node then runs an
+earlier release that doesn't know about them. So they are stored as long-overdue entries of the
+expiry index, which every release deletes. The list sorts first in that index, so the first
+commit deletes it, and without the list no tree is loaded.
 """
 
 from collections.abc import Mapping
@@ -28,16 +29,17 @@ def tree_key(partition: int) -> bytes:
 
 
 def writes(trees: Mapping[int, HashTree]) -> list[Write]:
-    """The commit that saves `trees`, which are by partition. No write to the index may follow."""
+    """Return the writes that save each partition's tree. The index must not change afterwards."""
     bodies = {tree_key(partition): tree.to_bytes() for partition, tree in trees.items()}
     bodies[LIST_KEY] = msgspec.msgpack.encode(list(trees))
     return [Write(key, record.seal(body)) for key, body in bodies.items()]
 
 
 def take(staging: WriteBatch) -> dict[int, HashTree]:
-    """The saved trees by partition; none if one is corrupt, or if the disk has lost data.
+    """Load the saved trees by partition, and invalidate them on disk.
 
-    Stages the deletion of the list, because the sweep depends on this machine's clock.
+    The result is empty if any tree is corrupt or the disk has lost data. The list of trees is
+    deleted here because the expiry sweep, which would also delete it, depends on the wall clock.
     """
     try:
         listed = staging.get(LIST_KEY)

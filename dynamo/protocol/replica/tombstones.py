@@ -24,11 +24,11 @@ class TombstoneEntry(msgspec.Struct, frozen=True, array_like=True):
     deleted_at: float
     """When the last value expires, in seconds since 1970; 0 for a tombstone."""
     checks: int = 0
-    """How many checks by all members have succeeded."""
+    """How many times all members have confirmed that the copy can be reaped."""
     checked_at: float = 0.0
-    """When the last one succeeded, by the node's monotonic clock."""
+    """When the last check succeeded, by the node's monotonic clock."""
     incarnation: int = 0
-    """The incarnation of the node that `checked_at` belongs to."""
+    """The node's incarnation at the last check. `checked_at` is meaningless after a restart."""
     digest: bytes = b""
     """Digest of the copy that was checked."""
 
@@ -44,8 +44,7 @@ class Tombstones:
         self._staging = staging
 
     def enter(self, partition: int, key: str, siblings: Siblings, before: Siblings) -> None:
-        """The copy of `key` changes from `before` to `siblings`: stage its entry, or the deletion
-        of its entry."""
+        """Add or remove the index entry of a copy that changes from `before` to `siblings`."""
         deleted_at = expires_at(siblings)
         if deleted_at < math.inf:
             self.write(partition, key, TombstoneEntry(deleted_at))
@@ -67,8 +66,10 @@ class Tombstones:
         return None if sealed is None else _decode_entry(sealed)
 
     def read(self, partition: int, after: str) -> Iterator[tuple[str, TombstoneEntry]]:
-        """The entries of a partition in order of key, after `after`. A corrupt entry is returned as
-        a new one."""
+        """Yield a partition's entries in key order, starting after the key `after`.
+
+        A corrupt entry is yielded as a fresh entry that has passed no checks.
+        """
         for disk_key, sealed in until_corrupt(
             self._staging.disk.scan(*tombstone_range(partition, after))
         ):
@@ -83,8 +84,10 @@ def _decode_entry(sealed: bytes) -> TombstoneEntry:
 
 
 def expires_at(siblings: Siblings) -> float:
-    """When the last value of a copy expires; 0 if all are tombstones. Infinite for values that
-    never expire, for an empty copy, and for a purely ephemeral one."""
+    """Return when a copy's last value expires, or 0 if it contains only tombstones.
+
+    The result is infinite if a value never expires, or the copy is empty or purely ephemeral.
+    """
     deleted_at = 0.0
     for version in siblings.versions:
         if version.value is not None:

@@ -4,9 +4,9 @@ The index is on disk. It has an entry for each copy, with a digest of its versio
 same commit as the copy, so it is always up to date. Memory has only the hashes.
 
 A partition is hashed when it is first compared, in slices, so that no step takes long and hashing
-takes a small share of the time. From then on its tree follows each write: the old entry is taken
-out and the new one put in. So during a step a complete tree is that of the index on the disk, and
-after the step it is that of the index once the step is committed.
+takes a small share of the time. From then on, each write updates the tree by removing the old
+entry and adding the new one. During a step, a complete tree matches the index on disk. At the
+end of the step it is updated to match the index that the commit will produce.
 
 A node that stops saves its trees (`dynamo.protocol.replica.saved_trees`). They are hashed again
 only after a crash or a failed commit, and after each scrub, because damage changes a disk without a
@@ -41,22 +41,25 @@ from dynamo.values.hashtree import SEGMENTS, HashTree, hash_of, segment_of
 from dynamo.values.versions import Siblings
 
 DIGEST_BYTES = 8
-"""Two different copies of a key have the same digest with a probability of 2**-64."""
+"""The size of a copy's digest. Two different copies collide with a probability of 2**-64."""
 SLICE = 2048
 """Index entries hashed in one step, approximately."""
 LOOK_UP = 16
-"""The cost of beginning a scan, in entries of a `SLICE`."""
+"""The cost of starting a disk scan, counted in index entries against the `SLICE` budget."""
 PAUSE_S = 0.03
-"""From one slice to the next. Each takes 3 to 20 ms, depending on the processor."""
+"""The interval between two slices of hashing. A slice takes 3 to 20 ms, depending on the CPU."""
 SLOWDOWN = 4
-"""While an application is late, slices are so many times shorter: its requests wait for each."""
+"""The factor by which slices shrink while application latency is too high.
+
+A slice blocks the node, so shorter slices delay requests less.
+"""
 
 _encode = msgspec.msgpack.Encoder().encode
 _hash = hash_function(DIGEST_BYTES)
 
 
 def digest_of(siblings: Siblings) -> bytes:
-    """A hash of a copy's context and dots, which identify its versions; values are not read.
+    """Return a hash of a copy's context and dots, which identify its versions without the values.
 
     It is the same on every node, and does not depend on the copy's actor there.
 
@@ -73,7 +76,7 @@ class _StagedEntry(msgspec.Struct, frozen=True, gc=False):
     segment: int
     key: bytes
     digest: bytes | None
-    """None for a deletion."""
+    """The copy's new digest, or None if the entry is being deleted."""
 
 
 class Trees:
@@ -86,14 +89,14 @@ class Trees:
         self._complete = set(self._trees)
         """The partitions whose trees cover all segments."""
         self._hashing: dict[int, int] = {}
-        """Partition -> the next segment to hash, in the order of the requests."""
+        """The next segment to hash for each partition being hashed, oldest request first."""
         self._staged: dict[bytes, _StagedEntry] = {}
         """The entries that this step changes, by disk key."""
         self._outdated: set[int] = set()
         self._work_at = -math.inf
         self.idle_until = math.inf
         self.unindexed: set[int] = set()
-        """Partitions with copies that have no entry yet. They can't be compared."""
+        """Partitions that can't be compared yet, because some copies are not in the index."""
 
     # The index -----------------------------------------------------------------------------------
 
@@ -108,14 +111,14 @@ class Trees:
         self._staged[disk_key] = _StagedEntry(partition, segment, key.encode(), digest)
 
     def remove(self, partition: int, key: str) -> None:
-        """Stage the deletion of an index entry, in the same step as that of the copy."""
+        """Stage the deletion of an index entry. Call this in the step that deletes the copy."""
         segment = segment_of(key)
         disk_key = index_key(partition, segment, key)
         self._staging.delete(disk_key)
         self._staged[disk_key] = _StagedEntry(partition, segment, key.encode(), None)
 
     def fix_entry(self, partition: int, key: str, siblings: Siblings) -> bool:
-        """Correct the entry of `key` for this copy; True if it was wrong."""
+        """Make the index entry of `key` match `siblings`, and return whether it was wrong."""
         indexed = siblings.context and not versions.is_ephemeral(siblings)
         digest = digest_of(siblings) if indexed else None
         with suppress(CorruptData):
@@ -128,13 +131,13 @@ class Trees:
         return True
 
     def keys(self, partition: int) -> Iterator[str]:
-        """The keys in the index of a partition, in no useful order."""
+        """Return the keys in a partition's index, in no particular order."""
         return (key.decode() for _, key, _ in self._scan(partition, 0, SEGMENTS))
 
     def entries(
         self, partition: int, segments: Iterable[int]
     ) -> Iterator[tuple[int, dict[str, bytes]]]:
-        """Each segment with its keys and their digests, read from disk.
+        """Yield each segment with its keys and their digests, read from disk.
 
         Adjacent segments are read in one scan, lazily.
         """
@@ -153,10 +156,10 @@ class Trees:
         yield from ((empty, {}) for empty in range(place, stop))
 
     def _scan(self, partition: int, first: int, stop: int) -> Iterator[tuple[int, bytes, bytes]]:
-        """Segment, key and digest of the entries on disk, in order.
+        """Yield the segment, key and digest of each index entry on disk, in order.
 
-        The entries end where the disk can't be read. The trees then differ, so no peer assumes that
-        this node has the copies behind that point.
+        The scan ends early at corrupt data. This node's tree then differs from its peers' trees,
+        so no peer assumes that this node stores the remaining copies.
         """
         entries = self._staging.disk.scan(*index_range(partition, first, stop))
         for disk_key, digest in until_corrupt(entries):
@@ -165,8 +168,10 @@ class Trees:
     # The trees -----------------------------------------------------------------------------------
 
     def tree(self, partition: int) -> HashTree | None:
-        """The tree of a partition, to begin a comparison. None if the caller must ask again later;
-        the first call starts the hashing."""
+        """Return a partition's tree for a new comparison, or None if it is not ready yet.
+
+        The first call starts building the tree.
+        """
         if partition in self.unindexed or partition in self._outdated:
             return None
         if partition not in self._trees:
@@ -175,7 +180,7 @@ class Trees:
         return self.known_tree(partition)
 
     def known_tree(self, partition: int) -> HashTree | None:
-        """The tree of a partition if it is complete."""
+        """Return a partition's tree if it is fully built, otherwise None."""
         return self._trees[partition] if partition in self._complete else None
 
     @property
@@ -184,8 +189,11 @@ class Trees:
         return self._trees.keys()
 
     def outdate(self, partition: int) -> None:
-        """Begin no comparison until the tree has the writes of this step: the partition has become
-        complete, and a peer that has the same root will count on having all of it."""
+        """Withhold a partition's tree from new comparisons until the end of this step.
+
+        This is needed when a bootstrap ends. The tree lacks this step's writes, so a peer with
+        the same root would wrongly conclude that it stores the complete partition.
+        """
         self._outdated.add(partition)
 
     def forget(self, partition: int) -> None:
@@ -195,8 +203,11 @@ class Trees:
         self._hashing.pop(partition, None)
 
     def end_step(self) -> None:
-        """Apply the staged entries to the trees. This must follow all writes and scans of a step,
-        and precede its commit: until then the disk has the old entries."""
+        """Apply the staged index entries to the trees.
+
+        Call this after all writes and scans of a step, but before its commit, because it reads
+        the old entries from disk.
+        """
         if not self._staging.read_only:
             for disk_key, entry in self._staged.items():
                 partition = entry.partition
@@ -217,21 +228,21 @@ class Trees:
                     self._trees[new.partition].toggle(new.segment, [(new.key, digest)])
 
     def saved(self) -> list[Write]:
-        """The last commit of a node that stops. All its steps must have been committed."""
+        """Return the writes that save the trees at shutdown. All steps must be committed."""
         hashed = {p: tree for p, tree in self._trees.items() if p not in self._hashing}
         return saved_trees.writes(hashed)
 
     # Hashing -------------------------------------------------------------------------------------
 
     def hash_anew(self, partition: int) -> None:
-        """Hash a tree that is in memory from the index. A complete tree stays in use meanwhile."""
+        """Rebuild an in-memory tree from the index. A complete tree remains usable meanwhile."""
         if partition in self._trees:
             self._hashing[partition] = 0
             self.idle_until = self._work_at
 
     @property
     def slowdown(self) -> int:
-        """Hashing takes so many times as long as usual."""
+        """The factor by which hashing is currently slowed down in favour of applications."""
         return SLOWDOWN if self._admission.is_late else 1
 
     def next_wake(self) -> float:
@@ -248,8 +259,7 @@ class Trees:
         return []
 
     def _hash(self, partition: int, limit: int) -> int:
-        """Hash the next segments of a partition until `limit` entries have been read. Returns the
-        number of entries."""
+        """Hash a partition's next segments, about `limit` entries, and return the number read."""
         tree = self._trees[partition]
         place = self._hashing[partition]
         read = 0

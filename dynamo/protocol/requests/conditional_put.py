@@ -2,15 +2,15 @@
 
 A conditional put reads a quorum, merges the copies, and writes only if its condition holds. This is
 best effort, without consensus: two such puts at different coordinators may both succeed at the same
-time, and their values become siblings. So that one sees the other, clients send conditional puts of
-a key to the first of its owners that is neither down nor overdue.
+time, and their values become siblings. To make that rare, clients send all conditional puts of
+a key to its first owner that is neither down nor overdue (stuck in a slow commit).
 
-Between the puts of an overdue owner and those of the next one there is a gap in time. The first has
-written nothing for as long as its commit has lasted when it gives puts back, and after its recovery
-it waits for `HANDOVER_S` before it reads.
+When clients switch owners, a pause separates the two owners' puts. An overdue owner has
+written nothing since its slow commit began, and after giving a put back it waits `HANDOVER_S`
+before it checks another condition.
 
-An ephemeral put is refused if the key has persistent data. A blind one checks the local copy only;
-one with a context reads a quorum, because it must know what it replaces.
+An ephemeral put is refused if the key contains non-ephemeral data. A blind put checks only the
+local copy. A put with a context reads a quorum, because it must know what it replaces.
 """
 
 from collections.abc import Iterable
@@ -33,23 +33,27 @@ from dynamo.values.contexts import mark
 from dynamo.values.versions import Siblings
 
 HANDOVER_S = 0.5
-"""The time that the next owner has for a conditional put that this node has given back."""
+"""How long a node delays conditional puts after it has given one back to the client.
+
+The delay lets the next owner finish that put first.
+"""
 
 
 def needs_read(put: Put) -> bool:
-    """True if `put` depends on what other replicas have: to check a condition, or that an ephemeral
-    value replaces no persistent one."""
+    """Return whether `put` must read a quorum before it writes.
+
+    The read checks the put's condition, or that an ephemeral value replaces only ephemeral data.
+    """
     if put.condition is not Condition.NONE:
         return True
     return put.ephemeral and any(item.context is not None for item in put.items)
 
 
 class PendingConditionalPut(PendingRead):
-    """A conditional put whose coordinator has a replica: read `r` copies, check the condition, then
-    write.
+    """A put that reads `r` copies and checks its condition before it writes.
 
-    An ordinary put does the write, with a causal context that covers what was read. The read begins
-    at `read_at`, or when half of the put's time is over.
+    The write is left to a `PendingPut`, with a context that covers what was read. The read
+    begins at `read_at`, or after half of the put's timeout if that is earlier.
     """
 
     def __init__(self, ctx: RequestContext, n: int, r: int, read_at: float) -> None:
@@ -74,7 +78,7 @@ class PendingConditionalPut(PendingRead):
         return self._decide(now) if self._reads.enough else self._ask_silent(now)
 
     def give_back(self) -> ErrorReply:
-        self.wake_at = None  # what it has read will be outdated
+        self.wake_at = None  # end the request, because the copies that it has read will be stale
         return msgspec.structs.replace(super().give_back(), is_unwritten=self._request.first_try)
 
     def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
@@ -91,7 +95,8 @@ class PendingConditionalPut(PendingRead):
         return self._fail(now)
 
     def _decide(self, now: float) -> Iterable[Envelope]:
-        if not self._read_local():  # read it again: another put may have changed it
+        """Check the condition against the merged copies, then refuse the put or start the write."""
+        if not self._read_local():  # reread the local copy, which another put may have changed
             return self._fail_corrupt()
         (current,) = self._reads.answer()
         refusal = self._refusal(current)
@@ -120,10 +125,10 @@ class PendingConditionalPut(PendingRead):
         return ErrorReply(0, ErrorReason.CONFLICT, context=current.context, values=len(live.values))
 
     def _condition_holds(self, current: Siblings) -> bool:
-        """True if the put's condition holds for `current`.
+        """Return whether the put's condition holds for the merged copy `current`.
 
-        A client that lost its connection repeats the put: versions from its earlier tries are not
-        a conflict. Nor are versions that have replaced those: then the put has succeeded already.
+        A client that lost its connection resends the put, so versions from its earlier tries are
+        not a conflict. If such a version has since been replaced, the put has already succeeded.
         """
         if self._was_replaced(current):
             return True
@@ -139,7 +144,7 @@ class PendingConditionalPut(PendingRead):
                 return True
 
     def _was_replaced(self, current: Siblings) -> bool:
-        """True if an earlier try of this put was written, and another write has replaced it."""
+        """Return whether an earlier try of this put was written and has since been replaced."""
         own = self._request
         item = self._item
         has_dot = item.dot is not None and versions.seen(current.context, item.dot)
@@ -147,13 +152,18 @@ class PendingConditionalPut(PendingRead):
         return was_written and not any(map(self._is_own, current.versions))
 
     def _wall(self) -> float:
-        """The time by which values have expired. The writer's clock limits it: a node whose clock
-        is far ahead must not take a live value for absent, and replace it."""
+        """Return the time to use when deciding which values have expired.
+
+        The client's clock caps this time. Otherwise a node with a fast clock could treat a live
+        value as absent and replace it.
+        """
         return min(self._ctx.wall(), self._request.written_at + self._ctx.settings.clock_slack_s)
 
     def _is_own(self, version: versions.Version) -> bool:
-        """True if an earlier try of this put has written `version`: its value, or the tombstone
-        that accompanies an ephemeral one."""
+        """Return whether an earlier try of this put wrote `version`.
+
+        This includes the tombstone that an ephemeral put may write next to its value.
+        """
         own = self._request
         item = self._item
         guards = own.ephemeral and version.value is None

@@ -1,7 +1,7 @@
-"""Client requests: check them, begin them, and dispatch replies and deadlines to them.
+"""Validates and starts clients' requests, and dispatches replies and timeouts to them.
 
-A node with a replica of the key coordinates a request itself. Any other node forwards it to one
-that has a replica, and forwards the reply, so a client can ask any node.
+A node that owns the key coordinates the request itself. Any other node forwards the request
+to an owner and relays the reply, so a client can ask any node.
 """
 
 import heapq
@@ -39,8 +39,11 @@ from dynamo.protocol.requests.scan import PendingScan
 from dynamo.values.ring import RECORDS
 
 BALLOT_LEAD = 1 << 61
-"""How far a ballot may be ahead of the clock. A fixed limit would be a ballot that no later caller
-can outbid, and without one the next ballot might not fit a message."""
+"""How far a Paxos ballot may be ahead of this node's clock.
+
+Without a limit, the next ballot might not fit in a message. The limit moves with the clock
+because no caller could ever outbid a ballot at a fixed maximum.
+"""
 
 
 class Coordinator(Requester):
@@ -64,13 +67,13 @@ class Coordinator(Requester):
         self.ended: list[PendingRequest] = []
         """The requests that have ended in the last step. Their replies wait for its commit."""
         self._read_at = -math.inf
-        """When conditional puts may read again, after one was given back."""
+        """Conditional puts don't read before this time; see `HANDOVER_S`."""
         self._held: dict[int, int] = {}
-        """Request id -> size of the values that it keeps, if any, as counted in `held_bytes`."""
+        """Each pending request's contribution to `held_bytes`, by request id."""
         self.held_bytes = 0
         self._wakes: list[tuple[float, int]] = []
         self.idle_until = math.inf
-        """When the first pending request must wake."""
+        """The earliest wake time of any pending request."""
         self.handlers = {
             Put: self._on_put,
             Get: self._on_get,
@@ -97,7 +100,7 @@ class Coordinator(Requester):
         return sent
 
     def on_ring_change(self, now: float) -> Iterable[Envelope]:
-        """The ring state has changed: pending requests use the new one."""
+        """Update or restart the pending requests after the ring state has changed."""
         sent: list[Envelope] = []
         for id, pending in list(self._pending.items()):
             if pending.is_outdated:
@@ -107,20 +110,23 @@ class Coordinator(Requester):
         return sent
 
     def _begin_again(self, id: int, pending: PendingRequest, now: float) -> Iterable[Envelope]:
-        """Handle a request anew, with another id, so that no earlier reply counts."""
+        """Restart a request under a new id, so that replies to the old id are ignored."""
         pending.wake_at = None
         self._track(id, pending, None, [])
         request = pending.remaining_request(now)
         return self.handlers[type(request.message)](request, now)
 
     def give_back(self, request: Envelope, now: float) -> Envelope:
-        """The reply of an overdue node to a request that it has not begun."""
+        """Return the `OVERDUE` reply for a request that this node has not started."""
         self._hand_over(request, now)
         return request.decline(ErrorReason.OVERDUE, disk_is_slow(self._view.me))
 
     def give_back_begun(self, now: float) -> list[Envelope]:
-        """The replies to the requests that it has begun, some of which are answered already. Call
-        it between steps, when the commit has become overdue. It writes nothing."""
+        """Return `OVERDUE` replies for the started requests that are marked `may_return`.
+
+        Some of these requests may already have been answered. Call this between steps, when the
+        commit is overdue. It writes nothing.
+        """
         sent = []
         for pending in (*self.ended, *self._pending.values()):
             request = pending.request
@@ -134,11 +140,12 @@ class Coordinator(Requester):
         return sent
 
     def _hand_over(self, request: Envelope, now: float) -> None:
+        """If `request` is a conditional put, delay later ones while another owner retries it."""
         if isinstance(request.message, Put) and request.message.condition:
             self._read_at = now + HANDOVER_S
 
     def on_repaired(self, key: str) -> None:
-        """A corrupt local copy was replaced by those of other owners."""
+        """Reapply the pending puts of `key` after its corrupt local copy has been replaced."""
         for pending in self._pending.values():
             if isinstance(pending, PendingPut):
                 pending.restore(key)
@@ -194,8 +201,11 @@ class Coordinator(Requester):
         return self._forward(ctx, owners, refusal, now)
 
     def _refuse_puts(self, put: Put, only_one: bool) -> tuple[ErrorReason, str] | None:
-        """Why this put can't have several keys, or None. If their owners differ, the client uses
-        another ring state; it then sends each key alone."""
+        """Return why the keys of `put` are not a valid batch, or None if they are.
+
+        Keys with different owners mean that the client has a different ring state. The client
+        then resends each key separately.
+        """
         count = len(put.items)
         if only_one:
             return ErrorReason.REQUEST, f"a put with a condition takes one key, not {count:,}"
@@ -208,7 +218,7 @@ class Coordinator(Requester):
         return ErrorReason.KEY, f"the keys of a put must have the same owners; {detail}"
 
     def _refuse_gets(self, keys: Sequence[str]) -> str:
-        """Why `keys` can't be one get, or ""."""
+        """Return why `keys` can't be read in a single get, or "" if they can."""
         partitions = len(set(map(self._view.partition_of, keys)))
         if partitions == 1:
             return ""
@@ -250,7 +260,10 @@ class Coordinator(Requester):
         return self._begin(ctx, PendingForward(ctx, self._up_first(others), obstacle), now)
 
     def _cannot_store(self, request: KeyRequest) -> bool:
-        """True if a read-only node must leave `request` to others; a full one still deletes."""
+        """Return whether this read-only node must leave `request` to another owner.
+
+        A node whose disk is merely full still accepts deletes and writes of reserved keys.
+        """
         if not isinstance(request, Put):
             return False
         values = {item.key for item in request.items if item.value is not None}
@@ -279,7 +292,7 @@ class Coordinator(Requester):
         if not 1 <= r <= min(n, len(ring.members)):
             return envelope.refuse(ErrorReason.REQUEST, self._unmet("r", r, n))
         ctx = self._request_context(envelope, wanted.timeout_s, now)
-        if ctx.me not in self._view.members:  # its ring state is not updated any more
+        if ctx.me not in self._view.members:  # a non-member's ring state is no longer updated
             refusal = ErrorReply(0, ErrorReason.BOOTSTRAPPING)
             return self._forward(ctx, self._view.members, refusal, now)
         if wanted.partition is not None:
@@ -324,7 +337,7 @@ class Coordinator(Requester):
         return tuple(sorted(owners, key=lambda owner: owner not in up))
 
     def _overload(self) -> str:
-        """Why there is no room for another request; "" if there is."""
+        """Return why this node is too busy for another request, or "" if it is not."""
         if self.held_bytes >= self._settings.pending_bytes:
             return f"{self._full()}; use fewer concurrent callers"
         if len(self._pending) >= self._settings.pending_limit:
@@ -345,7 +358,10 @@ class Coordinator(Requester):
         )
 
     def _has_room(self) -> bool:
-        """True while answered requests may stay pending: half of the room is for new ones."""
+        """Return whether answered requests may stay pending to finish replication or repair.
+
+        Half of the coordinator's capacity is kept free for new requests.
+        """
         settings = self._settings
         few = len(self._pending) < settings.pending_limit // 2
         return few and self.held_bytes < settings.pending_bytes // 2
@@ -361,9 +377,10 @@ class Coordinator(Requester):
     def _track(
         self, id: int, pending: PendingRequest, known_wake: float | None, sent: Iterable[Envelope]
     ) -> Iterable[Envelope]:
-        """Update the tables after a request has run: its size, its wake time, or its end.
+        """Record a request's new size and wake time after it has run, or remove it if it ended.
 
-        `sent` is what it returned, and `known_wake` its wake time before.
+        `known_wake` is its previous wake time. Returns the request's envelopes `sent`, plus an
+        error reply if a get has exceeded the memory limit.
         """
         pending = pending.successor or pending
         added_bytes = pending.held_bytes - self._held.get(id, 0)
@@ -383,13 +400,16 @@ class Coordinator(Requester):
         return sent
 
     def _drop_ended_wakes(self) -> None:
-        """Wake for no request that has ended: most end long before they would repeat anything."""
+        """Discard the leading timers of ended requests, to avoid needless wake-ups.
+
+        Most requests end long before their resend timer fires.
+        """
         while self._wakes and self._wakes[0][1] not in self._pending:
             heapq.heappop(self._wakes)
         self.idle_until = self._wakes[0][0] if self._wakes else math.inf
 
     def _count(self, id: int, pending: PendingRequest) -> None:
-        """Count the values that a request keeps; none once it has ended."""
+        """Update `held_bytes` with the size of a request's values, which is 0 once it has ended."""
         held_bytes = 0 if pending.wake_at is None else pending.held_bytes
         self.held_bytes += held_bytes - self._held.pop(id, 0)
         if held_bytes:

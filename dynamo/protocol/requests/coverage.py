@@ -1,4 +1,4 @@
-"""What listings and scans share: collecting pages until enough owners have sent theirs."""
+"""The base class of listings and scans, which collects pages from enough owners."""
 
 from collections.abc import Iterable
 
@@ -17,12 +17,12 @@ Answer = ListCopiesReply | OutlineCopiesReply
 
 
 class PendingPage(PendingRequest):
-    """In each round the `_members` are asked, until r owners of all `_partitions` have answered.
+    """A request that asks `_members` until r owners of each of `_partitions` have answered.
 
-    With r + w > n, r owners of a partition know every acknowledged write in it. A node lists the
-    partitions that it has by its own ring state. If it becomes an owner later, its old page lacks
-    that partition without saying so. So only pages of the current ring epoch or the one before
-    count.
+    With r + w > n, any r owners of a partition together know all its acknowledged writes. A
+    node lists the partitions that it owns according to its own ring state, so an old page
+    silently omits partitions that the node has gained since. Therefore only pages from the
+    current or the previous ring epoch are accepted.
     """
 
     def __init__(self, ctx: RequestContext, local: Pages, n: int, r: int) -> None:
@@ -43,8 +43,7 @@ class PendingPage(PendingRequest):
         self._r = r
         self._replicas = ctx.view.ring.replicas
         self._pages: dict[str, Answer] = {}
-        """The last answer of each member in this round. Members that are bootstrapping partitions
-        are asked again."""
+        """Each member's latest answer in this round. Bootstrapping members are asked again."""
 
     @property
     def is_outdated(self) -> bool:
@@ -83,7 +82,7 @@ class PendingPage(PendingRequest):
         return self._end(self._failure(now))
 
     def _failure(self, now: float) -> Envelope:
-        """The error, with the replicas of the partition that has the fewest."""
+        """Return a quorum error that describes the partition with the fewest answers."""
         ring = self._view.ring
         pages = self._pages
         covering = {p: self._covering(p) for p in self._partitions}
@@ -108,7 +107,8 @@ class PendingPage(PendingRequest):
         if len(self._pages) < self._r:
             return False
         partitions = self._partitions
-        if not any(page.filling for page in self._pages.values()):  # then the owners alone decide
+        if not any(page.filling for page in self._pages.values()):
+            # All pages are complete, so checking one partition per preference list is enough.
             owners_of = self._view.ring.partition_owners
             partitions = {
                 owners_of(partition, self._n): partition for partition in partitions
@@ -116,7 +116,7 @@ class PendingPage(PendingRequest):
         return all(len(self._covering(partition)) >= self._r for partition in partitions)
 
     def _covering(self, partition: int) -> tuple[str, ...]:
-        """The owners of a partition whose pages include it."""
+        """Return the owners of `partition` that have sent a complete page for it."""
         owners = self._view.ring.partition_owners(partition, self._n)
         return tuple([owner for owner in owners if self._covers(owner, partition)])
 

@@ -1,4 +1,8 @@
-"""Requests that wait until a starting node has settled: see `dynamo.protocol.cluster.gossip`."""
+"""Holds requests back while a node is starting.
+
+A node has *settled* when it may trust its disk and its ring state; see
+`dynamo.protocol.cluster.gossip`.
+"""
 
 import math
 from collections.abc import Callable, Iterable
@@ -35,9 +39,10 @@ _NEEDS_SETTLED = frozenset(
 
 
 class Deferred:
-    """The waiting requests of one node. `obstacle` returns why the node has not settled, or "".
+    """The requests that wait for a node to finish starting.
 
-    A client's request fails with that reason at its deadline; `timeout_s` is the default one.
+    `obstacle` returns why the node is not ready, or "". A client's request fails with that
+    reason when it times out. `timeout_s` applies to requests without a timeout of their own.
     """
 
     def __init__(self, obstacle: Callable[[], str], timeout_s: float) -> None:
@@ -48,7 +53,7 @@ class Deferred:
         self.idle_until = math.inf
 
     def ready(self, envelopes: Iterable[Envelope], now: float) -> Iterable[Envelope]:
-        """The envelopes that the node can handle now: of `envelopes`, and of those that wait."""
+        """Return the new and queued envelopes that can be handled now, and queue the rest."""
         if not self._obstacle():
             if not self._waiting:
                 return envelopes
@@ -65,7 +70,7 @@ class Deferred:
         return ready
 
     def take_returnable(self) -> list[Envelope]:
-        """Remove the requests that `may_return`."""
+        """Remove and return the queued requests that are marked `may_return`."""
         taken = [envelope for _, envelope in self._waiting if envelope.may_return]
         self._waiting = [entry for entry in self._waiting if not entry[1].may_return]
         self.idle_until = min((deadline for deadline, _ in self._waiting), default=math.inf)
@@ -80,9 +85,9 @@ class Deferred:
         return self.idle_until
 
     def tick(self, now: float) -> Iterable[Envelope]:
-        """Fail the requests whose time is over."""
+        """Fail the queued requests that have timed out."""
         obstacle = self._obstacle()
-        if not obstacle:  # the node has settled in this step, and the next one handles them
+        if not obstacle:  # the node has just become ready, so the next step handles the queue
             return []
         late = [envelope for deadline, envelope in self._waiting if deadline <= now]
         self._waiting = [entry for entry in self._waiting if entry[0] > now]

@@ -1,4 +1,4 @@
-"""A request that this node forwards to another coordinator, and whose reply it forwards back."""
+"""Forwards a request to another coordinator, and relays the reply to the client."""
 
 from collections.abc import Iterable
 
@@ -28,33 +28,34 @@ from dynamo.protocol.requests.pending import (
 
 
 class PendingForward(PendingRequest):
-    """A request that this node can't coordinate.
+    """A request that this node forwards because it can't coordinate it.
 
-    The reason is that it has no replica of the key, or a corrupt one, or a read-only disk; or, for
-    a listing, that it is not a member of the cluster any more. The request goes to one owner, and
-    to the next one if that is down, refuses, or gives it back. An owner that is up may be working
-    on it, so no other one gets the same work.
+    This node may lack a usable replica of the key or have a read-only disk. A listing is
+    forwarded if this node is no longer a member. The request goes to one owner at a time, so
+    that no work is done twice. The next owner is tried only if the current one is down, refuses
+    the request, or gives it back.
     """
 
     def __init__(self, ctx: RequestContext, owners: tuple[str, ...], obstacle: str = "") -> None:
-        """`obstacle` is why this node's own partition is not complete, if it is an owner."""
+        """Prepare to forward. If this node is a bootstrapping owner, `obstacle` says so."""
         super().__init__(ctx)
         self._owners = owners
         self._busy = ""
         """The node that may be working on the request."""
         self._asked = 0
         self._overdue: set[str] = set()
-        """Owners that have given it back. A reply that waited for their commit is outdated."""
+        """Owners that gave the request back due to a slow disk. Their later replies are stale."""
         self._sent = 0
         """How often the request was sent to an owner that may have begun it."""
         self._refusals = {ctx.me: obstacle} if obstacle else {}
         """Owners whose partition is not complete, each with the reason."""
         self._full: set[str] = set()
-        """Owners that have refused a round because of their disks."""
+        """Owners that refused a Paxos round because their disks are full or read-only."""
 
     def start(self, now: float) -> Iterable[Envelope]:
         if self._ctx.request.sender in self._view.members:
-            # The sender forwarded it by another ring state. Wait until gossip updates one of us.
+            # Another member forwarded the request here, so the two ring states differ. Wait for
+            # gossip to reconcile them.
             self.wake_at = self._ctx.next_wake(now)
             return []
         return self._ask_next(now)
@@ -92,7 +93,8 @@ class PendingForward(PendingRequest):
             following = with_dots(request.message, message)
             self._ctx.request = msgspec.structs.replace(request, message=following)
             return self._ask_next(now) if envelope.sender == self._busy else []
-        if isinstance(message, ErrorReply | RoundReply) and self._sent > 1:  # it is about one try
+        if isinstance(message, ErrorReply | RoundReply) and self._sent > 1:
+            # The reply describes only one try, and another try may have been written.
             message = msgspec.structs.replace(message, is_unwritten=False)
         if isinstance(message, PutReply) and message.rejected and self._sent > 1:
             return []  # a later try may write these keys; `on_wake` asks for its reply
@@ -104,7 +106,9 @@ class PendingForward(PendingRequest):
         return self._end(self._ctx.answer(message))
 
     def _on_refusal(self, owner: str, refusal: ErrorReply, now: float) -> Iterable[Envelope]:
-        if refusal.is_unwritten and owner not in self._refusals:  # else it may be an old reply
+        # Only an owner's first refusal proves that nothing was written. A later refusal may be
+        # a delayed reply to an earlier try.
+        if refusal.is_unwritten and owner not in self._refusals:
             self._sent = 0
         self._refusals[owner] = refusal.detail
         if refusal.is_disk_full:
@@ -118,7 +122,8 @@ class PendingForward(PendingRequest):
         return self._fail(now)
 
     def _fail(self, now: float) -> list[Envelope]:
-        # After a refusal, an owner that is up lacks the quorum too, and its error is on the way.
+        # If some owner has refused, don't report the live owners as silent: they can't reach a
+        # quorum either, and their errors are on the way.
         up = self._ctx.members.up if self._refusals else ()
         silent = [owner for owner in self._owners if owner not in up]
         failed = msgspec.structs.replace(

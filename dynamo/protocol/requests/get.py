@@ -32,7 +32,7 @@ class PendingRead(PendingRequest):
         return self._view.ring.preference_list(self._keys[0], self._n)
 
     def _read_local(self) -> bool:
-        """Read the local copies; False if the first one is corrupt."""
+        """Add the local copies to the quorum. Return False if the first copy is corrupt."""
         own = self._replica.read_first(self._keys)
         self._reads.add(self._ctx.me, own)
         return own is not None
@@ -85,8 +85,10 @@ class PendingGet(PendingRead):
         return self._answer_or_end(now) or self._fail_if_corrupt()
 
     def give_up(self, detail: str) -> list[Envelope]:
-        """End the get because there is no room for the copies. If it was answered already, only
-        read repair is left out."""
+        """End the get because its copies exceed the coordinator's memory limit.
+
+        If the client has already been answered, only the read repair is skipped.
+        """
         last = self._ctx.answer(ErrorReply(0, ErrorReason.OVERLOADED, detail))
         self.wake_at = None
         return [] if self._answered else [last]
@@ -104,8 +106,10 @@ class PendingGet(PendingRead):
         return self._fail(now)
 
     def _fail_if_corrupt(self) -> list[Envelope]:
-        """Fail a batch if only corrupt copies are missing. One key has to wait for their repair,
-        but the client can get the others alone."""
+        """Fail a multi-key get if all remaining owners have reported a corrupt copy.
+
+        The affected key must wait for its repair, but the client can retry the others separately.
+        """
         if self._answered or len(self._keys) == 1:
             return []
         return self._fail_corrupt() if self._reads.corrupt.issuperset(self._reads.silent) else []
@@ -118,6 +122,7 @@ class PendingGet(PendingRead):
         return self._answer_or_end(now)
 
     def _answer_or_end(self, now: float) -> list[Envelope]:
+        """Answer the client once R copies have arrived, and repair when no more are awaited."""
         sent: list[Envelope] = []
         if not self._answered and self._reads.enough:
             self._answered = True
@@ -133,7 +138,7 @@ class PendingGet(PendingRead):
         return self._ctx.answer(GetReply(0, siblings, self._reads.answered))
 
     def _repair(self) -> list[Envelope]:
-        """Read repair: send the merged copies to each replica whose own ones were stale."""
+        """Perform read repair: send the merged copies to each replica that was stale."""
         self.wake_at = None
         sent = []
         for node, copies in self._reads.repairs().items():
@@ -143,15 +148,18 @@ class PendingGet(PendingRead):
                 sent.append(self._ctx.ask(node, StoreCopies(self._ctx.id, records, durable)))
                 continue
             for key, siblings in copies:
-                with suppress(CorruptData):  # corrupt since it was read; corruption repair follows
+                with suppress(CorruptData):  # corruption repair will replace such a copy
                     if self._replica.has_room_for(key, siblings):
                         self._replica.merge(key, siblings, durable)
         return sent
 
 
 def own_part(get: Get, n: int, r: int, node: NodeContext, replica: Replica) -> GetReply:
-    """The reply to a get that its client coordinates. The client's ring may be old, so each node
-    checks the quorum, as a coordinator would."""
+    """Return this node's reply to a get that the client sent directly to several owners.
+
+    The client's ring may be outdated, so each node checks that the nodes in `get.asked` are a
+    read quorum. The reply is empty if they are not, or if the local copy is unusable.
+    """
     me = node.view.me
     asked = set(get.asked)
     is_quorum = len(asked) >= r and asked.issubset(node.view.ring.preference_list(get.key, n))

@@ -25,12 +25,12 @@ from dynamo.values.versions import is_deleted, reconcile
 
 
 class PendingListing(PendingPage):
-    """A page of the keys of all partitions."""
+    """A request for one page of keys, merged from all partitions."""
 
     def __init__(self, ctx: RequestContext, local: Pages, n: int, r: int) -> None:
         super().__init__(ctx, local, n, r)
         self._found: dict[str, bytes] = {}
-        """The keys and groups of the page in order, disputed ones too, with their summaries."""
+        """The summary of each key or group in the page, in order. Some may yet prove deleted."""
         self._unsure: list[str] = []
         self._after = ""
 
@@ -46,11 +46,10 @@ class PendingListing(PendingPage):
         return self._end(self._ctx.answer(page))
 
     def _merge(self) -> tuple[str, ...]:
-        """Merge the pages, up to the first key at which one of them was cut off. Returns the
-        disputed keys.
+        """Merge the members' pages, and return the keys on which they disagree.
 
-        A group is judged by its first key. Members have skipped the rest, so if that one is not
-        settled and live, the group is unsure.
+        The merge stops at the first key at which any page was cut off. Members list only the
+        first key of a group, so a group is reported as unsure unless that key is settled and live.
         """
         pages = {n: page for n, page in self._pages.items() if isinstance(page, ListCopiesReply)}
         end = min((page.end for page in pages.values() if page.end), default="")
@@ -78,7 +77,7 @@ class PendingListing(PendingPage):
         return tuple(disputed)
 
     def _copies(self, pages: dict[str, ListCopiesReply]) -> Iterator[tuple[ListedCopy, bool]]:
-        """A copy of each key in order, and whether the key is settled."""
+        """Return each listed key's copy in order, with a flag for whether r owners agree on it."""
         first, *others = (page.copies for page in pages.values())
         if all(other == first for other in others):
             return ((copy, True) for copy in first)

@@ -1,4 +1,4 @@
-"""What all pending client requests at their coordinator have in common."""
+"""The base class and shared helpers of the requests that a coordinator has in progress."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import TypeGuard
@@ -21,10 +21,10 @@ from dynamo.values.wording import listed
 
 
 class RequestContext:
-    """What every pending request needs: the client's request, its deadline, and an id for peers.
+    """The client's request, its deadline, and the parts of the node that are needed to serve it.
 
-    `id` is unique over restarts of this node. Requests to all peers have the same `id`; the sender
-    distinguishes the replies.
+    `id` is used for all messages to peers on behalf of this request, so their replies are told
+    apart by sender. It is unique across restarts of this node.
     """
 
     def __init__(
@@ -51,7 +51,7 @@ class RequestContext:
         self.deadline = now + timeout_s
 
     def prolong(self, now: float) -> Envelope:
-        """A slow link is making progress: begin the timeout again, and tell the client."""
+        """Restart the timeout, and return a `Progress` notice for the client."""
         renewed = min(now + self._timeout_s, self.began_at + LONGEST_REQUEST_S)
         self.deadline = max(self.deadline, renewed)
         return self.answer(Progress(0))
@@ -60,7 +60,7 @@ class RequestContext:
         return Envelope(self.me, node, message)
 
     def answer(self, reply: Reply) -> Envelope:
-        """An envelope with `reply` to the client, with the id of the client's request."""
+        """Return an envelope that carries `reply` to the client, under the client's request id."""
         id = self.request.message.id
         return self.request.reply(msgspec.structs.replace(reply, id=id))
 
@@ -68,8 +68,11 @@ class RequestContext:
         return min(now + self.settings.resend_s, self.deadline)
 
     def cannot_reach(self, missing: int, silent: Iterable[str], now: float) -> bool:
-        """True if the `missing` replies can't come, because too many of the `silent` nodes have
-        been down for long. Then the request fails early: another coordinator may reach them."""
+        """Return whether too few of the `silent` nodes remain to supply `missing` more replies.
+
+        Nodes that have been down for `suspect_s` are ruled out. The request should then fail
+        early, because another coordinator may be able to reach them.
+        """
         if missing <= 0:
             return False
         return sum(not self.members.is_long_down(member, now) for member in silent) < missing
@@ -83,8 +86,11 @@ class RequestContext:
         refusals: Mapping[str, str],
         note: str = "",
     ) -> Envelope:
-        """The error reply for a quorum that was not reached. `refusals` has the reason of each node
-        that has answered, but can't take part; the others that are `missing` were silent."""
+        """Return the error reply for a quorum that was not reached.
+
+        `refusals` maps each node that refused to its reason. The other `missing` nodes are
+        reported as silent.
+        """
         silent = tuple([node for node in missing if node not in refusals])
         detail = "; ".join(filter(None, dict.fromkeys([note, *refusals.values()])))
         after_s = now - self.began_at
@@ -94,10 +100,10 @@ class RequestContext:
 
 
 class PendingRequest:
-    """A client's request at its coordinator. Each method returns envelopes to send."""
+    """A client's request in progress. `start` and the `on_` methods return envelopes to send."""
 
     successor: "PendingRequest | None" = None
-    """The request that continues this one."""
+    """The request that takes over from this one, such as the write after a condition's check."""
 
     def __init__(self, ctx: RequestContext) -> None:
         self._ctx = ctx
@@ -124,12 +130,11 @@ class PendingRequest:
 
     @property
     def is_outdated(self) -> bool:
-        """True if the request must begin again, because its read quorum is that of another number
-        of replicas."""
+        """Whether the request must restart because the number of replicas, and so R, changed."""
         return False
 
     def remaining_request(self, now: float) -> Envelope:
-        """The client's request, with the time that is left."""
+        """Return the client's request with its timeout reduced to the remaining time."""
         request = self._ctx.request
         timeout_s = max(self._ctx.deadline - now, 1e-3)
         message = msgspec.structs.replace(request.message, timeout_s=timeout_s)
@@ -142,25 +147,30 @@ class PendingRequest:
         raise NotImplementedError
 
     def on_wake(self, now: float) -> Iterable[Envelope]:
-        """Repeat requests to replicas, fail, or clean up."""
+        """Handle the `wake_at` timer by resending requests, failing, or cleaning up."""
         raise NotImplementedError
 
     def on_lost(self, member: str, now: float) -> Iterable[Envelope]:
-        """`member` will not answer the last request; it is marked as down. By default `on_wake`
-        repeats the request."""
+        """Handle the news that `member` will not answer.
+
+        By default this does nothing, and `on_wake` resends the request later.
+        """
         return []
 
     def on_progress(self, now: float) -> Iterable[Envelope]:
-        """A request to another node is on a slow link."""
+        """Extend the deadline, because a request to a peer is advancing over a slow link."""
         return [self._ctx.prolong(now)]
 
     def on_ring_change(self, now: float) -> Iterable[Envelope]:
-        """The ring state has changed: the key may have other owners now."""
+        """Adapt to a new ring state, in which the key may have different owners."""
         raise NotImplementedError
 
     def give_back(self) -> ErrorReply:
-        """The node's commit is overdue, and the client will ask another node. From now on the
-        request must not begin a write: that could come after later ones."""
+        """Return the `OVERDUE` reply, which tells the client to ask another node.
+
+        The request must not start a write after this call, because that write could take effect
+        after later ones.
+        """
         return ErrorReply(0, ErrorReason.OVERDUE, disk_is_slow(self._ctx.me))
 
     def _end(self, last: Envelope) -> list[Envelope]:
@@ -170,7 +180,7 @@ class PendingRequest:
 
 
 def corrupt_on(nodes: Collection[str]) -> dict[str, str]:
-    """The refusals of nodes whose copy is corrupt."""
+    """Return a refusal reason for each of `nodes`, saying that its copy is corrupt."""
     return {node: f"corrupt on {listed(sorted(nodes))}, see `dynamo explain`" for node in nodes}
 
 

@@ -1,5 +1,4 @@
-"""A put at its coordinator: store the copy locally, send it to the other replicas, count
-acknowledgements.
+"""A put at its coordinator: write locally, replicate, and wait for W acknowledgements.
 
 The other replicas store the copy while the coordinator commits its own: see `Step.before_commit`.
 """
@@ -36,12 +35,12 @@ from dynamo.values.versions import Siblings, is_ephemeral
 class PendingPut(PendingRequest):
     """A put whose coordinator has a replica of the key.
 
-    If an owner is down, another node on the ring stores the copy with a hint (a fallback). After
-    the reply the put stays pending until every owner that is up has its copy, and each other one a
-    hint: an owner may fail with the copy in flight.
+    If an owner is down, a fallback node stores the copy as a hint. An owner may also fail while
+    its copy is in flight. So the put stays pending after the reply, until every owner has
+    stored the copy or has a hint waiting for it.
 
-    A node with a read-only disk counts as down for this put, though it answers. So does one whose
-    disk hangs, but it is asked again for as long as the quorum is missing.
+    A node with a read-only disk is treated as down for this put. So is a node whose disk hangs,
+    but the copy is resent to that node for as long as the quorum is incomplete.
     """
 
     def __init__(self, ctx: RequestContext) -> None:
@@ -49,17 +48,17 @@ class PendingPut(PendingRequest):
         self._put: Put = ctx.request.message  # type: ignore[assignment]
         self._n = self._put.n
         self._keys: tuple[str, ...] = (self._put.key,)
-        """One key for each set of owners. All keys have the same owners when the put begins, but
-        the ring may change."""
+        """One representative key for each distinct set of owners in the batch.
+
+        All keys have the same owners when the put begins, but a ring change can separate them.
+        """
         self._quorum = WriteQuorum(self._preference_lists())
         self._asked: dict[tuple[str, str], None] = {}
-        """(node, hint_for) for each copy that was sent; `hint_for` is "" if the node is an
-        owner."""
+        """An ordered set of (node, hint_for) for the copies sent. `hint_for` is "" for owners."""
         self._refusals: dict[str, str] = {}
         """Read-only nodes, each with its reason."""
         self._corrupt: set[str] = set()
-        """Owners that refuse the copy until their own corrupt one is repaired. The copy is sent
-        again."""
+        """Owners whose own copy is corrupt. They refuse the put until repaired, so it is resent."""
         self._hung: dict[str, str] = {}
         """Nodes whose disks hang, each with its reason."""
         self._answered = False
@@ -69,6 +68,7 @@ class PendingPut(PendingRequest):
         self._rejected: tuple[str, ...] = ()
 
     def _preference_lists(self) -> list[Owners]:
+        """Return the lists of owners that each need a quorum: old and new during a ring change."""
         lists = []
         for ring in self._view.rings:
             needed = self._put.w or ring.quorum(self._ctx.settings.w, self._n)
@@ -78,7 +78,7 @@ class PendingPut(PendingRequest):
         return lists
 
     def _placements(self, up: Collection[str]) -> list[Placement]:
-        """The nodes that store the copies while only those in `up` answer."""
+        """Return the owners and fallbacks to write to if only the nodes in `up` are available."""
         return [place for key in self._keys for place in self._view.placements(key, self._n, up)]
 
     @property
@@ -103,7 +103,7 @@ class PendingPut(PendingRequest):
             refusal = ErrorReply(0, ErrorReason.KEY, str(error), size_bytes=size, limit_bytes=limit)
         if refusal:
             return self._end(self._ctx.answer(refusal))
-        # The local copy counts already: the driver sends no reply before it has committed it.
+        # The local copy can count towards W now, because the driver commits it before replying.
         self._quorum.add(self._ctx.me)
         self._asked[self._ctx.me, ""] = None
         self.wake_at = self._ctx.next_wake(now)
@@ -136,30 +136,35 @@ class PendingPut(PendingRequest):
         return self._send_to_new_nodes() + self._answer_or_end()
 
     def give_back(self) -> ErrorReply:
-        """The copies have left already. By their dots the next coordinator recognises the write,
-        however many others have replaced it by then."""
+        """Return the `OVERDUE` reply, with the dots that this node assigned to the writes.
+
+        The copies have already been sent to other replicas. The dots let the next coordinator
+        recognise the put, however many writes have replaced it by then.
+        """
         self._answered = True
         put = self._put
         values = {item.key: item.value for item in put.items}
         dots = {
             key: version.dot
-            for key, stored in (() if self._blind else self._copies)  # blind writes need none
+            for key, stored in (() if self._blind else self._copies)  # blind writes need no dots
             for version in record.decode(stored).siblings.versions
             if (version.written_at, version.value) == (put.written_at, values[key])
         }
         return msgspec.structs.replace(super().give_back(), dots=dots)
 
     def restore(self, key: str) -> None:
-        """Write the local copy of `key` again: it was corrupt, and has been replaced by copies of
-        owners that may lack this put."""
+        """Reapply this put to the local copy of `key`, which was corrupt and has been repaired.
+
+        The repair used other owners' copies, which may not include this put.
+        """
         for name, stored in self._copies:
             if name == key:
                 self._replica.merge(key, record.decode(stored).siblings, self._put.durable)
 
     def _use_fallback(self, member: str) -> list[Envelope]:
-        """`member` will not store the copy: send it to the next fallback, if there is one."""
+        """Send the copy to the next fallback, if any, because `member` will not store it."""
         for node, hint_for in list(self._asked):
-            if node == member and hint_for:  # a fallback itself; another node may replace it
+            if node == member and hint_for:  # a failed fallback: let another node take its hint
                 del self._asked[node, hint_for]
         return self._send_to_new_nodes() + self._answer_or_end()
 
@@ -172,8 +177,10 @@ class PendingPut(PendingRequest):
         return self._end(self._quorum_failed(now))
 
     def _fail_if_corrupt(self) -> list[Envelope]:
-        """Fail a batch if only nodes with a corrupt copy are awaited. One key has to wait for the
-        repair, but the client can write the others alone."""
+        """Fail a multi-key put if all remaining nodes have reported a corrupt copy.
+
+        The affected key must wait for its repair, but the client can retry the others separately.
+        """
         awaited = self._awaited
         if self._answered or len(self._put.items) == 1 or not awaited or awaited - self._corrupt:
             return []
@@ -186,8 +193,7 @@ class PendingPut(PendingRequest):
         return asked - self._refusals.keys() - set(self._quorum.answered)
 
     def _cannot_reach(self, now: float) -> bool:
-        """True if too few nodes can store the copy: the others have refused it, or have been down
-        for long."""
+        """Return whether so many nodes are read-only or long down that W can't be reached."""
         quorum = self._quorum
         up = self._ctx.members.up
         down = [owner for owner in quorum.silent if owner not in up]
@@ -211,7 +217,7 @@ class PendingPut(PendingRequest):
         return sent + self._fail_if_unreachable(now)
 
     def _send_to_new_nodes(self) -> list[Envelope]:
-        """Send the copy to each node that should have it now and was not sent it yet."""
+        """Send the copy to each owner or fallback that should store it and has not been asked."""
         sent = []
         for place in self._placements(self._writable):
             hint_for = place.hint_for or ""
@@ -222,11 +228,11 @@ class PendingPut(PendingRequest):
         return sent
 
     def _has_fallback(self, owner: str) -> bool:
-        """True if a fallback for this owner was sent the copy."""
+        """Return whether the copy has been sent to a fallback for `owner`."""
         return owner != "" and any(hint_for == owner for _, hint_for in self._asked)
 
     def _write(self) -> ErrorReply | None:
-        """Stage the local write, and keep its result for the other replicas; or refuse it."""
+        """Stage the local write and keep the copies for replication. Return an error if refused."""
         put = self._put
         if put.ephemeral:
             copies = [self._replica.read(item.key) for item in put.items]
@@ -269,7 +275,7 @@ class PendingPut(PendingRequest):
 
 
 def ephemeral_conflict(copy: Siblings | None) -> tuple[ErrorReason, str] | None:
-    """The reason to refuse an ephemeral put to a key with this copy; None if there is none."""
+    """Return why an ephemeral put may not overwrite `copy`, or None if it may."""
     if copy is None or not copy.context or is_ephemeral(copy):
         return None
     detail = "the key has, or had, a persistent value; an ephemeral put needs a key of its own"

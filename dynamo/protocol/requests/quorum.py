@@ -1,8 +1,8 @@
-"""Quorums of writes and reads: accumulators of replies.
+"""Collects replicas' replies until a write or a read has its quorum.
 
-A write quorum counts owners only, as long as enough of them are up. Otherwise it also counts
-fallbacks (a sloppy quorum; the Dynamo paper, section 4.6), but only those that leave the copies as
-well spread as on owners: otherwise one host could take all copies of a write with it.
+A write quorum counts only owners as long as enough of them are up. Otherwise it also counts
+fallbacks (a sloppy quorum; the Dynamo paper, section 4.6). A fallback counts only if the copies
+stay spread over hosts and zones, so that losing one host can't lose every copy of a write.
 
 A read quorum always counts owners only: a fallback has no writes from before the owner went down,
 so its answer could hide an acknowledged one.
@@ -18,11 +18,11 @@ from dynamo.values.ring import Placement
 from dynamo.values.versions import Siblings, reconcile, values_bytes
 
 Copies = tuple[Siblings, ...]
-"""One replica's copies of the first keys of a batch."""
+"""One replica's copies of a batch's keys, in order. The last keys may be missing."""
 
 
 class Owners(NamedTuple):
-    """A preference list, how many of its nodes a write needs, and the domains of its ring."""
+    """A preference list, its write quorum, and the failure domains of its ring."""
 
     nodes: Sequence[str]
     needed: int
@@ -59,8 +59,10 @@ class WriteQuorum:
             self._owners = tuple(dict.fromkeys(node for owners in lists for node in owners.nodes))
 
     def add(self, node: str, hint_for: str = "") -> None:
-        """Count an acknowledgement of `node`: as an owner, or as the fallback for `hint_for`.
-        Repeated ones count once."""
+        """Record that `node` stored the write, as an owner or as the fallback for `hint_for`.
+
+        Duplicate acknowledgements count once.
+        """
         if hint_for:
             self._fallbacks[hint_for] = node
         else:
@@ -80,11 +82,11 @@ class WriteQuorum:
         return tuple([node for node in self._owners if node not in self._stored])
 
     def enough(self, up: Collection[str]) -> bool:
-        """True if the write can be acknowledged, given the nodes that are `up`."""
+        """Return whether the write can be acknowledged, given the nodes that are `up`."""
         return all(self._enough_of(owners, up) for owners in self._lists)
 
     def missing(self, places: Collection[Placement]) -> int:
-        """How many nodes the quorum would still lack if all of `places` stored the write."""
+        """Return how many nodes the quorum would still lack if all `places` stored the write."""
         stored = self._stored.union(place.node for place in places if not place.hint_for)
         fallbacks = [*self._fallbacks.values(), *(place.node for place in places if place.hint_for)]
         return max(
@@ -93,8 +95,10 @@ class WriteQuorum:
         )
 
     def shortfall(self, up: Collection[str]) -> tuple[int, tuple[str, ...], tuple[str, ...]]:
-        """Of the preference list that lacks a quorum: how many nodes it needs, the counted ones,
-        and the silent owners."""
+        """Describe the first preference list that lacks its quorum, for an error message.
+
+        Returns the number of nodes needed, the nodes counted so far, and the silent owners.
+        """
         owners = next((o for o in self._lists if not self._enough_of(o, up)), self._lists[0])
         silent = tuple([node for node in owners.nodes if node not in self._stored])
         return owners.needed, tuple(self._counted(owners, up)), silent
@@ -106,8 +110,7 @@ class WriteQuorum:
         return len(self._counted(owners, up)) >= owners.needed
 
     def _counted(self, owners: Owners, up: Collection[str]) -> list[str]:
-        """The owners that have stored the write, and also the fallbacks if too few owners are
-        up."""
+        """Return the nodes that count towards W, including fallbacks if too few owners are up."""
         stored = [node for node in owners.nodes if node in self._stored]
         silent = [node for node in owners.nodes if node not in self._stored]
         if len(stored) + sum(node in up for node in silent) >= owners.needed:
@@ -117,8 +120,7 @@ class WriteQuorum:
 
 
 class ReadQuorum:
-    """Collects the copies of the batch `keys` until there are enough to answer, and finds the
-    stale replicas."""
+    """Collects copies of `keys` until there are enough to answer, and finds stale replicas."""
 
     def __init__(self, keys: Iterable[str], asked: Iterable[str], needed: int) -> None:
         self.needed = needed
@@ -126,11 +128,11 @@ class ReadQuorum:
         self._copies: dict[str, Copies | None] = dict.fromkeys(asked)
 
     def set_owners(self, asked: Iterable[str]) -> None:
-        """Replace the owners. Copies of nodes that are still owners count."""
+        """Replace the owners, keeping the copies received from nodes that remain owners."""
         self._copies = {node: self._copies.get(node) for node in asked}
 
     def add(self, node: str, copies: Copies) -> None:
-        """Count the copies of `node` if it is an owner. Later ones replace earlier ones."""
+        """Record the copies from `node` if it is an owner, replacing its earlier reply."""
         if node in self._copies:
             self._copies[node] = copies
 
@@ -147,12 +149,12 @@ class ReadQuorum:
         return len(self.answered) >= self.needed
 
     def answer(self) -> Copies:
-        """The received copies, merged key by key: as many keys as all replicas have sent."""
+        """Return the merged copy of each key, for as many keys as the shortest reply contains."""
         received = [copies for copies in self._copies.values() if copies is not None]
         return tuple([reconcile(copies) for copies in zip(*received)])
 
     def repairs(self) -> dict[str, tuple[tuple[str, Siblings], ...]]:
-        """For each stale replica the keys whose copies are stale, with the merged ones."""
+        """Return, for each stale replica, its stale keys and their merged copies."""
         merged = self.answer()
         return {
             node: tuple(
@@ -164,8 +166,10 @@ class ReadQuorum:
 
 
 class ReplicaReads(ReadQuorum):
-    """A read quorum that asks for its copies, in the name of `me`, and asks again. Gets,
-    conditional puts and corruption repair read in this way."""
+    """A read quorum that also builds the `FetchCopies` requests and handles their replies.
+
+    `me` is the local node. Gets, conditional puts and corruption repair use this class.
+    """
 
     def __init__(
         self, me: str, id: int, keys: Sequence[str], owners: Iterable[str], needed: int
@@ -176,13 +180,13 @@ class ReplicaReads(ReadQuorum):
         self.refusals: dict[str, str] = {}
         """Owners that refused for other reasons, each with its reason."""
         self.incomplete: set[str] = set()
-        """Owners that are to reply even while they bootstrap the partition."""
+        """Owners that are asked to reply even while they bootstrap the partition."""
         self.held_bytes = 0
         self._me = me
         self._id = id
 
     def add(self, node: str, copies: Copies | None) -> None:
-        """Count the copies of a node; None if they are corrupt."""
+        """Record the copies from `node`. None means that its copy is corrupt."""
         if copies is None:
             self.corrupt.add(node)
             return
@@ -201,7 +205,7 @@ class ReplicaReads(ReadQuorum):
             self.refusals[envelope.sender] = message.detail
 
     def ask_silent(self) -> list[Envelope]:
-        """Requests to all owners whose copies are missing."""
+        """Return a request for each other owner that has not sent its copies."""
         return [self.request(node) for node in self.silent if node != self._me]
 
     def request(self, node: str) -> Envelope:

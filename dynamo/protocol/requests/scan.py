@@ -1,9 +1,10 @@
 """One page of a scan: keys of one partition, with their values.
 
-Only the owners of the partition are asked, and they send versions without values. If r of them list
-the same version of a key as the coordinator, a get would return the coordinator's value, so the
-page has that. A key that none of them lists has no value on r owners. Any other key comes without
-a value, and the client gets it: so gets alone merge copies, and they repair the replicas too.
+Only the partition's owners are asked, and they send versions without values. If r owners list
+the same version of a key as the coordinator, a get would return the coordinator's value, so
+the page includes that value. A key that none of them lists is absent. Any other key is
+returned without a value, and the client reads it with a get, which merges the copies and
+repairs the replicas.
 """
 
 from collections.abc import Iterable, Sequence
@@ -16,13 +17,13 @@ from dynamo.protocol.requests.pending import RequestContext
 
 
 class PendingScan(PendingPage):
-    """It has one round."""
+    """A request for a page of one partition's keys and values. It takes one round trip."""
 
     def __init__(self, ctx: RequestContext, local: Pages, n: int, r: int, partition: int) -> None:
         super().__init__(ctx, local, n, r)
         self._partition = partition
         self._values: Sequence[bytes] = ()
-        """One for each copy in this node's own page."""
+        """The value of each copy in this node's own page."""
 
     @property
     def _partitions(self) -> Iterable[int]:
