@@ -181,8 +181,9 @@ class Node:
         """
         ids = _id_ranges(incarnation)
         self.deletes_only = bool(read_only) and disk.accepts_deletes()
-        full, failed = (read_only, False) if self.deletes_only else ("", bool(read_only))
-        self._staging = staging = WriteBatch(disk, read_only=failed, full=full)
+        full_reason = read_only if self.deletes_only else ""
+        has_failed = bool(read_only) and not self.deletes_only
+        self._staging = staging = WriteBatch(disk, read_only=has_failed, full=full_reason)
         self.view = view = View(name, load(staging) or initial)
         self.members = members = FailureDetector(name, view.members, settings, next(ids))
         self.monitor = Monitor()
@@ -230,7 +231,7 @@ class Node:
             filling=lambda: bootstrap.pending,
             lacks_any=lambda: bootstrap.lacks_any,
             has_old_copies=lambda: self.ownership.has_old_copies,
-            silent=failed,
+            silent=has_failed,
         )
         self.gossip.on_other_disk.append(abstentions.begin)
         self.ownership = OwnershipHandoff(node, antientropy.local, hints, self.gossip.depart)
@@ -278,7 +279,7 @@ class Node:
             *self._requesters,
         )
         return {
-            **{kind: handle for one in components for kind, handle in one.handlers.items()},
+            **{kind: handle for part in components for kind, handle in part.handlers.items()},
             StoreCopies: self._on_store,
             **dict.fromkeys(Reply.__subclasses__(), self._on_reply),
             RequestLost: self._on_lost,
@@ -344,7 +345,7 @@ class Node:
         has already answered that request.
         """
         returnable = self._deferred.take_returnable() + self.bulk.take_returnable()
-        waiting = [self.coordinator.give_back(one, now) for one in returnable]
+        waiting = [self.coordinator.give_back(request, now) for request in returnable]
         return self.coordinator.give_back_begun(now) + self.proposer.give_back() + waiting
 
     def _refuse_removed(self, envelope: Envelope, now: float) -> Iterable[Envelope]:

@@ -88,7 +88,7 @@ class OvertakenPut:
         overtakers: dict[str, list[Overtaker]] = defaultdict(list)
         for overtaker in reply.overtakers:
             overtakers[overtaker.key].append(overtaker)
-        newest = {key: max(one.written_at for one in found) for key, found in overtakers.items()}
+        newest = {key: max(o.written_at for o in reports) for key, reports in overtakers.items()}
         items: dict[Verdict, list[Item]] = defaultdict(list)
         for item in put.items:
             if item.key in overtakers:
@@ -120,9 +120,9 @@ class OvertakenPut:
         if has_later_mark(item.context or {}, put.written_at):
             return Verdict.UNKNOWN  # the writer has read a newer write, which may have survived
         # Each replica measured `age_s` at some time between `sent_at` and `now`.
-        if any(now - one.age_s < self._began_at for one in overtakers):
+        if any(now - overtaker.age_s < self._began_at for overtaker in overtakers):
             return Verdict.UNKNOWN
-        doubtful = {one.node for one in overtakers if self.sent_at - one.age_s < self._began_at}
+        doubtful = {o.node for o in overtakers if self.sent_at - o.age_s < self._began_at}
         cleared = self._cleared[item.key]
         cleared.update(set(reply.nodes) - doubtful)
         if doubtful <= cleared:

@@ -59,42 +59,44 @@ class Acknowledgements:
         `had` is the newest write in the local copy before this one. It is used only if the key
         is not in the cache, and is then assumed to have been acknowledged long ago.
         """
-        name = hash(key)
-        last = self._last(name)
+        key_hash = hash(key)
+        last = self._last(key_hash)
         if last is not None:
             if write <= last.write:
                 return
             had = last.write
             if last.at > -math.inf:
-                self._add_replaced(name, last)
+                self._add_replaced(key_hash, last)
         if len(self._newest) >= REMEMBERED:
             self._newest_earlier = self._newest
             self._newest = {}
-        write, at = (write, self._now()) if write > had else (had, -math.inf)
-        self._newest[name] = Acknowledged(write, at, had)
+        if write > had:
+            self._newest[key_hash] = Acknowledged(write, self._now(), had)
+        else:
+            self._newest[key_hash] = Acknowledged(had, -math.inf, had)
 
     def age_s(self, key: str, after: int) -> float:
         """Return how long ago the node first acknowledged a write of `key` newer than `after`.
 
         The result is 0.0 if it has not done so yet, and infinite if it has forgotten.
         """
-        name = hash(key)
-        last = self._last(name)
+        key_hash = hash(key)
+        last = self._last(key_hash)
         if last is None:
             return math.inf
         if last.write <= after:
             return 0.0
-        known = [*self._replaced_earlier.get(name, ()), *self._replaced.get(name, ()), last]
-        first = known[bisect_right(known, after, hi=len(known) - 1, key=lambda one: one.write)]
+        known = [*self._replaced_earlier.get(key_hash, ()), *self._replaced.get(key_hash, ()), last]
+        first = known[bisect_right(known, after, hi=len(known) - 1, key=lambda ack: ack.write)]
         return math.inf if first.previous > after else self._now() - first.at
 
-    def _last(self, name: int) -> Acknowledged | None:
-        return self._newest.get(name) or self._newest_earlier.get(name)
+    def _last(self, key_hash: int) -> Acknowledged | None:
+        return self._newest.get(key_hash) or self._newest_earlier.get(key_hash)
 
-    def _add_replaced(self, name: int, replaced: Acknowledged) -> None:
+    def _add_replaced(self, key_hash: int, replaced: Acknowledged) -> None:
         if self._replaced_count >= REPLACED:
             self._replaced_earlier = self._replaced
             self._replaced = {}
             self._replaced_count = 0
-        self._replaced.setdefault(name, []).append(replaced)
+        self._replaced.setdefault(key_hash, []).append(replaced)
         self._replaced_count += 1

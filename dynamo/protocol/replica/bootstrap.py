@@ -55,8 +55,8 @@ class Bootstrap:
         behind = Completeness.BEHIND
         lacking = Completeness.LACKING
         try:
-            marks = self._staging.disk.scan(*BOOTSTRAPS)
-            return {partition_of(k): behind if v == _MARKS[behind] else lacking for k, v in marks}
+            markers = self._staging.disk.scan(*BOOTSTRAPS)
+            return {partition_of(k): behind if v == _MARKS[behind] else lacking for k, v in markers}
         except CorruptData:  # without the markers, assume that every partition is incomplete
             return dict.fromkeys(range(self._view.partitions), lacking)
 
@@ -94,9 +94,9 @@ class Bootstrap:
         Partitions that this node already stored become `BEHIND`, unless `is_lost` is set. All
         others become `LACKING`.
         """
-        had = () if is_lost else frozenset(self._view.local_partitions)
+        already_stored = () if is_lost else frozenset(self._view.local_partitions)
         for partition in partitions:
-            best = Completeness.BEHIND if partition in had else Completeness.LACKING
+            best = Completeness.BEHIND if partition in already_stored else Completeness.LACKING
             self._incomplete[partition] = completeness = min(best, self.completeness(partition))
             self._staging.put(bootstrap_key(partition), _MARKS[completeness], durable=True)
             self._sync_anew(partition)
@@ -143,17 +143,20 @@ class Bootstrap:
         owners = view.ring.partition_owners(partition, view.ring.n)
         synced = self._synced[partition]
         # A removed member can't be a source; writes that only it had have been given up.
-        sources = {one: synced.get(one) for one in owners if one != view.me and one in view.members}
+        sources = {
+            owner: synced.get(owner)
+            for owner in owners
+            if owner != view.me and owner in view.members
+        }
         enough = len(owners) - self._settings.write_quorum(len(owners)) + 1
         self.unknown.pop(partition, None)
-        if list(sources.values()).count(Completeness.COMPLETE) >= self._settings.sources(
-            len(owners)
-        ):
+        complete_sources = list(sources.values()).count(Completeness.COMPLETE)
+        if complete_sources >= self._settings.sources(len(owners)):
             self._finish(partition)
         elif None not in sources.values():
             present = {**sources, view.me: self.completeness(partition)}
-            lacking = tuple(one for one in owners if present.get(one) is Completeness.LACKING)
-            vouching = [one for one in owners if one in present and one not in lacking]
+            lacking = tuple(owner for owner in owners if present.get(owner) is Completeness.LACKING)
+            vouching = [owner for owner in owners if owner in present and owner not in lacking]
             # With W = 1, `enough` would demand all N owners. But that setting accepts that a lost
             # disk loses writes, so the other N - 1 owners suffice.
             if not lacking or len(vouching) >= max(1, min(enough, len(owners) - 1)):

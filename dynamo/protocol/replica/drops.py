@@ -98,12 +98,12 @@ class Drops:
         return [sweep.request.reply(reply)]
 
     def _sweep_slice(self, sweep: _Sweep) -> None:
-        room = self._slice_records
-        while sweep.ranges and room > 0:
-            for disk_key, outline in self._next_records(sweep.ranges, room):
+        budget = self._slice_records
+        while sweep.ranges and budget > 0:
+            for disk_key, outline in self._next_records(sweep.ranges, budget):
                 sweep.dropped += self._drop_if_ephemeral(disk_key, outline)
-                room -= 1
-            room -= SCAN_COST
+                budget -= 1
+            budget -= SCAN_COST
 
     def _next_records(self, ranges: Ranges, limit: int) -> Iterator[tuple[bytes, bytes]]:
         """Yield up to `limit` records of the first range, and remove finished work from `ranges`.

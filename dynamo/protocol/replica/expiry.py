@@ -53,9 +53,10 @@ class Expiry:
 
     def note(self, when: float, partition: int, key: str) -> None:
         """Stage the index entry for a copy that expires at `when`."""
-        note = expiry_key(when, partition, key)
-        self._staging.put(note, b"", durable=False)
-        self._start, self._first_noted = min(self._start, note), min(self._first_noted, note)
+        entry_key = expiry_key(when, partition, key)
+        self._staging.put(entry_key, b"", durable=False)
+        self._start = min(self._start, entry_key)
+        self._first_noted = min(self._first_noted, entry_key)
         self._just_noted = min(self._just_noted, when)
         self._first = min(self._first, when)
         self.idle_until = -math.inf  # check in every step, because the wall clock may jump
@@ -68,7 +69,8 @@ class Expiry:
         if self._wake_at <= now and self._wait_s <= 0:
             self._first = min(self._sweep(), self._just_noted)
             now += self._admission.rest_s(PAUSE_S)
-        self._just_noted, self._first_noted = math.inf, EXPIRIES[1]
+        self._just_noted = math.inf
+        self._first_noted = EXPIRIES[1]
         self._wake_at = self._next_wake(now)
         if self._first == math.inf:
             self.idle_until = math.inf
@@ -89,12 +91,12 @@ class Expiry:
     def _sweep(self) -> float:
         """Drop a slice of expired copies, and return the next expiry time (infinite if none)."""
         due_by = self._wall() - self._settings.clock_slack_s
-        for number, (when, note, copy) in enumerate(self._notes()):
-            self._start = min(note, self._first_noted)
+        for number, (when, entry_key, copy_key) in enumerate(self._notes()):
+            self._start = min(entry_key, self._first_noted)
             if when > due_by or number == self._settings.expiry_batch:
                 return when
-            self._staging.delete(note)
-            self._drop_if_due(copy, due_by)
+            self._staging.delete(entry_key)
+            self._drop_if_due(copy_key, due_by)
         return math.inf
 
     def _notes(self) -> Iterator[tuple[float, bytes, bytes]]:
@@ -102,9 +104,9 @@ class Expiry:
 
         The scan ends at corrupt data, so unreadable entries remain on disk.
         """
-        for note, _ in until_corrupt(self._staging.disk.scan(self._start, EXPIRIES[1])):
-            when, copy = when_and_copy_of_expiry(note)
-            yield when, note, copy
+        for entry_key, _ in until_corrupt(self._staging.disk.scan(self._start, EXPIRIES[1])):
+            when, copy_key = when_and_copy_of_expiry(entry_key)
+            yield when, entry_key, copy_key
 
     def _drop_if_due(self, disk_key: bytes, due_by: float) -> None:
         try:

@@ -198,8 +198,8 @@ class Replica:
         same_kind = actor.endswith(versions.EPHEMERAL) == ephemeral
         if same_kind and actor.startswith(self._incarnation):
             return actor
-        mark = versions.EPHEMERAL if ephemeral else ""
-        return f"{self._incarnation}{next(self._actor_numbers):x}{mark}"
+        suffix = versions.EPHEMERAL if ephemeral else ""
+        return f"{self._incarnation}{next(self._actor_numbers):x}{suffix}"
 
     def _check_size(self, siblings: Siblings, before: Siblings, item: Item, n: int) -> None:
         """Raise `TooLarge` if a write grows the siblings beyond 1/N of `MERGED_BYTES`."""

@@ -148,12 +148,12 @@ class Trees:
     def _entries_between(
         self, partition: int, first: int, stop: int
     ) -> Iterator[tuple[int, dict[str, bytes]]]:
-        place = first
+        next_segment = first
         for segment, group in groupby(self._scan(partition, first, stop), key=itemgetter(0)):
-            yield from ((empty, {}) for empty in range(place, segment))
+            yield from ((empty, {}) for empty in range(next_segment, segment))
             yield segment, {key.decode(): digest for _, key, digest in group}
-            place = segment + 1
-        yield from ((empty, {}) for empty in range(place, stop))
+            next_segment = segment + 1
+        yield from ((empty, {}) for empty in range(next_segment, stop))
 
     def _scan(self, partition: int, first: int, stop: int) -> Iterator[tuple[int, bytes, bytes]]:
         """Yield the segment, key and digest of each index entry on disk, in order.
@@ -261,18 +261,20 @@ class Trees:
     def _hash(self, partition: int, limit: int) -> int:
         """Hash a partition's next segments, about `limit` entries, and return the number read."""
         tree = self._trees[partition]
-        place = self._hashing[partition]
+        next_segment = self._hashing[partition]
         read = 0
-        for segment, group in groupby(self._scan(partition, place, SEGMENTS), key=itemgetter(0)):
+        for segment, group in groupby(
+            self._scan(partition, next_segment, SEGMENTS), key=itemgetter(0)
+        ):
             if read >= limit:
-                self._hashing[partition] = place
+                self._hashing[partition] = next_segment
                 return read
             entries = [(key, digest) for _, key, digest in group]
-            tree.empty(place, segment)
+            tree.empty(next_segment, segment)
             tree.put(segment, hash_of(entries))
-            place = segment + 1
+            next_segment = segment + 1
             read = read + len(entries)
-        tree.empty(place, SEGMENTS)
+        tree.empty(next_segment, SEGMENTS)
         del self._hashing[partition]
         self._complete.add(partition)
         return read

@@ -145,10 +145,10 @@ class PendingConditionalPut(PendingRead):
 
     def _was_replaced(self, current: Siblings) -> bool:
         """Return whether an earlier try of this put was written and has since been replaced."""
-        own = self._request
+        put = self._request
         item = self._item
         has_dot = item.dot is not None and versions.seen(current.context, item.dot)
-        was_written = has_dot or mark(item.value, own.written_at, own.ephemeral) in current.context
+        was_written = has_dot or mark(item.value, put.written_at, put.ephemeral) in current.context
         return was_written and not any(map(self._is_own, current.versions))
 
     def _wall(self) -> float:
@@ -164,7 +164,9 @@ class PendingConditionalPut(PendingRead):
 
         This includes the tombstone that an ephemeral put may write next to its value.
         """
-        own = self._request
+        put = self._request
         item = self._item
-        guards = own.ephemeral and version.value is None
-        return version.written_at == own.written_at and (guards or version.value == item.value)
+        is_own_tombstone = put.ephemeral and version.value is None
+        return version.written_at == put.written_at and (
+            is_own_tombstone or version.value == item.value
+        )

@@ -279,24 +279,24 @@ class Coordinator(Requester):
         return self._begin(ctx, PendingForward(ctx, others), now)
 
     def _on_list(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
-        wanted: ListKeys = envelope.message  # type: ignore[assignment]
-        if not 1 <= wanted.limit <= PAGE_LIMIT:
-            detail = f"a page holds 1 to {PAGE_LIMIT} keys, not {wanted.limit}"
+        request: ListKeys = envelope.message  # type: ignore[assignment]
+        if not 1 <= request.limit <= PAGE_LIMIT:
+            detail = f"a page holds 1 to {PAGE_LIMIT} keys, not {request.limit}"
             return envelope.refuse(ErrorReason.REQUEST, detail)
-        if not 0 <= (wanted.partition or 0) < self._view.partitions:
-            detail = f"partitions are 0 to {self._view.partitions - 1}, not {wanted.partition}"
+        if not 0 <= (request.partition or 0) < self._view.partitions:
+            detail = f"partitions are 0 to {self._view.partitions - 1}, not {request.partition}"
             return envelope.refuse(ErrorReason.REQUEST, detail)
         ring = self._view.ring
-        n = wanted.n or ring.n
-        r = wanted.r or ring.quorum(self._settings.r, wanted.n)
+        n = request.n or ring.n
+        r = request.r or ring.quorum(self._settings.r, request.n)
         if not 1 <= r <= min(n, len(ring.members)):
             return envelope.refuse(ErrorReason.REQUEST, self._unmet("r", r, n))
-        ctx = self._request_context(envelope, wanted.timeout_s, now)
+        ctx = self._request_context(envelope, request.timeout_s, now)
         if ctx.me not in self._view.members:  # a non-member's ring state is no longer updated
             refusal = ErrorReply(0, ErrorReason.BOOTSTRAPPING)
             return self._forward(ctx, self._view.members, refusal, now)
-        if wanted.partition is not None:
-            return self._begin(ctx, PendingScan(ctx, self._pages, n, r, wanted.partition), now)
+        if request.partition is not None:
+            return self._begin(ctx, PendingScan(ctx, self._pages, n, r, request.partition), now)
         return self._begin(ctx, PendingListing(ctx, self._pages, n, r), now)
 
     def ring_reply(self, envelope: Envelope) -> Envelope:
@@ -307,10 +307,10 @@ class Coordinator(Requester):
         addresses = self._view.addresses
         me = self._view.me
         flags = {"can_drop": True, "has_application": self._admission.latency_s > 0}
-        done = GetRingReply(
+        reply = GetRingReply(
             id, ring.owners, ring.epoch, addresses, *numbers, ring.lists, me, **flags
         )
-        return envelope.reply(done)
+        return envelope.reply(reply)
 
     def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         return self._dispatch(envelope.message.id, lambda pending: pending.on_reply(envelope, now))

@@ -27,17 +27,17 @@ class PendingPage(PendingRequest):
 
     def __init__(self, ctx: RequestContext, local: Pages, n: int, r: int) -> None:
         super().__init__(ctx)
-        wanted: ListKeys = ctx.request.message  # type: ignore[assignment]
-        self._list = wanted
+        request: ListKeys = ctx.request.message  # type: ignore[assignment]
+        self._list = request
         self._local = local
         self._question: ListCopies | OutlineCopies = ListCopies(
             ctx.id,
-            wanted.prefix,
-            wanted.after,
-            wanted.limit,
-            wanted.delimiter,
-            wanted.summary,
-            wanted.partition,
+            request.prefix,
+            request.after,
+            request.limit,
+            request.delimiter,
+            request.summary,
+            request.partition,
         )
         self._n = n
         self._r = r

@@ -56,7 +56,7 @@ class PendingListing(PendingPage):
         prefix = self._list.prefix
         delimiter = self._list.delimiter
         wall = self._ctx.wall()
-        found = self._found
+        summaries = self._found
         disputed = []
         for copy, is_settled in self._copies(pages):
             key = copy.key
@@ -64,16 +64,16 @@ class PendingListing(PendingPage):
             if end and key > end:
                 break
             if group := delimiter and group_of(key, prefix, delimiter):
-                if group not in found and not (is_settled and is_live):
+                if group not in summaries and not (is_settled and is_live):
                     self._unsure.append(group)
-                found[group] = b""
+                summaries[group] = b""
             elif not is_settled:
-                found[key] = b""
+                summaries[key] = b""
                 disputed.append(key)
             elif is_live:
-                found[key] = copy.summary
+                summaries[key] = copy.summary
         group = group_of(end, prefix, delimiter)
-        self._after = max(end, end_of(group)) if group in found else end
+        self._after = max(end, end_of(group)) if group in summaries else end
         return tuple(disputed)
 
     def _copies(self, pages: dict[str, ListCopiesReply]) -> Iterator[tuple[ListedCopy, bool]]:
@@ -97,7 +97,7 @@ class PendingListing(PendingPage):
 
     def _drop_deleted(self, disputed: Iterable[str]) -> None:
         pages = [
-            one.outlines for one in self._pages.values() if isinstance(one, OutlineCopiesReply)
+            page.outlines for page in self._pages.values() if isinstance(page, OutlineCopiesReply)
         ]
         wall = self._ctx.wall()
         for key in disputed:

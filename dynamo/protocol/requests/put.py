@@ -99,7 +99,8 @@ class PendingPut(PendingRequest):
         try:
             refusal = self._write()
         except TooLarge as error:
-            size, limit = error.size_bytes, error.limit_bytes
+            size = error.size_bytes
+            limit = error.limit_bytes
             refusal = ErrorReply(0, ErrorReason.KEY, str(error), size_bytes=size, limit_bytes=limit)
         if refusal:
             return self._end(self._ctx.answer(refusal))

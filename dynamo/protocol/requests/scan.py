@@ -45,14 +45,14 @@ class PendingScan(PendingPage):
         quorum = [pages[owner] for owner in self._covering(self._partition)]
         end = min((page.end for page in quorum if page.end), default="")
         wall = self._ctx.wall()
-        found = {
+        value_by_key = {
             copy.key: value
             for copy, value in zip(own, self._values)
             if not 0 < copy.expires_at <= wall
         }
         for page in quorum:
             if page.copies != own:
-                found.update((copy.key, b"") for copy in set(own) ^ set(page.copies))
-        keys = tuple([key for key in sorted(found) if not end or key <= end])
-        values = tuple([found[key] for key in keys])
+                value_by_key.update((copy.key, b"") for copy in set(own) ^ set(page.copies))
+        keys = tuple([key for key in sorted(value_by_key) if not end or key <= end])
+        values = tuple([value_by_key[key] for key in keys])
         return self._end(self._ctx.answer(ListKeysReply(0, keys, end, values)))
