@@ -88,7 +88,7 @@ def advance(cluster: ClusterState) -> ClusterState:
             members=without(ring_state.members, gone),
             dead=without(ring_state.dead, gone),
         )
-    elif ring_state.dead:  # they were declared dead during another change
+    elif ring_state.dead:  # remove the members that were declared dead during the last change
         ring_state = ring_state._replace(sites=sites_of(cluster, ring_state.members))
         ring_state = _begin(
             ring_state, next_version, ring_state.n, ring_state.final.preference_lists
@@ -118,8 +118,11 @@ def _with_plan(ring_state: RingState, staged: tuple[Change, ...], proposer: str)
 
 
 def commit(cluster: ClusterState, proposer: str, layout: Layout | None = None) -> ClusterState:
-    """Begin all staged changes, and the change to `layout`. Members without a site in it keep
-    theirs. Raises ValueError with the reason if that is not possible."""
+    """Begin all staged changes, and the change to `layout` if one is given.
+
+    Members that `layout` does not mention keep their sites. Raises ValueError with the reason if
+    the changes can't begin.
+    """
     ring_state = cluster.ring_state
     if layout is not None:
         _check_layout(cluster, layout)
@@ -153,7 +156,7 @@ def commit(cluster: ClusterState, proposer: str, layout: Layout | None = None) -
 
 
 def _with_replacements(ring_state: RingState) -> Lists:
-    """The present lists, in which each node that is to be replaced has its successor's name."""
+    """Return the preference lists with each staged replacement substituted for its old node."""
     by = {change.node: change.by for change in ring_state.staged if change.by}
     lists = ring_state.final.preference_lists
     return tuple(tuple(by.get(node, node) for node in nodes) for nodes in lists)
@@ -190,7 +193,7 @@ def depart(cluster: ClusterState, name: str) -> ClusterState:
 def _begin(ring_state: RingState, ring_version: RingVersion, n: int, present: Lists) -> RingState:
     """Begin to move partitions, so that each has `n` replicas on the members that stay.
 
-    `present` has the lists to begin with. If nothing needs to move, the ring state stays stable.
+    `present` contains the current preference lists. If nothing must move, the phase stays stable.
     """
     stay = set(ring_state.live).difference(ring_state.leaving)
     lists = _target(present, [site for site in ring_state.sites if site.node in stay], n)
@@ -209,8 +212,12 @@ def _begin(ring_state: RingState, ring_version: RingVersion, n: int, present: Li
 
 
 def _target(present: Lists, sites: Sequence[Site], n: int) -> Lists:
-    """The lists for the nodes at `sites`. The present ones stay if they are spread, and as balanced
-    as a walk around the ring can be: there each partition that a node owns gives it `n` copies."""
+    """Return the target preference lists for the nodes at `sites`.
+
+    The `present` lists are kept if they are spread over the failure domains, and each node is
+    less than `n` copies from its share. Lists from a walk around the ring can't be more even,
+    because there each partition that a node owns gives it `n` copies.
+    """
     domains = Domains(sites, n)
     wanted = shares(present, sites, n)
     held = Counter(chain.from_iterable(present))
@@ -293,7 +300,7 @@ def _check_stay(ring_state: RingState, staged: Sequence[Change]) -> None:
 
 
 def staying(ring_state: RingState, staged: Sequence[Change]) -> set[str]:
-    """The members that share the partitions after the staged changes."""
+    """Return the members that will share the partitions after the staged changes."""
     joining = {change.joins for change in staged}
     gone = {change.node for change in staged if change.kind is not ChangeKind.JOIN}
     return {*ring_state.live, *joining} - {"", *ring_state.leaving, *gone}

@@ -22,12 +22,14 @@ from hashlib import blake2b
 PATIENCE = 40
 """The search ends after this many exchanges without an improvement, and returns its best result."""
 TENURE = 7
-"""A partition does not return to an owner that it has lost for this many exchanges."""
+"""For this many exchanges, a partition may not return to its previous owner (the tabu tenure)."""
 
 
 def claim(members: Sequence[str], partitions: int, n: int) -> tuple[str, ...]:
-    """An assignment in which each member owns partitions // len(members) partitions, or one more.
-    Any `n` neighbours have different owners if the members allow it.
+    """Return the first owner of each partition in a new cluster.
+
+    Each member owns `partitions // len(members)` partitions, or one more. Where possible, any
+    `n` adjacent partitions have different owners.
 
     >>> claim(["a", "b"], partitions=4, n=2)
     ('a', 'b', 'a', 'b')
@@ -41,7 +43,7 @@ def claim(members: Sequence[str], partitions: int, n: int) -> tuple[str, ...]:
 
 
 def spacing_violations(owners: Sequence[str], n: int) -> int:
-    """How many pairs of partitions fewer than `n` apart around the ring have the same owner.
+    """Count the pairs of partitions that have the same owner and are fewer than `n` apart.
 
     With m < n members, only pairs fewer than m apart count.
 
@@ -73,12 +75,12 @@ def _new_assignment(order: Sequence[str], partitions: int, spacing: int) -> tupl
 
 
 def _shuffled(order: Sequence[str], number: int) -> list[str]:
-    """The members in the order of round `number`, sorted by a hash: the same on every machine."""
+    """Return the members in a pseudo-random order for round `number`, the same on all machines."""
     return sorted(order, key=lambda member: blake2b(f"{number} {member}".encode()).digest())
 
 
 def _spaced(owners: Sequence[str], spacing: int) -> tuple[str, ...]:
-    """`owners` after the exchanges that separate partitions with the same owner."""
+    """Return `owners` after swaps that try to keep each owner's partitions `spacing` apart."""
     assignment = _Assignment(owners, spacing)
     best = tuple(owners)
     fewest = spacing_violations(owners, spacing)
@@ -115,11 +117,11 @@ def _best_exchange(
     turn: int,
     record: int,
 ) -> tuple[int, int, int] | None:
-    """The best exchange of owners for `partition`: (change in conflicts, change in moved
-    partitions, the other partition).
+    """Find the best partition to swap owners with `partition`, or None if no swap is allowed.
 
-    A tabu exchange is allowed if it leads to fewer conflicts than ever before: a change below
-    `record`.
+    Returns the change in conflicts, the change in moved partitions, and the other partition. A
+    tabu swap is allowed only if it gives the fewest conflicts so far, which means that its change
+    in conflicts is below `record`.
     """
     best = None
     mine = assignment.owners[partition]
@@ -139,8 +141,10 @@ def _best_exchange(
 
 
 class _Assignment:
-    """An assignment that is being changed. Two partitions of one owner *conflict* if they are
-    fewer than `spacing` apart."""
+    """A mutable assignment of partitions to owners.
+
+    Two partitions *conflict* if they have the same owner and are fewer than `spacing` apart.
+    """
 
     def __init__(self, owners: Sequence[str], spacing: int) -> None:
         self.owners = list(owners)
@@ -149,11 +153,11 @@ class _Assignment:
         self._near = [[(p + step) % count for step in steps] for p in range(count)]
 
     def conflicts(self, partition: int, member: str) -> int:
-        """How many partitions would conflict with `partition` if `member` owned it."""
+        """Return how many partitions would conflict with `partition` if `member` owned it."""
         return [self.owners[near] for near in self._near[partition]].count(member)
 
     def next_conflict(self, after: int) -> int:
-        """The next partition around the ring that conflicts with another; there must be one."""
+        """Return the next partition around the ring that has a conflict. One must exist."""
         count = len(self.owners)
         partitions = ((after + step) % count for step in range(1, count + 1))
         return next(p for p in partitions if self.conflicts(p, self.owners[p]))
@@ -162,7 +166,7 @@ class _Assignment:
         self.owners[one], self.owners[other] = self.owners[other], self.owners[one]
 
     def change(self, one: int, other: int) -> int:
-        """How many more conflicts there would be after an exchange; negative for fewer."""
+        """Return the change in the number of conflicts if two partitions swapped owners."""
         mine = self.owners[one]
         theirs = self.owners[other]
         before = self.conflicts(one, mine) + self.conflicts(other, theirs)

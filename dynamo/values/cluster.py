@@ -2,7 +2,7 @@
 
 Every node has one `ClusterState` and merges the states that it receives into it. `merge` is
 commutative, associative and idempotent, so all nodes end with the same state, whatever the order of
-the gossip. `changes` has the phases of a change.
+the gossip. `dynamo.values.changes` implements the phases of a membership change.
 """
 
 import hashlib
@@ -37,7 +37,7 @@ class ChangeKind(StrEnum):
 
 
 class Change(NamedTuple):
-    """One staged change; `address` is that of the joining node.
+    """A staged membership change. `address` is the joining node's address.
 
     >>> str(Change(ChangeKind.REPLACE, "n2", by="n5", address="127.0.0.1:7405"))
     'replace n2 by n5'
@@ -58,22 +58,21 @@ class Change(NamedTuple):
 
 
 class Layout(NamedTuple):
-    """What an operator asks of the placement: the number of replicas, and the nodes' sites."""
+    """The requested number of replicas, and each node's host, zone and capacity."""
 
     n: int
     sites: tuple[Site, ...]
 
 
 class RingVersion(NamedTuple):
-    """The version of a ring state. The higher one wins; `proposer` decides between concurrent
-    changes."""
+    """The version of a ring state. The higher version wins, and `proposer` breaks ties."""
 
     epoch: int
     stage: int = 0
     proposer: str = ""
 
     def __str__(self) -> str:
-        """The name of a plan for operators.
+        """Return the name by which operators refer to the plan with this version.
 
         >>> str(RingVersion(3, 2, "n1"))
         '3.2-n1'
@@ -82,8 +81,10 @@ class RingVersion(NamedTuple):
 
 
 class Seen(NamedTuple):
-    """What a member reports about itself: the ring version that it has, and whether it is `ready`
-    for the next phase, with all copies that it should store."""
+    """A member's report of the ring version that it has seen.
+
+    The member is `ready` for the next phase when it has all the copies that it should store.
+    """
 
     ring_version: RingVersion
     ready: bool
@@ -101,8 +102,11 @@ class Member(NamedTuple):
     version: int = 0
     incarnation: int = 0
     stands_in_for: int = 0
-    """While the node rebuilds a disk that is gone: the last version of that disk; else 0. If that
-    disk returns in this time, it is no old copy: it has all but the latest writes."""
+    """While the node rebuilds a missing disk, the last `version` of that disk; otherwise 0.
+
+    If that disk returns during the rebuild, this shows that it is not an old backup, and lacks
+    only the latest writes.
+    """
 
 
 class RingState(NamedTuple):
@@ -113,30 +117,29 @@ class RingState(NamedTuple):
     n: int
     """Number of replicas of each partition."""
     members: tuple[str, ...]
-    """In order of name. A member that has just joined or is about to leave may own nothing."""
+    """The sorted member names. A member that is joining or leaving may own no partition."""
     owners: tuple[str, ...]
     target: tuple[str, ...] = ()
     """The owners after the change in progress; empty while stable."""
     leaving: tuple[str, ...] = ()
     dead: tuple[str, ...] = ()
     removed: tuple[str, ...] = ()
-    """Nodes that were declared dead in the past. Members refuse their messages if they come
-    back."""
+    """Nodes that were declared dead in the past. If they return, their messages are refused."""
     staged: tuple[Change, ...] = ()
     cluster_id: str = ""
-    """Permanent; derived from the configuration of the initial members."""
-    # Stored states may end here, so new fields go last and have defaults.
+    """The cluster's permanent id, derived from the configuration of its initial members."""
+    # States stored by earlier releases end here, so new fields must go last and have defaults.
     lists: Lists = ()
-    """See `Ring.lists`."""
+    """The preference list of each partition, or () if the lists follow from `owners`."""
     target_lists: Lists = ()
     target_n: int = 0
-    """The number of replicas after the change in progress; 0 if it stays."""
+    """The number of replicas after the change in progress, or 0 if that number is unchanged."""
     sites: tuple[Site, ...] = ()
-    """The members' sites as of the last commit; empty in a state of an earlier version."""
+    """Each member's host, zone and capacity as last committed; empty in older releases' states."""
 
     @property
     def live(self) -> tuple[str, ...]:
-        """The members that take part: all except the dead."""
+        """The members that have not been declared dead."""
         return without(self.members, self.dead) if self.dead else self.members
 
     @property
@@ -165,7 +168,7 @@ class RingState(NamedTuple):
 
     @property
     def final(self) -> Ring:
-        """The ring after the change in progress, if there is one."""
+        """The ring after the change in progress, or the current ring if nothing is changing."""
         if not self.target:
             return self._present
         n = self.target_n or self.n
@@ -196,12 +199,12 @@ class Delta(NamedTuple):
 
 
 def site_at(name: str, address: str) -> Site:
-    """The site of a node of which only the address is known."""
+    """Return the default site of a node, taking the host from its address."""
     return Site(name, address.rpartition(":")[0] or address)
 
 
 def sites_of(cluster: ClusterState, names: Iterable[str]) -> tuple[Site, ...]:
-    """The sites of these members."""
+    """Return each named member's stored site, or a default derived from its address."""
     stored = {site.node: site for site in cluster.ring_state.sites}
     return tuple(stored.get(name) or site_at(name, cluster.members[name].address) for name in names)
 
@@ -209,11 +212,11 @@ def sites_of(cluster: ClusterState, names: Iterable[str]) -> tuple[Site, ...]:
 def initial_state(
     addresses: Mapping[str, str], partitions: int, n: int, sites: Iterable[Site] = ()
 ) -> ClusterState:
-    """The state of a new cluster. Each initial member computes it from the same configuration.
+    """Return the state of a new cluster, which all initial members compute identically.
 
-    Until all of them have seen each other (`advance`), it yields to the state of any existing
-    cluster, and to one with fewer initial members. So a node that was added to the configuration
-    does not start a new cluster next to the old one.
+    Until all of them have seen each other (`advance`), this state loses a merge against any
+    existing cluster's state, and against a state with fewer initial members. So a node that was
+    added to the configuration does not start a second cluster next to the old one.
 
     >>> cluster = initial_state({"n1": "127.0.0.1:7401", "n2": "127.0.0.1:7402"}, partitions=4, n=2)
     >>> cluster.ring_state.ring_version.epoch, cluster.ring_state.owners
@@ -257,7 +260,7 @@ def merge(one: ClusterState, other: ClusterState | Delta) -> ClusterState:
 
 
 def delta(cluster: ClusterState, known: ClusterState) -> Delta:
-    """The part of `cluster` that `known` lacks. `cluster` must include everything in `known`.
+    """Return the part of `cluster` that `known` lacks. `cluster` must include all of `known`.
 
     >>> before = initial_state({"n1": "127.0.0.1:7401"}, partitions=4, n=1)
     >>> after = before._replace(seen={"n1": Seen(before.ring_state.ring_version, ready=True)})
@@ -265,12 +268,12 @@ def delta(cluster: ClusterState, known: ClusterState) -> Delta:
     (['n1'], False)
     """
     if cluster.ring_state.ring_version != known.ring_state.ring_version:
-        return Delta(*cluster)  # all of it: a node with another ring state lacks most of it
+        return Delta(*cluster)  # send everything: a new ring state changes most entries
     return Delta(None, _changed(cluster.members, known.members), _changed(cluster.seen, known.seen))
 
 
 def all_have_seen(cluster: ClusterState) -> bool:
-    """True if every live member has this ring state, so that none uses an earlier one."""
+    """Return whether every live member has reported seeing the current ring state."""
     ring_state = cluster.ring_state
     seen = cluster.seen
     return all(
@@ -295,12 +298,12 @@ def only_members(cluster: ClusterState) -> ClusterState:
 def _ring(
     owners: tuple[str, ...], epoch: int, lists: Lists, n: int, sites: tuple[Site, ...]
 ) -> Ring:
-    """A ring shared by all users of the same owners, because it caches what it computes."""
+    """Return a shared `Ring`, so that all callers benefit from the ring's internal caches."""
     return Ring(owners, epoch, lists, n, sites)
 
 
 def _changed(mine: Mapping[str, Entry], known: Mapping[str, Entry]) -> dict[str, Entry]:
-    """The entries that `known` lacks or has in another version."""
+    """Return the entries of `mine` that are missing or different in `known`."""
     if mine is known:
         return {}
     # Within one process equal entries are usually the same object, which is quicker to compare.
@@ -316,7 +319,7 @@ def _latest(
     received: Mapping[str, Entry],
     age: Callable[[Entry], tuple[Any, ...]],
 ) -> Mapping[str, Entry]:
-    """The latest version of each entry; `mine` itself if nothing received is later."""
+    """Return the latest version of each entry, or `mine` itself if `received` adds nothing."""
     if received is mine:
         return mine
     later = {

@@ -18,13 +18,13 @@ class State(StrEnum):
     """The state of one copy relative to the others."""
 
     CURRENT = "current"
-    """It has all current versions."""
+    """The copy contains all current versions."""
     BEHIND = "behind"
-    """Another copy has everything that it has, and more or newer versions."""
+    """Another copy has seen all of this copy's writes, and further ones."""
     CONCURRENT = "concurrent"
-    """It lacks current versions, but no other copy has everything that it has."""
+    """The copy lacks current versions, but no other copy has seen all of its writes."""
     EMPTY = "empty"
-    """It has never seen the key, but other copies have."""
+    """The replica has never seen the key, but other replicas have."""
 
 
 class Comparison(NamedTuple):
@@ -36,14 +36,16 @@ class Comparison(NamedTuple):
     replaced: tuple[Version, ...]
     """Versions of this copy that a later write has replaced."""
     knows_all: bool
-    """False if its context is smaller than that of the merge."""
+    """Whether this copy's context equals the merged context of all copies."""
     contradicts: tuple[Version, ...]
-    """Versions whose dot is also in another copy, but with different content. A dot names one
-    write, so this indicates undetected corruption, or an actor that used a count twice."""
+    """Versions whose dot also occurs in another copy, but with different content.
+
+    A dot identifies one write, so this means undetected corruption or a reused counter.
+    """
 
 
 def compare(copies: Mapping[str, Siblings]) -> dict[str, Comparison]:
-    """Compare each copy with the merge of all; `copies` and the result are by replica.
+    """Compare each copy with the merge of all copies. Both mappings are keyed by node name.
 
     >>> from dynamo.values.versions import update
     >>> old = update(EMPTY, None, "a", b"1", written_at=1.0)
@@ -79,7 +81,7 @@ def _state(copy: Siblings, differs: bool, copies: Mapping[str, Siblings]) -> Sta
 
 
 def _covers(other: Siblings, copy: Siblings) -> bool:
-    """True if `other` has seen everything that `copy` has, and differs from it."""
+    """Return whether `other` has seen all versions of `copy` and differs from it."""
     merged = reconcile([other, copy])
     return _dots(merged) == _dots(other) != _dots(copy)
 

@@ -19,37 +19,40 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 Context = Mapping[str, int]
-"""Actor -> count. A client passes the context of its get to the put that follows."""
+"""A version vector: the highest counter seen for each actor. A put takes it from a prior get."""
 
 NOTHING_SEEN: Context = {}
 """The context of a writer that has read nothing: its put replaces no other version."""
 
 EPHEMERAL = "~"
-"""Suffix of the actors and marks of ephemeral writes."""
+"""The suffix that identifies ephemeral writes in the names of a context's entries."""
 
 BLIND = "*"
-"""The actor of blind writes; that of ephemeral ones is `BLIND + EPHEMERAL`."""
+"""The actor shared by all blind writes. Ephemeral blind writes use `BLIND + EPHEMERAL`."""
 
 MARK = "="
-"""Prefix of marks; no actor's name begins with it."""
+"""The prefix of context entries that are write ids (see `mark`). No actor's name has it."""
 
 MARKS = 8
-"""How many marks a context keeps. A delayed write is mistaken for a new one, and may become a
-sibling, only if this many other writes with contexts have reached its key in the meantime."""
+"""How many write ids (see `mark`) a context keeps in order to recognise resent writes.
+
+A delayed duplicate is mistaken for a new write, and may become a sibling, only if this many
+other non-blind writes have reached the key in the meantime.
+"""
 
 _EPHEMERAL_BLIND = BLIND + EPHEMERAL
 _EVENTS_PER_S = 1_000_000 << 12
 
 
 class Dot(NamedTuple):
-    """The name of one write: event number `counter` of `actor`."""
+    """The unique id of one write: event number `counter` of `actor`."""
 
     actor: str
     counter: int
 
 
 def seen(context: Context, dot: Dot) -> bool:
-    """True if `context` covers the event `dot`.
+    """Return whether `context` covers the write `dot`.
 
     >>> seen({"a": 2}, Dot("a", 2)), seen({"a": 2}, Dot("a", 3))
     (True, False)
@@ -60,7 +63,9 @@ def seen(context: Context, dot: Dot) -> bool:
 
 
 def join(contexts: Iterable[Context]) -> Context:
-    """The smallest context that covers everything that `contexts` cover, except the oldest marks.
+    """Merge contexts by taking each actor's highest counter.
+
+    Only the newest `MARKS` write ids are kept.
 
     >>> join([{"a": 2, "b": 1}, {"b": 3}])
     {'a': 2, 'b': 3}
@@ -74,37 +79,39 @@ def join(contexts: Iterable[Context]) -> Context:
 
 
 def with_mark(context: Context, mark: str) -> Context:
-    """`context`, extended to cover the write with this mark."""
+    """Return `context` extended to cover the write whose id is `mark`."""
     return _with_latest_marks({**context, mark: 1})
 
 
 def mark(value: bytes | None, written_at: float, ephemeral: bool = False) -> str:
-    """The name of a write that does not depend on its coordinator. Marks sort by time."""
+    """Return a write's *mark*: an id that is the same at every coordinator, and sorts by time."""
     return f"{MARK}{clock_count(value, written_at):016x}{EPHEMERAL * ephemeral}"
 
 
 def clock_count(value: bytes | None, written_at: float) -> int:
-    """The write time in microseconds, followed by 12 bits of the value that distinguish different
-    writes in the same microsecond. It fits 64 bits until the year 2112."""
+    """Return a write's timestamp as an integer: microseconds, then a 12-bit hash of the value.
+
+    The hash distinguishes writes in the same microsecond. The result fits in 64 bits until 2112.
+    """
     microseconds = max(0, round(written_at * 1e6))
     content = 0xFFF if value is None else 1 + zlib.crc32(value[:1024], len(value)) % 0xFFE
     return microseconds << 12 | content
 
 
 def clock_time(count: int) -> float:
-    """The write time in a `clock_count`, in seconds since 1970."""
+    """Convert a `clock_count` to seconds since 1970."""
     return count / _EVENTS_PER_S
 
 
 def newest_blind(context: Context) -> int:
-    """The `clock_count` of the newest blind write that `context` covers; 0 for none."""
+    """Return the `clock_count` of the newest blind write that `context` covers, or 0."""
     lasting = context.get(BLIND, 0)
     ephemeral = context.get(_EPHEMERAL_BLIND, 0)
     return lasting if lasting > ephemeral else ephemeral  # faster than `max`, on a hot path
 
 
 def has_later_mark(context: Context, written_at: float) -> bool:
-    """True if `context` has the mark of a write after `written_at`."""
+    """Return whether `context` contains the id (`mark`) of a write later than `written_at`."""
     latest = mark(None, written_at, ephemeral=True)
     return any(name.startswith(MARK) and name > latest for name in context)
 

@@ -1,8 +1,8 @@
 """Failure domains: nodes that fail together, because they share a host or a zone.
 
-The replicas of a partition are *spread* if no zone has more of them than the cluster makes
-necessary, and then no host. With three replicas that is one in each of three zones, or at most two
-in each of two. Nodes without a zone are all in the same one.
+A partition's replicas are *spread* if no zone, and then no host, stores more of them than the
+cluster's shape makes necessary. For three replicas, that means one per zone with three zones,
+and at most two per zone with two zones. Nodes without a zone count as a single zone.
 
 Sources: the Dynamo paper, section 4.6; Cassandra's `NetworkTopologyStrategy`.
 """
@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 
 class Site(NamedTuple):
-    """Where a node is, and how large: its share of the data follows `capacity`."""
+    """A node's location and size. Its share of the data is proportional to `capacity`."""
 
     node: str
     host: str
@@ -23,7 +23,7 @@ class Site(NamedTuple):
 
 
 class Domains:
-    """The zones and hosts of some nodes, and how many of `n` replicas each may have.
+    """The nodes' zones and hosts, and how many of `n` replicas one zone or host may store.
 
     >>> domains = Domains([Site("a", "h1"), Site("b", "h1"), Site("c", "h1"), Site("d", "h2")], 3)
     >>> domains.host_limit, domains.is_spread("abc"), domains.is_spread("abd")
@@ -33,7 +33,7 @@ class Domains:
     def __init__(self, sites: Iterable[Site], n: int) -> None:
         self.zones: dict[str, str] = {}
         self.hosts: dict[str, tuple[str, str]] = {}
-        """A host is named with its zone, so that it is in one zone whatever the sites say."""
+        """Each node's (zone, host). The same host name in two zones counts as two hosts."""
         for site in sites:
             self.zones[site.node], self.hosts[site.node] = site.zone, (site.zone, site.host)
         self.n = n = min(n, len(self.zones))
@@ -46,19 +46,22 @@ class Domains:
             for sizes, limit in ((in_zone, self.zone_limit), (on_host, self.host_limit))
             for size in sizes.values()
         )
-        """False if any `n` of the nodes are spread."""
+        """Whether the limits restrict placement. If not, every choice of `n` nodes is allowed."""
 
     @staticmethod
     def _room(on_host: Counter[tuple[str, str]], zone_limit: int, host_limit: int) -> int:
-        """How many replicas of one partition fit within these limits."""
+        """Return how many replicas of one partition fit within these limits."""
         in_zone = Counter[str]()
         for (zone, _), nodes in on_host.items():
             in_zone[zone] += min(nodes, host_limit)
         return sum(min(replicas, zone_limit) for replicas in in_zone.values())
 
     def crowding(self, node: str, others: Iterable[str]) -> tuple[bool, int, int]:
-        """Whether `node` would exceed a limit beside `others`, and how many of them are in its zone
-        and on its host. The least is the best place for one more replica."""
+        """Return a sort key for adding a replica on `node` next to `others`; lower is better.
+
+        The key says whether a limit would be exceeded, how many of `others` share the node's
+        zone, and how many share its host.
+        """
         zones = self.zones
         hosts = self.hosts
         in_zone = on_host = 0
@@ -69,11 +72,11 @@ class Domains:
         return in_zone >= self.zone_limit or on_host >= self.host_limit, in_zone, on_host
 
     def fits(self, node: str, others: Collection[str]) -> bool:
-        """True if `node` can have a replica beside `others`."""
+        """Return whether `node` can join the replicas `others` within the zone and host limits."""
         return node not in others and not (self.matter and self.crowding(node, others)[0])
 
     def extended(self, nodes: Iterable[str], more: Iterable[str]) -> list[str]:
-        """`nodes`, followed by each of `more` that still fits."""
+        """Return `nodes` plus each node of `more` that stays within the zone and host limits."""
         chosen = list(nodes)
         for node in more:
             if self.fits(node, chosen):
@@ -85,4 +88,4 @@ class Domains:
 
 
 UNKNOWN = Domains((), 0)
-"""For nodes whose sites are not known: any of them are spread."""
+"""The domains to use when the nodes' sites are unknown. They allow any placement."""

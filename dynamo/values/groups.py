@@ -7,7 +7,7 @@ LAST = chr(0x10FFFF)
 
 
 def group_of(key: str, prefix: str, delimiter: str) -> str:
-    """The group of a key; "" if it is in none.
+    """Return `key` up to and including the first delimiter after `prefix`, or "" if none follows.
 
     >>> group_of("a/b/c/d", "a/", "/"), group_of("a/b", "a/", "/")
     ('a/b/', '')
@@ -17,6 +17,9 @@ def group_of(key: str, prefix: str, delimiter: str) -> str:
 
 
 def end_of(group: str) -> str:
-    """Where a listing continues after a group. Only keys of it that go on with the very last code
-    point sort later, so a listing may meet the group again."""
+    """Return the key after which a listing continues in order to skip `group`.
+
+    Keys that continue the group's name with the highest code point still sort later, so the
+    listing may encounter the group again.
+    """
     return group + LAST

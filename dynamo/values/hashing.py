@@ -5,9 +5,9 @@ from hashlib import blake2b
 
 
 def hash_function(size_bytes: int, purpose: bytes = b"") -> Callable[[bytes], bytes]:
-    """A function from data to its hash. Hashes for different purposes are independent.
+    """Return a hash function. Functions with different purposes give independent hashes.
 
-    It copies a prepared state, which takes a third less time than to set up a new one.
+    The function copies a prepared state, which takes a third less time than creating a new one.
 
     >>> hash_function(8, b"test")(b"a") == blake2b(b"a", digest_size=8, person=b"test").digest()
     True

@@ -1,6 +1,6 @@
 """A hash tree over one partition, with which two owners find the keys that differ between them.
 
-A hash of its own assigns each key to one of a fixed number of *segments*. An *entry* is a key with
+A separate hash assigns each key to one of a fixed number of *segments*. An *entry* is a key with
 a *digest* of this node's copy. A segment's hash is the exclusive or of its entries' hashes, so a
 write changes it without reading the other entries. An inner node's hash covers the hashes of its
 `width` children. The root is at level 0, the segments are at level `depth`.
@@ -37,15 +37,16 @@ from dynamo.values.hashing import hash_function
 HASH_BYTES = 16
 """Size of each hash in the tree; with 128 bits there are no accidental collisions."""
 SEGMENTS = 1024
+"""The number of leaves in a tree."""
 WIDTH = 32
-"""Two levels below the root, so a comparison takes few round trips, and each is small."""
+"""The children per inner node. Two levels result, so comparisons take few, small round trips."""
 MAX_SEGMENTS = 1 << 20
 
 _hash = hash_function(HASH_BYTES)
 _hash_for_segment = hash_function(8, b"segment")
 
 NO_KEYS = _hash(b"")
-"""The hash of an empty segment. Releases up to 0.4.0 agree on it, but on no other segment's."""
+"""The hash of an empty segment. It is the only segment hash unchanged since release 0.4.0."""
 
 Hashes = tuple[bytes, ...]
 """The hashes of a node's children, in order."""
@@ -54,20 +55,20 @@ _ENTRY = struct.Struct(">HB")
 
 
 def segment_of(key: str, segments: int = SEGMENTS) -> int:
-    """The segment of `key`.
+    """Return the segment (the tree's leaf) that contains `key`.
 
-    This hashes the whole key, unlike the ring: the keys of a partition, or of an extent, share the
-    leading bits of their ring position.
+    The ring position can't be used, because the keys of a partition share its leading bits, and
+    keys with the same routing part share all of it. So the whole key is hashed separately.
     """
     hashed = _hash_for_segment(key.encode("utf-8", "surrogatepass"))
     return int.from_bytes(hashed, "big") * segments >> 64
 
 
 def hash_of(entries: Iterable[tuple[bytes, bytes]], start: bytes = NO_KEYS) -> bytes:
-    """The hash of a segment with these keys and digests, in any order. `start` is the hash of its
-    other entries.
+    """Return the hash of a segment with these (key, digest) entries, in any order.
 
-    An entry's hash includes both lengths, so that different entries can't be the same bytes.
+    `start` is the hash of the segment's other entries. The lengths of the key and digest are
+    hashed too, so that different entries never encode to the same bytes.
     """
     total = int.from_bytes(start)
     for key, digest in entries:
@@ -76,7 +77,7 @@ def hash_of(entries: Iterable[tuple[bytes, bytes]], start: bytes = NO_KEYS) -> b
 
 
 class HashTree:
-    """The hashes of one partition. Both owners must use the same shape.
+    """The Merkle tree of one partition. Trees can be compared only if they have the same shape.
 
     `segments` is a power of `width`. Equal segments have equal hashes, whatever their history. A
     change is cheap, because the hashes above it are computed when they are next read.
@@ -92,25 +93,25 @@ class HashTree:
 
     @classmethod
     def from_bytes(cls, hashes: bytes) -> "HashTree":
-        """The inverse of `to_bytes`, for a tree of the default shape."""
+        """Rebuild a tree of the default shape from the result of `to_bytes`."""
         tree = cls()
         for segment in range(SEGMENTS):
             hash = hashes[segment * HASH_BYTES : (segment + 1) * HASH_BYTES]
             if hash != NO_KEYS:
                 tree.put(segment, hash)
-        tree._rehash()  # or the first comparison would do it for all partitions in one step
+        tree._rehash()  # otherwise the first comparison would rehash all partitions in one step
         return tree
 
     def to_bytes(self) -> bytes:
-        """The hashes of all segments, concatenated."""
+        """Return the concatenated hashes of all segments."""
         return b"".join(self._levels[self.depth])
 
     def get(self, segment: int) -> bytes:
-        """The hash of a segment."""
+        """Return the hash of a segment."""
         return self._levels[self.depth][segment]
 
     def toggle(self, segment: int, entries: Iterable[tuple[bytes, bytes]]) -> None:
-        """Remove those of `entries` that the segment has, and add the others."""
+        """XOR `entries` into a segment's hash, which adds new entries and removes present ones."""
         hashes = self._levels[self.depth]
         hashes[segment] = hash_of(entries, hashes[segment])
         self._dirty.add(segment)
@@ -135,11 +136,10 @@ class HashTree:
         return self._levels[0][0]
 
     def children(self, level: int, indexes: Iterable[int]) -> dict[int, Hashes]:
-        """The hashes of the children of these inner nodes of a level. The root is node 0 of level
-        0.
+        """Return the children's hashes for the given inner nodes of a level.
 
-        The children of node `index` are the nodes from `index * width` on, one level below. Raises
-        ValueError if a node does not exist.
+        The root is node 0 of level 0. The children of node `index` start at `index * width` on
+        the next level. Raises ValueError if a node does not exist.
         """
         if not 0 <= level < self.depth:
             raise ValueError(f"inner nodes have levels from 0 to {self.depth - 1}, not {level}")
@@ -172,11 +172,11 @@ class KeyDifferences(NamedTuple):
     missing_here: tuple[str, ...]
     missing_there: tuple[str, ...]
     different: tuple[str, ...]
-    """On both sides, with different digests."""
+    """The keys that both sides store, but with different digests."""
 
 
 def differing_children(mine: Mapping[int, Hashes], theirs: Mapping[int, Hashes]) -> list[int]:
-    """The indexes of the differing children, one level below: the nodes to compare next.
+    """Return the indexes of the children that differ, which are the nodes to compare next.
 
     Both arguments come from `HashTree.children` for the same level and nodes. Raises ValueError if
     they are for different nodes, or from trees of different shapes.
@@ -215,8 +215,10 @@ def differing_keys(mine: Mapping[str, bytes], theirs: Mapping[str, bytes]) -> Ke
 
 
 def _depth(segments: int, width: int) -> int:
-    """The number of levels below the root. Raises ValueError if `segments` is not a power of
-    `width`, or too large."""
+    """Return the number of levels below the root.
+
+    Raises ValueError if `segments` is too large or not a power of `width`.
+    """
     depth = 0
     nodes = 1
     while width > 1 and nodes < segments <= MAX_SEGMENTS:
@@ -232,7 +234,7 @@ def _depth(segments: int, width: int) -> int:
 
 @cache
 def _empty_levels(depth: int, width: int) -> tuple[Hashes, ...]:
-    """The hashes of an empty tree, level by level. Those of a level are all the same."""
+    """Return the hashes of an empty tree, level by level from the root."""
     levels = [(_hash(b""),) * width**depth]
     for level in range(depth - 1, -1, -1):
         levels.insert(0, (_hash(levels[0][0] * width),) * width**level)

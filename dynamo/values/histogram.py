@@ -1,4 +1,4 @@
-"""Histograms of durations, batch sizes and lengths, in buckets of equal ratio.
+"""Histograms of durations, batch sizes and lengths, with logarithmic buckets.
 
 Each bucket's upper bound is 9% above the one before it (an eighth of an octave), so a percentile is
 at most 9% too high, however many values there are. The histograms of several nodes or seconds can
@@ -11,12 +11,11 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 
 BOUNDS = tuple(2 ** (eighth / 8) for eighth in range(-17 * 8, 20 * 8 + 1))
-"""Upper bounds of the buckets: for seconds, 8 microseconds to 12 days; for counts, up to a
-million."""
+"""The buckets' upper bounds. They span 8 microseconds to 12 days, or counts up to a million."""
 
 
 class Histogram(Counter[int]):
-    """Bucket -> number of values in it. A bucket is its index in `BOUNDS`.
+    """The number of values in each bucket, keyed by the bucket's index in `BOUNDS`.
 
     >>> seconds = Histogram.of([0.125] * 98 + [0.25, 2.0])
     >>> [seconds.percentile(share) for share in (50, 99, 100)]
@@ -31,19 +30,21 @@ class Histogram(Counter[int]):
 
     @classmethod
     def of_pairs(cls, pairs: Iterable[Sequence[float]]) -> "Histogram":
-        """The inverse of `pairs()`."""
+        """Rebuild a histogram from the result of `pairs`."""
         histogram = cls()
         for bound, count in pairs:
             histogram[bucket(bound)] += int(count)
         return histogram
 
     def pairs(self) -> list[list[float]]:
-        """[upper bound, count] of each bucket that is not empty, as plain lists for a message."""
+        """Return [upper bound, count] for each non-empty bucket, as plain lists for a message."""
         return [[BOUNDS[index], self[index]] for index in sorted(self) if self[index]]
 
     def percentile(self, share: float) -> float:
-        """The value that `share` percent of all values don't exceed, rounded up to the bound of its
-        bucket; 0.0 if there are no values."""
+        """Return the percentile `share` (0 to 100), rounded up to its bucket's bound.
+
+        An empty histogram gives 0.0.
+        """
         wanted = self.total() * share / 100
         count = 0
         for index in sorted(self):
@@ -57,7 +58,7 @@ class Histogram(Counter[int]):
 
 
 def bucket(value: float) -> int:
-    """The index in `BOUNDS` of the bucket for `value`; the last one if the value is too large.
+    """Return the index of the bucket for `value`. Values that are too large use the last bucket.
 
     >>> BOUNDS[bucket(4)], bucket(0.0)
     (4.0, 0)

@@ -9,22 +9,26 @@ _AT_ONCE_S = 1e-6
 
 
 class UpdateContext(dict[str, int]):
-    """The `if_context` of a put that keeps the time to live.
+    """A context that, when passed as `if_context`, makes a put keep the key's time to live.
 
-    A program's own store may change keys and accept few options, but it passes the context on. So
-    the request travels in the context, down to `Store.put`, which has the real key.
+    A user's wrapper around a store may rewrite keys and accept few options, but it passes the
+    context on. So the context is what carries this request to `Store.put`, which sees the real key.
     """
 
     def __init__(self, context: Context, read_at: float, copy: Siblings | None) -> None:
         super().__init__(context)
         self.read_at = read_at
         self.seen = copy
-        """What the get has read, if that is known."""
+        """The copy that the preceding get returned, or None if it is not available."""
 
     def lifetime(
         self, copy: Siblings, ttl_s: float | None, now: float
     ) -> tuple[float | None, bool]:
-        """`ttl_s` and `ephemeral` for the put. `copy` may have been read later than the context."""
+        """Return the `ttl_s` and `ephemeral` arguments for the put.
+
+        Unless `ttl_s` is given, the new value expires when the values in `copy` would have.
+        `copy` may have been read later than this context.
+        """
         is_ephemeral = versions.is_ephemeral(Siblings(self, ()))
         ends = [
             one.expires_at or math.inf

@@ -26,7 +26,7 @@ class Move:
 
 
 def moves(present: Ring, target: Ring, n: int = 0) -> list[Move]:
-    """The partitions whose `n` owners change; by default each ring has its own number.
+    """Return the partitions whose `n` owners change. By default, each ring's own `n` is used.
 
     This compares whole preference lists: a partition with a new first owner may move no data, and
     one that keeps its first owner may move some.
@@ -53,7 +53,7 @@ def moves(present: Ring, target: Ring, n: int = 0) -> list[Move]:
 
 
 def warnings(ring: Ring, sites: Collection[Site]) -> list[str]:
-    """Problems of a ring whose members are at `sites`, one line each.
+    """Return a one-line warning for each problem of a ring whose members are at `sites`.
 
     >>> warnings(Ring(("n1", "n2"), n=3), [Site("n1", "10.0.0.1"), Site("n2", "10.0.0.1")])
     ['every key has 2 replicas, not 3: only 2 members own partitions']
@@ -71,7 +71,7 @@ def _too_few(ring: Ring) -> list[str]:
 
 
 def crowding(ring: Ring, sites: Collection[Site]) -> str:
-    """A warning if the replicas of some partitions are not spread; "" if all are."""
+    """Return a warning if replicas share a zone or host unnecessarily, otherwise ""."""
     domains = Domains(sites, ring.n)
     lists = ring.preference_lists
     crowded = [p for p, nodes in enumerate(lists) if not domains.is_spread(nodes)]

@@ -1,11 +1,11 @@
-"""Adapts preference lists to other nodes, sites or numbers of replicas, and moves little data.
+"""Adapts the preference lists to new nodes, sites or replica counts, while moving little data.
 
 1. Each node gets its *share*: the number of partitions that it should store.
-2. Each list keeps the nodes that stay, as far as they are spread, and is filled up.
+2. Each list keeps its remaining nodes, within the zone and host limits, and is filled up to N.
 3. Nodes above their share give copies to nodes below theirs. Where the domains forbid that, copies
    move along a path of nodes. Paths that add the fewest transfers come first, as in the method of
    successive shortest paths for a minimum-cost flow.
-4. The first place of the lists is shared out in the same way. That moves no lasting data.
+4. The first position in the lists is balanced in the same way. That moves only ephemeral data.
 
 Nothing is random: every machine computes the same lists.
 
@@ -30,7 +30,9 @@ _SCATTER = 0x9E3779B1
 
 
 def rebalance(present: Lists, sites: Sequence[Site], n: int) -> Lists:
-    """Spread and balanced lists of `n` of the nodes at `sites`, or of all if there are fewer.
+    """Return balanced preference lists that respect the failure domains.
+
+    Each list contains `n` of the nodes at `sites`, or all of them if there are fewer.
 
     >>> sites = [Site("a", "h1"), Site("b", "h1"), Site("c", "h2")]
     >>> [sorted(nodes) for nodes in rebalance((("a", "b"), ("b", "a")), sites, n=2)]
@@ -41,7 +43,8 @@ def rebalance(present: Lists, sites: Sequence[Site], n: int) -> Lists:
     wanted = shares(present, sites, n)
     copies = _Table(present, wanted, domains, [wanted.keys()] * len(present))
     copies.balance(domains.n)
-    # The first node stores what has only one copy, and does the periodic work for a partition.
+    # Balance the first owners too, because a first owner stores the keys that have a single
+    # replica, and does the partition's periodic work.
     by_share = [Site(node, "", capacity=share) for node, share in wanted.items()]
     first = tuple(nodes[:1] for nodes in present)
     firsts = _Table(first, shares(first, by_share, 1), UNKNOWN, copies.lists)
@@ -52,11 +55,11 @@ def rebalance(present: Lists, sites: Sequence[Site], n: int) -> Lists:
 
 
 def shares(present: Lists, sites: Sequence[Site], n: int) -> dict[str, int]:
-    """How many partitions each node should store: at least one.
+    """Return how many partitions each node should store, which is at least one.
 
-    Each copy in turn goes to the node that is least full with it, within the limits of the domains
-    (D'Hondt's method). So no other shares give more usable space. Of equally full nodes, the one
-    that has the copy at present gets it.
+    Each copy in turn goes to the node that would then be least full, within the zone and host
+    limits (D'Hondt's method). This maximises the usable space. Ties go to the node that already
+    stores the copy.
 
     >>> shares(((),) * 8, [Site("a", "h1", capacity=3), Site("b", "h2")], n=1)
     {'a': 6, 'b': 2}
@@ -89,7 +92,10 @@ def shares(present: Lists, sites: Sequence[Site], n: int) -> dict[str, int]:
 
 
 def _ordered(first: str, nodes: Sequence[str], domains: Domains) -> tuple[str, ...]:
-    """`nodes` in an order whose beginnings are spread too: a request may ask for fewer replicas."""
+    """Order `nodes` so that every prefix of the list is spread over the failure domains too.
+
+    A request that asks for fewer replicas uses only such a prefix.
+    """
     ordered = [first]
     rest = [node for node in nodes if node != first]
     while domains.matter and len(rest) > 1:
@@ -99,7 +105,10 @@ def _ordered(first: str, nodes: Sequence[str], domains: Domains) -> tuple[str, .
 
 
 class _Step(NamedTuple):
-    """`taker` replaces `giver` in the list of a partition. `cost` is the change in transfers."""
+    """A move in which `taker` replaces `giver` in a partition's preference list.
+
+    `cost` is the resulting change in the number of copies to transfer.
+    """
 
     partition: int
     giver: str
@@ -108,7 +117,7 @@ class _Step(NamedTuple):
 
 
 class _Table:
-    """Lists that are being changed. `choices` has the nodes that each of them may contain."""
+    """Preference lists being rebalanced. `choices` gives the nodes allowed in each list."""
 
     def __init__(
         self,
@@ -137,7 +146,7 @@ class _Table:
                 self._move_along(path)
 
     def _keep(self, n: int) -> None:
-        """Take over the present lists. If some nodes must go, those with most surplus do."""
+        """Copy the present lists, dropping the most overloaded nodes where not all can stay."""
         staying = [
             [node for node in nodes if node in choices]
             for nodes, choices in zip(self._present, self._choices)
@@ -177,7 +186,7 @@ class _Table:
     def _steps(
         self, partition: int, giver: str, takers: Collection[str], most: float
     ) -> Iterator[_Step]:
-        """The ways to give a copy to one of `takers` that cost at most `most`."""
+        """Yield the allowed moves of `giver`'s copy to one of `takers`, within the cost limit."""
         present = self._present[partition]
         choices = self._choices[partition]
         saved = giver not in present
@@ -189,7 +198,7 @@ class _Table:
                 yield _Step(partition, giver, taker, cost)
 
     def _move_directly(self, most: float) -> bool:
-        """Move at most one copy of each partition to a node below its share; False if none."""
+        """Move up to one copy per partition to a node below its share; return whether any moved."""
         surplus = self._surplus
         has_moved = False
         takers = {
@@ -204,12 +213,14 @@ class _Table:
                 has_moved = True
                 del takers[step.taker]
                 if surplus[step.taker]:
-                    takers[step.taker] = None  # its next turn comes after all others
+                    takers[step.taker] = None  # move this taker to the back of the queue
         return has_moved
 
     def _find_path(self, most: float) -> tuple[_Step, ...]:
-        """Steps from a node above its share to one below, each with another partition, that cost
-        at most `most` together; () if there are none."""
+        """Return a chain of moves from a node above its share to a node below its share.
+
+        Each move uses a different partition. Returns () if no chain is within the cost limit.
+        """
         best: dict[str, tuple[int, tuple[_Step, ...]]] = {
             node: (0, ()) for node, surplus in self._surplus.items() if surplus > 0
         }
@@ -236,8 +247,10 @@ class _Table:
         return ()
 
     def _move_along(self, path: Sequence[_Step]) -> None:
-        """Take the steps of a path, and then others between the same nodes at no higher cost: a
-        search for each copy would be slow with many partitions."""
+        """Apply the moves in `path`, then move more copies along the same nodes at no higher cost.
+
+        The path is reused because a search for each copy would be slow with many partitions.
+        """
         first = path[0].giver
         last = path[-1].taker
         for steps in chain([path], zip(*map(self._steps_like, path))):

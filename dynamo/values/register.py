@@ -14,13 +14,18 @@ from dynamo.values.versions import Siblings
 ABSENT = ""
 """The version of a key without a value."""
 NOT_EPHEMERAL = "compare-and-set is not for ephemeral keys"
-"""Nodes drop those on their own, so an old proposal could bring one back."""
+"""The error message for a compare-and-set on an ephemeral key.
+
+Nodes drop ephemeral keys independently, so an old proposal could bring such a key back.
+"""
 TICK_S = 2e-6
-"""Enough to make a time later, although times are rounded to microseconds."""
+"""An increment that makes a timestamp later even after rounding to microseconds."""
 
 
 def version_of(copy: Siblings) -> str:
-    """Names the writes whose values a copy has. A value that is written again has a new version.
+    """Return the version string that compare-and-set checks, a hash of the copy's live writes.
+
+    Writing the same value again gives a new version.
 
     >>> once = written(versions.EMPTY, b"green", clock=1.0)
     >>> version_of(once) == version_of(written(once, b"green", clock=1.0))
@@ -33,24 +38,27 @@ def version_of(copy: Siblings) -> str:
 
 
 def is_version(text: object) -> bool:
-    """True for what `version_of` returns for a key with a value."""
+    """Return whether `text` has the form of a non-empty result of `version_of`."""
     return isinstance(text, str) and re.fullmatch("[0-9a-f]{16}", text) is not None
 
 
 def written(copy: Siblings, value: bytes | None, clock: float, expires_at: float = 0.0) -> Siblings:
-    """`copy` after a write that replaces all of it, however slow the writer's `clock` is."""
+    """Return `copy` after a write that replaces all its versions, even if `clock` is slow."""
     return versions.update(copy, None, "", value, max(clock, _time_after(copy)), expires_at)
 
 
 def without_expired(copy: Siblings, wall: float) -> Siblings:
-    """`copy` after a delete of what has expired at `wall`. If those values were only hidden, a node
-    with a slower clock would show them again."""
+    """Return `copy` after deleting the values that have expired at the time `wall`.
+
+    If those values were only hidden, a node with a slower clock would show them again.
+    """
     visible = versions.as_of(copy, wall)
     if visible.values == copy.values:
         return copy
     if not visible.values:
         return written(copy, None, clock=0.0)
-    # Some siblings remain. A copy that has seen a version and lacks it has replaced it.
+    # Some siblings are still live. Removing the expired versions while keeping the context makes
+    # other replicas treat them as replaced.
     kept = tuple(one for one in copy.versions if one in visible.versions)
     at = _time_after(copy)
     actor = f"expiry-{clock_count(None, at):x}"

@@ -22,19 +22,22 @@ _hash = hash_function(8)
 
 
 class Placement(NamedTuple):
-    """A node that takes part in a request. A fallback has the owner it replaces in `hint_for`."""
+    """A node that takes part in a request. For a fallback, `hint_for` names the absent owner."""
 
     node: str
     hint_for: str | None = None
 
 
 RECORDS = PROMISED, ACCEPTED = "\U0010ffffpromised:", "\U0010ffffaccepted:"
-"""Followed by a key, these name its records of compare-and-set (`dynamo.protocol.paxos.records`),
-which are in the key's partition. They begin with a code point that Unicode keeps out of texts."""
+"""The prefixes of the reserved keys that store a key's Paxos state.
+
+Prefix + key is in the same partition as the key; see `dynamo.protocol.paxos.records`. The
+prefixes begin with a Unicode noncharacter, which ordinary strings don't contain.
+"""
 
 
 def routing_part(key: str) -> str:
-    """The part of a key that is hashed: the text in its first braces, or the whole key.
+    """Return the part of a key that is hashed: the string in its first braces, or the whole key.
 
     Keys with the same routing part are stored on the same nodes.
 
@@ -51,7 +54,7 @@ def routing_part(key: str) -> str:
 
 
 def position(key: str) -> int:
-    """The place of `key` in the hash space, 0 to 2**64 - 1: the hash of its routing part."""
+    """Return the position of `key` on the ring, which is a 64-bit hash of its routing part."""
     part = routing_part(key).encode("utf-8", "surrogatepass")
     return int.from_bytes(_hash(part), "big")
 
@@ -75,9 +78,9 @@ class Ring:
     lists: Lists = ()
     """The preference list of each partition, its owner first; () if they follow from `owners`."""
     n: int = 3
-    """The number of replicas of a key whose request names none."""
+    """The default number of replicas, for requests that don't specify one."""
     sites: tuple[Site, ...] = ()
-    """Empty if they are not known."""
+    """Each node's host, zone and capacity; empty if these are unknown."""
 
     def __post_init__(self) -> None:
         count = len(self.owners)
@@ -105,8 +108,9 @@ class Ring:
         return tuple(self.partition_owners(p, self.n) for p in range(len(self.owners)))
 
     def quorum(self, configured: int, n: int = 0) -> int:
-        """R or W: the `configured` one, or for 0 a majority of the replicas. `n` is that of a
-        request.
+        """Return R or W: the `configured` value, or a majority of the replicas if that is 0.
+
+        The result is capped at the request's replica count `n`, which defaults to the ring's.
 
         >>> ring = Ring(("a", "b", "c", "d"), n=4)
         >>> ring.quorum(0), ring.quorum(2), ring.quorum(0, n=1)
@@ -125,22 +129,23 @@ class Ring:
         return {}
 
     def partition_of(self, key: str) -> int:
-        """The partition of `key`: the leading bits of its position."""
+        """Return the partition of `key`, which is the leading bits of its ring position."""
         return _partition_of(key, len(self.owners))
 
     def preference_list(self, key: str, n: int) -> tuple[str, ...]:
-        """The `n` distinct nodes that should store `key`, or all members if there are fewer."""
-        partition = self.partition_of(key)  # the rest repeats partition_owners: this is a hot path
+        """Return the `n` nodes that should store `key`, or all members if there are fewer."""
+        # `partition_owners` is inlined here because this is a hot path.
+        partition = self.partition_of(key)
         cached = self._walks[partition]
         return cached[:n] if len(cached) >= n else self._first_nodes(partition, n)
 
     def partition_owners(self, partition: int, n: int) -> tuple[str, ...]:
-        """The nodes that should store the keys of `partition`: their preference list."""
+        """Return the preference list of `partition`: the `n` nodes that should store its keys."""
         cached = self._walks[partition]
         return cached[:n] if len(cached) >= n else self._first_nodes(partition, n)
 
     def held_by(self, node: str, n: int) -> tuple[int, ...]:
-        """The partitions that have `node` among their `n` owners, in order.
+        """Return the partitions that have `node` among their `n` owners, in order.
 
         >>> Ring(("n1", "n2", "n3", "n4")).held_by("n1", n=2)
         (0, 3)
@@ -154,14 +159,14 @@ class Ring:
         return self._partitions[n].get(node, ())
 
     def _first_nodes(self, partition: int, count: int) -> tuple[str, ...]:
-        """The first `count` nodes of a walk around the ring from `partition`; fills the cache."""
+        """Return and cache the first `count` nodes of a walk around the ring from `partition`."""
         cached = self._walks[partition]
         if len(cached) < min(count, len(self.members)):
             cached = self._walks[partition] = tuple(islice(self._walk(partition), count))
         return cached[:count]
 
     def _walk(self, partition: int) -> Iterator[str]:
-        """All members, in the order of a walk around the ring from `partition`; its list first."""
+        """Yield all members: the partition's explicit list first, then the rest in ring order."""
         visited: set[str] = set()
         around = islice(self.owners, partition, None), islice(self.owners, partition)
         for owner in chain(self.lists[partition] if self.lists else (), *around, self.members):
@@ -170,7 +175,7 @@ class Ring:
                 yield owner
 
     def _nodes_after(self, partition: int, n: int) -> Iterator[str]:
-        """The nodes of the walk from `partition`, without the first `n`."""
+        """Yield the nodes of the walk around the ring from `partition`, skipping the first `n`."""
         for index in range(n, len(self.members)):
             cached = self._walks[partition]
             if index >= len(cached):
@@ -178,11 +183,11 @@ class Ring:
             yield cached[index]
 
     def walk(self, key: str) -> Iterator[str]:
-        """All members, in the order of a walk around the ring from `key`."""
+        """Return all members in the order of a walk around the ring from `key`."""
         return self._nodes_after(self.partition_of(key), 0)
 
     def placements(self, key: str, n: int, up: Collection[str]) -> list[Placement]:
-        """The `n` nodes that take part in a request while only the nodes in `up` answer.
+        """Return the `n` nodes that take part in a request if only the nodes in `up` answer.
 
         Each owner that is down is replaced by a fallback (the paper's sloppy quorum, section 4.6).
         With too few nodes up the list is shorter.
@@ -193,8 +198,11 @@ class Ring:
     def with_fallbacks(
         self, partition: int, owners: Sequence[str], up: Collection[str]
     ) -> list[Placement]:
-        """`owners`, with a fallback for each one that is down: the next node around the ring that
-        is up, of those with the fewest other copies in their zone and on their host."""
+        """Return `owners` with each owner that is down replaced by a fallback, if one is up.
+
+        Fallbacks with the fewest other copies in their zone and on their host are preferred.
+        Among those, the next node around the ring is chosen.
+        """
         if all(map(up.__contains__, owners)):  # the usual case
             return list(map(Placement, owners))
         chosen = [owner for owner in owners if owner in up]

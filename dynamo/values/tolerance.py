@@ -1,7 +1,7 @@
-"""What a cluster can lose, in one sentence: zones, hosts or only nodes, and how many of them.
+"""Describes in one sentence how many zones, hosts or nodes a cluster can afford to lose.
 
 Data is safe while one of the W copies of each acknowledged write is left. The store serves while
-each partition has R and W replicas left, and jobs run while most masters are left.
+each partition has R and W replicas left, and jobs run while a majority of masters is left.
 """
 
 from collections import Counter
@@ -13,7 +13,7 @@ from dynamo.values.domains import Site
 
 
 class _Limit(NamedTuple):
-    """How many domains of a kind may be lost, whichever they are; and one that matters most."""
+    """How many zones or hosts may be lost in the worst case, and the most critical of them."""
 
     domains: int
     worst: str
@@ -22,7 +22,7 @@ class _Limit(NamedTuple):
 def sentence(
     lists: Iterable[Sequence[str]], r: int, w: int, nodes: Iterable[Site], masters: Sequence[Site]
 ) -> str:
-    """What may be lost at the same time, if the partitions have these preference `lists`.
+    """Return a sentence that says what a cluster with these preference `lists` may lose at once.
 
     >>> nodes = [Site("a", "h1"), Site("b", "h2"), Site("c", "h3")]
     >>> sentence(["abc"], 2, 2, nodes, masters=[])
@@ -41,8 +41,11 @@ def sentence(
 def _losable(
     groups: Sequence[Sequence[str]], spare: int, sites: Mapping[str, Site], masters: Sequence[Site]
 ) -> str:
-    """The largest domains whose loss takes at most `spare` nodes of each group, and a minority of
-    the masters."""
+    """Return a phrase such as "any one host" for the largest failure that is tolerable.
+
+    A failure is tolerable if it affects at most `spare` nodes of each group of replicas, and
+    only a minority of the masters.
+    """
     spare_masters = (len(masters) - 1) // 2
     has_zones = any(site.zone for site in sites.values())
     exceptions: list[str] = []
@@ -66,7 +69,10 @@ def _losable(
 
 
 def _limit(groups: Iterable[Collection[str]], spare: int) -> _Limit:
-    """Each group has the domain of each of its servers, and can do without `spare` of them."""
+    """Return how many failure domains may be lost if each group can spare `spare` servers.
+
+    Each group lists the failure domain of each of its servers.
+    """
     limits = []
     for group in groups:
         largest = Counter(group).most_common()

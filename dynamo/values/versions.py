@@ -43,15 +43,16 @@ class Version(NamedTuple):
     dot: Dot
     value: bytes | None
     written_at: float
-    """Seconds since 1970 by the writer's clock. It determines what a blind write replaces, and the
-    order in which siblings are shown."""
+    """The write's timestamp, in seconds since 1970 by the writer's clock.
+
+    It determines what a blind write replaces, and the order in which siblings are shown.
+    """
     expires_at: float = 0.0
     """When the version expires, in seconds since 1970; 0 for never."""
 
 
 class Siblings(NamedTuple):
-    """One replica's copy of a key: the context of all writes it has seen, and the current
-    versions."""
+    """One replica's copy of a key: the context of all writes seen, and the current versions."""
 
     context: Context
     versions: tuple[Version, ...]
@@ -61,14 +62,18 @@ class Siblings(NamedTuple):
         """The live values, newest write first, without tombstones and duplicates."""
         newest_first = sorted(self.versions, key=lambda v: (v.written_at, v.dot), reverse=True)
         live = tuple(v.value for v in newest_first if v.value is not None)
-        return live if len(live) < 2 else tuple(dict.fromkeys(live))  # a hash reads all of a value
+        # Skip deduplication for a single value, because hashing would read all of its bytes.
+        return live if len(live) < 2 else tuple(dict.fromkeys(live))
 
 
 EMPTY = Siblings({}, ())
 
 
 def knows(context: Context, version: Version) -> bool:
-    """True if `context` covers the write of `version`, under any of its dots."""
+    """Return whether `context` covers the write of `version`.
+
+    A resent write is recognised even if another coordinator gave it a different dot.
+    """
     dot = version.dot
     if seen(context, dot):
         return True
@@ -85,7 +90,7 @@ def update(
     written_at: float,
     expires_at: float = 0.0,
 ) -> Siblings:
-    """`siblings` after one more write, coordinated by `actor`. `value=None` writes a tombstone.
+    """Return `siblings` after a write coordinated by `actor`. `value=None` writes a tombstone.
 
     With a context, the write replaces exactly the versions that the context covers; the others
     remain as siblings. With `context=None` it replaces all versions written before `written_at`.
@@ -95,12 +100,12 @@ def update(
     dropped. So an ephemeral tombstone lasts at least as long as the data it replaces would have,
     and a value that expires earlier gets such a tombstone as a sibling.
 
-    >>> one = update(EMPTY, None, "a", b"1", written_at=1.0)
-    >>> two = update(one, one.context, "a", b"2", written_at=2.0)
-    >>> siblings = update(two, NOTHING_SEEN, "b", b"3", written_at=3.0)
-    >>> two.values, siblings.values
+    >>> old = update(EMPTY, None, "a", b"1", written_at=1.0)
+    >>> new = update(old, old.context, "a", b"2", written_at=2.0)
+    >>> siblings = update(new, NOTHING_SEEN, "b", b"3", written_at=3.0)
+    >>> new.values, siblings.values
     ((b'2',), (b'3', b'2'))
-    >>> update(two, one.context, "b", b"2", written_at=2.0) == two  # the same write, sent again
+    >>> update(new, old.context, "b", b"2", written_at=2.0) == new  # the same write, sent again
     True
     """
     is_ephemeral = actor.endswith(EPHEMERAL)
@@ -138,11 +143,11 @@ def update(
 def overtakers(
     copy: Siblings, context: Context | None, value: bytes | None, written_at: float
 ) -> list[int]:
-    """The writes in `copy` that overtake a write, each as its `clock_count`.
+    """Return the `clock_count` of each write in `copy` that *overtakes* the given write.
 
-    A newer blind write replaces every older write, and an older blind write does not replace a
-    newer version. An overtaken write was delayed, or its writer's clock is slow. A writer that
-    still waits finds out which: see `dynamo.protocol.overtaken`.
+    A newer blind write overtakes any write, because it replaces it. A blind write is also
+    overtaken by any newer version, because it fails to replace that version. An overtaken write
+    was either delayed or stamped by a slow clock; `dynamo.protocol.overtaken` finds out which.
     """
     if context is None:
         return _newer_than_blind(copy, clock_count(value, written_at), written_at)
@@ -153,8 +158,10 @@ def overtakers(
 def overtakers_of_received(
     copy: Siblings, received: Siblings, written_at: float, blind: bool
 ) -> list[int]:
-    """`overtakers` on a replica, which gets the coordinator's copy instead of the write. That copy
-    lacks the write if it was overtaken there too."""
+    """Return the `overtakers` of a write, for a replica that sees only the coordinator's copy.
+
+    That copy, `received`, lacks the write if it was overtaken at the coordinator too.
+    """
     if not blind:
         return overtakers(copy, NOTHING_SEEN, None, written_at)
     count = min(newest_blind(received.context), clock_count(None, written_at))
@@ -164,12 +171,12 @@ def overtakers_of_received(
 def overtaken_by(
     copy: Siblings, context: Context | None, value: bytes | None, written_at: float
 ) -> float:
-    """The time of the newest of the `overtakers`; 0.0 if there is none."""
+    """Return the timestamp of the newest of the `overtakers`, or 0.0 if there are none."""
     return clock_time(max(overtakers(copy, context, value, written_at), default=0))
 
 
 def newest_write(copy: Siblings) -> int:
-    """The newest write that a copy has, named as by `overtakers`; 0 for none."""
+    """Return the `clock_count` of the newest write in `copy`, or 0 if it has none."""
     newest = newest_blind(copy.context)
     for version in copy.versions:
         if not _is_blind(version):
@@ -187,7 +194,7 @@ def _newer_than_blind(copy: Siblings, count: int, written_at: float) -> list[int
 
 
 def _name(version: Version) -> str:
-    """The mark of a version; it must have been written with a context."""
+    """Return the write id (`mark`) of a version that was written with a context."""
     return mark(version.value, version.written_at, version.dot.actor.endswith(EPHEMERAL))
 
 
@@ -196,8 +203,7 @@ def _is_blind(version: Version) -> bool:
 
 
 def _is_older(written_at: float, blind: int) -> bool:
-    """True if a write with a context was made in an earlier microsecond than the blind write whose
-    count is `blind`."""
+    """Return whether `written_at` is in an earlier microsecond than the `clock_count` `blind`."""
     return clock_count(None, written_at) < blind & ~0xFFF
 
 
@@ -208,9 +214,9 @@ def _next_dot(context: Context, actor: str) -> Dot:
 def reconcile(copies: Iterable[Siblings]) -> Siblings:
     """Merge several copies of a key.
 
-    A version is current if each copy either has it or has never seen it: a copy that has seen it
-    and lacks it has seen a write that replaced it. A write that two nodes have coordinated is in
-    the result once.
+    A version survives if every copy either contains it or has never seen it. A copy that has
+    seen the version but no longer contains it must have seen a write that replaced it. A write
+    that two nodes have coordinated appears only once in the result.
 
     >>> old = update(EMPTY, None, "a", b"1", written_at=1.0)
     >>> new = update(old, old.context, "b", b"2", written_at=2.0)
@@ -238,14 +244,16 @@ def reconcile(copies: Iterable[Siblings]) -> Siblings:
 
 
 def _event(version: Version) -> tuple[object, float]:
-    """Identifies a write, whichever node coordinated it. The expiry time distinguishes an ephemeral
-    value from the tombstone that was written with it."""
+    """Return an identity for a write that is the same whichever node coordinated it.
+
+    The expiry time distinguishes an ephemeral value from the tombstone written along with it.
+    """
     name = version.dot if _is_blind(version) else clock_count(version.value, version.written_at)
     return name, version.expires_at
 
 
 def as_of(siblings: Siblings, wall: float) -> Siblings:
-    """`siblings` as a reader sees them at `wall` (seconds since 1970): expired values are deleted.
+    """Return `siblings` as read at the time `wall`, with expired values turned into tombstones.
 
     >>> copy = update(EMPTY, None, "a", b"1", written_at=1.0, expires_at=5.0)
     >>> as_of(copy, 4.9).values, as_of(copy, 5.0).values
@@ -258,18 +266,18 @@ def as_of(siblings: Siblings, wall: float) -> Siblings:
 
 
 def without_values(siblings: Siblings) -> Siblings:
-    """Enough to compare two copies: each value is empty, and tombstones stay."""
+    """Return `siblings` with each value replaced by b"", which is enough to compare copies."""
     empty = (v if v.value is None else v._replace(value=b"") for v in siblings.versions)
     return Siblings(siblings.context, tuple(empty))
 
 
 def is_deleted(siblings: Siblings, wall: float) -> bool:
-    """True if the copy has no live value at `wall`: only tombstones and expired versions."""
+    """Return whether the copy contains only tombstones and values that have expired by `wall`."""
     return all(v.value is None or _expired(v, wall) for v in siblings.versions)
 
 
 def is_ephemeral(siblings: Siblings) -> bool:
-    """True if a copy is purely ephemeral: it has seen writes, and all of them were ephemeral."""
+    """Return whether a copy has seen at least one write, and all its writes were ephemeral."""
     for actor in siblings.context:
         if not actor.endswith(EPHEMERAL):
             return False
@@ -277,11 +285,11 @@ def is_ephemeral(siblings: Siblings) -> bool:
 
 
 def droppable_at(siblings: Siblings) -> float:
-    """When a purely ephemeral copy has expired completely and may be dropped; infinite for others.
+    """Return when a purely ephemeral copy has fully expired, or infinity for any other copy.
 
     >>> copy = update(EMPTY, None, "a~", b"1", written_at=1.0, expires_at=5.0)
-    >>> lasting = update(copy, None, "b", b"2", written_at=2.0, expires_at=5.0)
-    >>> droppable_at(copy), droppable_at(lasting)
+    >>> ordinary = update(copy, None, "b", b"2", written_at=2.0, expires_at=5.0)
+    >>> droppable_at(copy), droppable_at(ordinary)
     (5.0, inf)
     """
     if not is_ephemeral(siblings) or not all(v.expires_at for v in siblings.versions):
@@ -294,7 +302,7 @@ def _expired(version: Version, wall: float) -> bool:
 
 
 def values_bytes(siblings: Siblings) -> int:
-    """Total size of a copy's values.
+    """Return the total size of a copy's values.
 
     >>> values_bytes(update(EMPTY, None, "a", b"12345", written_at=1.0))
     5
