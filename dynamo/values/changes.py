@@ -141,25 +141,25 @@ def commit(cluster: ClusterState, proposer: str, layout: Layout | None = None) -
     cluster = cluster._replace(members=members)
     names = sorted({*ring_state.members, *joining})
     n, sites = layout or (ring_state.n, ())
-    given = {site.node: site for site in sites}
-    wanted = ring_state._replace(
+    new_sites = {site.node: site for site in sites}
+    planned = ring_state._replace(
         members=tuple(names),
-        sites=tuple(given.get(site.node, site) for site in sites_of(cluster, names)),
+        sites=tuple(new_sites.get(site.node, site) for site in sites_of(cluster, names)),
         leaving=tuple(sorted({*ring_state.leaving, *left} - dead)),
         dead=tuple(sorted({*ring_state.dead, *dead})),
         removed=tuple(sorted({*ring_state.removed, *dead} - set(joining))),
         staged=(),
     )
     ring_version = RingVersion(ring_state.ring_version.epoch + 1, proposer=proposer)
-    begun = _begin(wanted, ring_version, n, _with_replacements(ring_state))
+    begun = _begin(planned, ring_version, n, _with_replacements(ring_state))
     return only_members(cluster._replace(ring_state=begun))
 
 
 def _with_replacements(ring_state: RingState) -> Lists:
     """Return the preference lists with each staged replacement substituted for its old node."""
-    by = {change.node: change.by for change in ring_state.staged if change.by}
+    successors = {change.node: change.by for change in ring_state.staged if change.by}
     lists = ring_state.final.preference_lists
-    return tuple(tuple(by.get(node, node) for node in nodes) for nodes in lists)
+    return tuple(tuple(successors.get(node, node) for node in nodes) for nodes in lists)
 
 
 def _declare_dead(ring_state: RingState, dead: Collection[str], proposer: str) -> RingState:

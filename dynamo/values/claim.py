@@ -162,15 +162,15 @@ class _Assignment:
         partitions = ((after + step) % count for step in range(1, count + 1))
         return next(p for p in partitions if self.conflicts(p, self.owners[p]))
 
-    def exchange(self, one: int, other: int) -> None:
-        self.owners[one], self.owners[other] = self.owners[other], self.owners[one]
+    def exchange(self, first: int, second: int) -> None:
+        self.owners[first], self.owners[second] = self.owners[second], self.owners[first]
 
-    def change(self, one: int, other: int) -> int:
+    def change(self, first: int, second: int) -> int:
         """Return the change in the number of conflicts if two partitions swapped owners."""
-        mine = self.owners[one]
-        theirs = self.owners[other]
-        before = self.conflicts(one, mine) + self.conflicts(other, theirs)
-        self.exchange(one, other)
-        after = self.conflicts(one, theirs) + self.conflicts(other, mine)
-        self.exchange(one, other)
+        mine = self.owners[first]
+        theirs = self.owners[second]
+        before = self.conflicts(first, mine) + self.conflicts(second, theirs)
+        self.exchange(first, second)
+        after = self.conflicts(first, theirs) + self.conflicts(second, mine)
+        self.exchange(first, second)
         return after - before

@@ -240,20 +240,20 @@ def initial_state(
     )
 
 
-def merge(one: ClusterState, other: ClusterState | Delta) -> ClusterState:
+def merge(mine: ClusterState, other: ClusterState | Delta) -> ClusterState:
     """Combine two states; for each entry the latest version wins."""
-    ring_state = one.ring_state
+    ring_state = mine.ring_state
     if other.ring_state is not None and other.ring_state.ring_version > ring_state.ring_version:
         ring_state = other.ring_state
-    members = _latest(one.members, other.members, attrgetter("version", "incarnation", "address"))
-    seen = _latest(one.seen, other.seen, tuple)
-    if ring_state is one.ring_state and members is one.members and seen is one.seen:
-        return one  # the usual case: nothing is new
+    members = _latest(mine.members, other.members, attrgetter("version", "incarnation", "address"))
+    seen = _latest(mine.seen, other.seen, tuple)
+    if ring_state is mine.ring_state and members is mine.members and seen is mine.seen:
+        return mine  # the usual case: nothing is new
     merged = ClusterState(ring_state, members, seen)
     if (
-        ring_state is one.ring_state
-        and len(members) == len(one.members)
-        and len(seen) == len(one.seen)
+        ring_state is mine.ring_state
+        and len(members) == len(mine.members)
+        and len(seen) == len(mine.seen)
     ):
         return merged  # no entry was added
     return only_members(merged)
@@ -317,7 +317,7 @@ def _changed(mine: Mapping[str, Entry], known: Mapping[str, Entry]) -> dict[str,
 def _latest(
     mine: Mapping[str, Entry],
     received: Mapping[str, Entry],
-    age: Callable[[Entry], tuple[Any, ...]],
+    version_key: Callable[[Entry], tuple[Any, ...]],
 ) -> Mapping[str, Entry]:
     """Return the latest version of each entry, or `mine` itself if `received` adds nothing."""
     if received is mine:
@@ -326,7 +326,7 @@ def _latest(
         name: entry
         for name, entry in received.items()
         if (known := mine.get(name)) is not entry
-        and (known is None or (entry != known and age(entry) > age(known)))
+        and (known is None or (entry != known and version_key(entry) > version_key(known)))
     }
     return {**mine, **later} if later else mine
 

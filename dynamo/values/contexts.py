@@ -105,9 +105,9 @@ def clock_time(count: int) -> float:
 
 def newest_blind(context: Context) -> int:
     """Return the `clock_count` of the newest blind write that `context` covers, or 0."""
-    lasting = context.get(BLIND, 0)
+    ordinary = context.get(BLIND, 0)
     ephemeral = context.get(_EPHEMERAL_BLIND, 0)
-    return lasting if lasting > ephemeral else ephemeral  # faster than `max`, on a hot path
+    return ordinary if ordinary > ephemeral else ephemeral  # faster than `max`, on a hot path
 
 
 def has_later_mark(context: Context, written_at: float) -> bool:

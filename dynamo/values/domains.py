@@ -35,7 +35,8 @@ class Domains:
         self.hosts: dict[str, tuple[str, str]] = {}
         """Each node's (zone, host). The same host name in two zones counts as two hosts."""
         for site in sites:
-            self.zones[site.node], self.hosts[site.node] = site.zone, (site.zone, site.host)
+            self.zones[site.node] = site.zone
+            self.hosts[site.node] = (site.zone, site.host)
         self.n = n = min(n, len(self.zones))
         in_zone = Counter(self.zones.values())
         on_host = Counter(self.hosts.values())

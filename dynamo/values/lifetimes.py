@@ -30,13 +30,13 @@ class UpdateContext(dict[str, int]):
         `copy` may have been read later than this context.
         """
         is_ephemeral = versions.is_ephemeral(Siblings(self, ()))
-        ends = [
-            one.expires_at or math.inf
-            for one in copy.versions
-            if one.value is not None or (self.seen is None and one.expires_at > self.read_at)
+        expiries = [
+            v.expires_at or math.inf
+            for v in copy.versions
+            if v.value is not None or (self.seen is None and v.expires_at > self.read_at)
         ]
         was_dropped = is_ephemeral and not copy.context
-        expires_at = max(ends, default=now if was_dropped else math.inf)
+        expires_at = max(expiries, default=now if was_dropped else math.inf)
         if ttl_s is None and expires_at < math.inf:
             ttl_s = max(expires_at - now, _AT_ONCE_S)
         return ttl_s, is_ephemeral and ttl_s is not None

@@ -67,7 +67,7 @@ def shares(present: Lists, sites: Sequence[Site], n: int) -> dict[str, int]:
     domains = Domains(sites, n)
     partitions = len(present)
     held = Counter(chain.from_iterable(present))
-    given = {site.node: 0 for site in sites}
+    assigned = {site.node: 0 for site in sites}
     in_zone = Counter[str]()
     on_host = Counter[tuple[str, str]]()
     queue = sorted((0.0, 0, site) for site in sites)
@@ -78,17 +78,17 @@ def shares(present: Lists, sites: Sequence[Site], n: int) -> dict[str, int]:
         zone = site.zone
         host = domains.hosts[site.node]
         if (
-            given[node] < partitions
+            assigned[node] < partitions
             and in_zone[zone] < partitions * domains.zone_limit
             and on_host[host] < partitions * domains.host_limit
         ):
             remaining -= 1
-            given[node] += 1
+            assigned[node] += 1
             in_zone[zone] += 1
             on_host[host] += 1
-            fullness = (given[node] + 1) / site.capacity
-            heapq.heappush(queue, (fullness, given[node] - held[node], site))
-    return given
+            fullness = (assigned[node] + 1) / site.capacity
+            heapq.heappush(queue, (fullness, assigned[node] - held[node], site))
+    return assigned
 
 
 def _ordered(first: str, nodes: Sequence[str], domains: Domains) -> tuple[str, ...]:
@@ -166,9 +166,8 @@ class _Table:
             nodes = self.lists[partition]
             while len(nodes) < n:
                 neediest = sorted(self._choices[partition], key=self._surplus.__getitem__)
-                self._add(
-                    partition, next(one for one in neediest if self._domains.fits(one, nodes))
-                )
+                chosen = next(node for node in neediest if self._domains.fits(node, nodes))
+                self._add(partition, chosen)
 
     def _add(self, partition: int, node: str) -> None:
         self.lists[partition].append(node)
@@ -184,20 +183,22 @@ class _Table:
         self._surplus[step.taker] += 1
 
     def _steps(
-        self, partition: int, giver: str, takers: Collection[str], most: float
+        self, partition: int, giver: str, takers: Collection[str], max_cost: float
     ) -> Iterator[_Step]:
         """Yield the allowed moves of `giver`'s copy to one of `takers`, within the cost limit."""
         present = self._present[partition]
         choices = self._choices[partition]
         saved = giver not in present
         others = [node for node in self.lists[partition] if node != giver]
-        for taker in min(takers, choices, key=len) if 1 - saved <= most else present:
+        can_afford_transfer = 1 - saved <= max_cost
+        candidates = min(takers, choices, key=len) if can_afford_transfer else present
+        for taker in candidates:
             cost = (taker not in present) - saved
             is_allowed = taker != giver and taker in takers and taker in choices
-            if is_allowed and cost <= most and self._domains.fits(taker, others):
+            if is_allowed and cost <= max_cost and self._domains.fits(taker, others):
                 yield _Step(partition, giver, taker, cost)
 
-    def _move_directly(self, most: float) -> bool:
+    def _move_directly(self, max_cost: float) -> bool:
         """Move up to one copy per partition to a node below its share; return whether any moved."""
         surplus = self._surplus
         has_moved = False
@@ -207,7 +208,9 @@ class _Table:
         for partition in self._order if takers else ():
             givers = [node for node in self.lists[partition] if surplus[node] > 0]
             givers.sort(key=surplus.__getitem__, reverse=True)
-            steps = (step for one in givers for step in self._steps(partition, one, takers, most))
+            steps = (
+                step for giver in givers for step in self._steps(partition, giver, takers, max_cost)
+            )
             if step := next(steps, None):
                 self._move(step)
                 has_moved = True
@@ -216,7 +219,7 @@ class _Table:
                     takers[step.taker] = None  # move this taker to the back of the queue
         return has_moved
 
-    def _find_path(self, most: float) -> tuple[_Step, ...]:
+    def _find_path(self, max_cost: float) -> tuple[_Step, ...]:
         """Return a chain of moves from a node above its share to a node below its share.
 
         Each move uses a different partition. Returns () if no chain is within the cost limit.
@@ -235,8 +238,8 @@ class _Table:
                 for node in self._held
                 if node not in best or (best[node][0] > cost and node not in passed)
             }
-            for partition in (one for one in self._held[giver] if one not in used):
-                for step in list(self._steps(partition, giver, takers, most - cost)):
+            for partition in (p for p in self._held[giver] if p not in used):
+                for step in list(self._steps(partition, giver, takers, max_cost - cost)):
                     if self._surplus[step.taker] < 0:
                         return (*path, step)
                     if step.taker not in best or cost + step.cost < best[step.taker][0]:

@@ -59,7 +59,7 @@ def without_expired(copy: Siblings, wall: float) -> Siblings:
         return written(copy, None, clock=0.0)
     # Some siblings are still live. Removing the expired versions while keeping the context makes
     # other replicas treat them as replaced.
-    kept = tuple(one for one in copy.versions if one in visible.versions)
+    kept = tuple(version for version in copy.versions if version in visible.versions)
     at = _time_after(copy)
     actor = f"expiry-{clock_count(None, at):x}"
     return versions.update(copy._replace(versions=kept), NOTHING_SEEN, actor, None, at)

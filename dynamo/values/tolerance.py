@@ -81,8 +81,8 @@ def _limit(groups: Iterable[Collection[str]], spare: int) -> _Limit:
     return min(limits)
 
 
-def _of_masters(some: int, all: int) -> str:
-    return "the only master" if all == 1 else f"{some} of the {all} masters"
+def _of_masters(count: int, total: int) -> str:
+    return "the only master" if total == 1 else f"{count} of the {total} masters"
 
 
 def _phrase(count: int, kind: str, exceptions: Sequence[str]) -> str:

@@ -121,11 +121,11 @@ def update(
         ]
     else:
         known = join([siblings.context, context])
-        name = mark(value, written_at, is_ephemeral)
-        if name in known or _is_older(written_at, newest_blind(known)):
+        write_id = mark(value, written_at, is_ephemeral)
+        if write_id in known or _is_older(written_at, newest_blind(known)):
             return siblings
         dot = _next_dot(known, actor)
-        known = with_mark(known, name)
+        known = with_mark(known, write_id)
         kept = [v for v in siblings.versions if not knows(context, v)]
     context = {**known, dot.actor: dot.counter}
     if is_ephemeral:
