@@ -4,7 +4,8 @@ from collections.abc import Iterable
 
 
 def listed(names: Iterable[str]) -> str:
-    """Join names with commas and a final "and".
+    """Join names into a list for use in a sentence.
+
     >>> listed(["n1"]), listed(["n1", "n2", "n3"])
     ('n1', 'n1, n2 and n3')
     """
