@@ -10,11 +10,12 @@ import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import count, islice
 from threading import Lock
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 
 import msgspec
 
-from dynamo.errors import BatchFailed, Conflict, Overtaken, RequestError, TooLarge
+from dynamo.errors import BatchFailed, Conflict, DynamoError, Overtaken, RequestError, TooLarge
+from dynamo.interrupts import RemoteResult
 from dynamo.options import PAGE_KEYS, Listing, PutOptions, ReadOptions, Resolver, check_resolver
 from dynamo.own_keys import is_own
 from dynamo.values import register, versions
@@ -29,6 +30,7 @@ KEY_LIMIT_BYTES = 1024
 VALUE_LIMIT_BYTES = 8 << 20
 
 _DEFAULTS = ReadOptions()
+_Result = TypeVar("_Result")
 
 
 class Reading(msgspec.Struct, frozen=True):
@@ -381,6 +383,9 @@ class Store:
         repaired it yet. Other replicas may be intact."""
         return set()
 
+    def _start_threads(self) -> None:
+        pass
+
     def _proposed_values(self, prefix: str) -> Iterator[bytes]:
         return iter(())
 
@@ -479,6 +484,11 @@ def entries_of(
         listing = msgspec.structs.replace(listing, after=max(listing.after, end_of(last)))
     entries = store._entries(listing, options)
     return _each_once(entries, last) if listing.delimiter else entries
+
+
+def start_threads(store: Store) -> None:
+    """Start the threads that the store would otherwise start at its first use."""
+    store._start_threads()
 
 
 def partition_owners(store: Store) -> Sequence[tuple[str, ...]]:
@@ -589,6 +599,16 @@ def resolved(reading: Reading, resolver: Resolver) -> Reading:
     return Reading((value,), reading.context, reading.nodes)
 
 
+def _completed(call: Callable[[], _Result]) -> RemoteResult[_Result]:
+    """Return a future that already contains the result or the error of `call`."""
+    future: RemoteResult[_Result] = RemoteResult()
+    try:
+        future.set_result(call())
+    except DynamoError as error:
+        future.set_exception(error)
+    return future
+
+
 class MemoryStore(Store):
     """A `Store` in memory, for tests: one replica, with the versions and errors of a cluster.
 
@@ -612,6 +632,41 @@ class MemoryStore(Store):
     ) -> tuple[str, ...]:
         check_key(key)
         return ("memory",)
+
+    def get_async(
+        self,
+        key: str,
+        *,
+        n: int | None = None,
+        r: int | None = None,
+        timeout_s: float | None = None,
+    ) -> RemoteResult[Reading]:
+        """Read a key like `Client.get_async`. The returned future is already complete."""
+        check_key(key)
+        return _completed(lambda: self._read(key, ReadOptions(n, r, timeout_s)))
+
+    def put_async(
+        self,
+        key: str,
+        value: bytes,
+        *,
+        context: Context | None = None,
+        n: int | None = None,
+        w: int | None = None,
+        timeout_s: float | None = None,
+        durable: bool | None = None,
+        ttl_s: float | None = None,
+        ephemeral: bool = False,
+        if_absent: bool = False,
+        if_context: Context | None = None,
+    ) -> RemoteResult[Written]:
+        """Write a key like `Client.put_async`. The returned future is already complete."""
+        check_key(key)
+        check_value(value)
+        options = PutOptions(
+            context, n, w, timeout_s, durable, ttl_s, ephemeral, if_absent, if_context
+        )
+        return _completed(lambda: self._write(key, value, options))
 
     def _read(self, key: str, options: ReadOptions) -> Reading:
         copy = self._read_versions([key], options)[key]

@@ -26,7 +26,7 @@ import msgspec
 from dynamo import people
 from dynamo.errors import CorruptData, DynamoError
 from dynamo.malloc import keep_freed_memory
-from dynamo.store import Store
+from dynamo.store import Store, start_threads
 from mapreduce.engine.plan.specs import MapOutputUpdate, SubjobSpec, Task
 from mapreduce.engine.processes import killing, sandbox, task_limits, worker_limits
 from mapreduce.engine.processes.scratch import remove
@@ -252,6 +252,7 @@ class Child:
     def _result(self, subjob: SubjobSpec, task_spec: Task, meter: Meter) -> FullResult:
         if self._store is None:
             self._store = pickle.loads(self._config.open_store)()
+            start_threads(self._store)
             # Before any user code runs, and after the threads of this package have started.
             worker_limits.apply_rlimits(self._config.allowance)
             _tune_malloc(self._config.allowance, subjob)

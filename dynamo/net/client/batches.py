@@ -1,7 +1,7 @@
 """Batches: keys that one request carries because the same nodes store them.
 
 A call with many keys is cut into batches of one partition each, which have the same owners even
-while partitions move to other nodes. They are sent in windows, at most two at a time.
+while partitions move to other nodes. `dynamo.net.client.windows` sends them.
 
 Single puts and gets of many callers are coalesced: requests that arrive together become one, and
 each caller gets its own reply. For a node a put in a batch takes a third of the time of a single
@@ -33,9 +33,6 @@ LARGE_BATCH = 100
 """A batch with at least this many members gains little from travelling with others."""
 LATER_S = 0.1
 """How much later the deadline of a batch is than those of its members, which time out alone."""
-WINDOW_KEYS = 5_000
-WINDOW_BYTES = 16 << 20
-"""A window is complete when it reaches one of these limits."""
 
 Batch = Sequence[str]
 SizeBytes = Callable[[str], int]
@@ -67,22 +64,6 @@ def singly(batches: Iterable[Batch]) -> Iterator[Batch]:
             yield batch
         else:
             yield from ([key] for key in batch)
-
-
-def windows(batches: Iterable[Batch], size_bytes: SizeBytes) -> Iterator[list[Batch]]:
-    window: list[Batch] = []
-    keys = window_bytes = 0
-    for batch in batches:
-        window.append(batch)
-        keys += len(batch)
-        window_bytes += sum(map(size_bytes, batch))
-        if keys >= WINDOW_KEYS or window_bytes >= WINDOW_BYTES:
-            yield window
-            window = []
-            keys = 0
-            window_bytes = 0
-    if window:
-        yield window
 
 
 def _cut(keys: Sequence[str], size_bytes: SizeBytes, most_keys: int) -> Iterator[Batch]:

@@ -260,6 +260,9 @@ class Call(Generic[Result]):
         self.future: RemoteResult[Result] = RemoteResult()
         # Requests can't be taken back: `cancel` returns False, and the result is accepted.
         self.future.set_running_or_notify_cancel()
+        self.answered_after_s = 0.0
+        """How long the last successful operation took."""
+        self._created_at = time.monotonic()
         self._finish = finish
         self._outcomes: dict[int, Outcome] = {}
         for operation in operations:
@@ -275,6 +278,8 @@ class Call(Generic[Result]):
             operation.round or (outcome.concerns_one_key and operation.has_many_keys)
         ):
             outcome = failure(outcome, operation.name, operation.key)
+        if not isinstance(outcome, DynamoError):
+            self.answered_after_s = time.monotonic() - self._created_at
         self._outcomes[operation.request.id] = outcome
         if len(self._outcomes) == len(self.operations):
             self._complete()

@@ -8,7 +8,6 @@ replica if that one does not answer or is slow.
 
 import os
 import time
-from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from functools import partial
@@ -26,12 +25,13 @@ import dynamo.people as people
 from dynamo.addresses import check_all
 from dynamo.errors import BatchFailed, DynamoError, Unreachable
 from dynamo.interrupts import RemoteResult
-from dynamo.net.client.batches import Batch, SizeBytes, batches_of, singly, windows
+from dynamo.net.client.batches import Batch, SizeBytes, batches_of, singly
 from dynamo.net.client.calls import Call, Operation, Outcome, PartlyWritten
 from dynamo.net.client.deletion_log import tell_nodes
 from dynamo.net.client.round_errors import NAME
 from dynamo.net.client.router import Router
 from dynamo.net.client.session import Session, Sessions
+from dynamo.net.client.windows import FIRST_KEYS, Window, WindowCall, WindowSender
 from dynamo.net.traffic import Traffic
 from dynamo.net.transport import probe
 from dynamo.net.transport.hub import HubThread
@@ -77,9 +77,6 @@ from dynamo.store import (
 from dynamo.values.ring import Ring
 from dynamo.values.versions import Context, Siblings
 
-WINDOWS_IN_FLIGHT = 2
-"""Of one multi-key call; see `dynamo.net.client.batches`."""
-
 Result = TypeVar("Result")
 
 
@@ -104,10 +101,10 @@ class Client(Store):
     - `relay` is for sandboxed tasks without a network: the folder with the sockets of their
       worker's proxy.
 
-    Any number of threads can share a client, and so can programs that gevent has patched. After a
-    fork the client connects again in the child, as `gunicorn --preload` needs. So make one client
-    for each process. A client that nobody closes is closed when it is garbage-collected; its
-    unfinished requests, listings and open files keep it alive.
+    Any number of threads can share a client, and so can programs that gevent has patched. The
+    client connects at its first use, and again in a forked child, so a module may create it at
+    import. A client that nobody closes is closed when it is garbage-collected; its unfinished
+    requests, listings and open files keep it alive.
     """
 
     def __init__(
@@ -127,10 +124,11 @@ class Client(Store):
         self._in_task = traffic.is_in_task()
         self._ids = count(1)
         self._dropper = dropping.Dropper()
-        chosen = keyfiles.chosen(key)
+        self._window_keys = FIRST_KEYS
+        self._key = keyfiles.chosen(key)
         next_id = self._ids.__next__
         self._sessions = Sessions(
-            partial(Session, self._addresses, prefer, relay, chosen, cluster, next_id)
+            partial(Session, self._addresses, prefer, relay, self._key, cluster, next_id)
         )
 
     @property
@@ -147,7 +145,7 @@ class Client(Store):
 
     @property
     def person(self) -> str:
-        return people.acting(self._context.key)
+        return people.acting(self._key)
 
     def __enter__(self) -> "Client":
         return self
@@ -218,6 +216,9 @@ class Client(Store):
         arguments = self._addresses, 2.0, self._context, "corrupt_keys"
         answers = self._hub.call(lambda: statuses_of(*arguments)).values()
         return {key for answer in answers if not isinstance(answer, str) for key in answer}
+
+    def _start_threads(self) -> None:
+        self._sessions.here()
 
     def _proposed_values(self, prefix: str) -> Iterator[bytes]:
         def ask(address: str, request: ListProposals) -> ListProposalsReply:
@@ -292,7 +293,7 @@ class Client(Store):
             lambda done: _readings(_only(done))[0],
             traffic.of_key(key, self._in_task),
             is_async=is_async,
-        )
+        ).future
 
     def _begin_write(
         self, key: str, value: bytes | None, options: PutOptions, is_async: bool = False
@@ -309,7 +310,7 @@ class Client(Store):
             began_at,
             bool(options.written_at),
             is_async,
-        )
+        ).future
 
     def _read(self, key: str, options: ReadOptions) -> Reading:
         return self._begin_read(key, options).result()
@@ -371,7 +372,7 @@ class Client(Store):
             left_s = round(left_s, 3) if is_strict else limit_s  # messages show it
             operation = Operation(name, one.key, one, left_s, is_strict=is_strict, traffic=kind)
             operation.tried = tried  # after a failure, the next try goes to another node
-            return self._dispatch(Call([operation], _only))
+            return self._dispatch(Call([operation], _only)).future
 
         return self._sessions.here().rounds.call(request, version, begin, limit_s, settle)
 
@@ -466,7 +467,7 @@ class Client(Store):
         If one key made a batch fail, all its keys are sent again, each alone.
         """
 
-        def send(window: Sequence[Batch], again: bool = False) -> "Future[Sequence[Outcome]]":
+        def send(window: Window, again: bool = False) -> WindowCall:
             requests = [(batch[0], request(batch)) for batch in window]
             if again:
                 requests = [(key, repeated(message)) for key, message in requests]
@@ -480,14 +481,18 @@ class Client(Store):
                 keeps_time,
             )
 
+        known = self._router.known if batches else None
+        nodes = known[0].owners if known else ()
+        sender = WindowSender(self._window_keys, size_bytes, timeout_s or self._timeout_s, nodes)
         alone: list[Batch] = []
-        for batch, outcome in _in_turn(windows(batches, size_bytes), send):
+        for batch, outcome in sender.outcomes(batches, send):
             if isinstance(outcome, ErrorReply):
                 alone += [[key] for key in batch]
             else:
                 tally.add(batch, outcome)
-        for batch, outcome in _in_turn(windows(alone, size_bytes), partial(send, again=True)):
+        for batch, outcome in sender.outcomes(alone, partial(send, again=True)):
             tally.add(batch, outcome)
+        self._window_keys = sender.max_keys
 
     def _known_ring(self, name: str, key: str, timeout_s: float | None) -> tuple[Ring, int]:
         """The latest known ring, and the cluster's n."""
@@ -504,7 +509,7 @@ class Client(Store):
         timeout_s: float | None,
         kind: Traffic = Traffic.OTHER,
     ) -> Message:
-        return self._begin(name, [(key, request)], timeout_s, _only, kind).result()
+        return self._begin(name, [(key, request)], timeout_s, _only, kind).future.result()
 
     def _begin(
         self,
@@ -516,7 +521,7 @@ class Client(Store):
         began_at: float = 0.0,
         keeps_time: bool = False,
         is_async: bool = False,
-    ) -> RemoteResult[Result]:
+    ) -> Call[Result]:
         """Pass requests to the hub, which completes the future by its deadline. Puts need
         `began_at` and `keeps_time`: see `Operation`."""
         limit_s = timeout_s or self._timeout_s
@@ -527,12 +532,12 @@ class Client(Store):
         ]
         return self._dispatch(Call(operations, finish, is_async, self))
 
-    def _dispatch(self, call: Call[Result]) -> RemoteResult[Result]:
+    def _dispatch(self, call: Call[Result]) -> Call[Result]:
         session = self._sessions.here()
         if not call.is_async:
             session.hub.check_may_wait()
         session.hub.post(partial(session.router.dispatch, call))
-        return call.future
+        return call
 
 
 def count_as_task(store: Store) -> None:
@@ -595,33 +600,6 @@ def _readings(reply: Message) -> list[Reading]:
 def _written(reply: Message) -> Iterator[Written]:
     """The result of each key in a put."""
     return repeat(Written(cast(PutReply, reply).nodes))
-
-
-def _in_turn(
-    windows: Iterable[Sequence[Batch]],
-    send: Callable[[Sequence[Batch]], "Future[Sequence[Outcome]]"],
-) -> Iterator[tuple[Batch, Outcome]]:
-    """Send `WINDOWS_IN_FLIGHT` windows at a time; yield the outcome of each batch.
-
-    Once all requests of a window have failed, nothing more is sent, and the remaining batches fail
-    with the same error.
-    """
-    in_flight: deque[tuple[Sequence[Batch], Future[Sequence[Outcome]]]] = deque()
-    fatal: DynamoError | None = None
-    for window in windows:
-        if len(in_flight) == WINDOWS_IN_FLIGHT:
-            sent, future = in_flight.popleft()
-            outcomes = future.result()
-            yield from zip(sent, outcomes)
-            errors = [outcome for outcome in outcomes if isinstance(outcome, DynamoError)]
-            if len(errors) == len(outcomes):
-                fatal = fatal or errors[0]
-        if fatal:
-            yield from ((batch, fatal) for batch in window)
-        else:
-            in_flight.append((window, send(window)))
-    for sent, future in in_flight:
-        yield from zip(sent, future.result())
 
 
 def _time_of(options: PutOptions) -> float:

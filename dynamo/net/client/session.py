@@ -12,7 +12,7 @@ import weakref
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future, wait
 from contextlib import suppress
-from typing import Any
+from typing import Any, NoReturn
 from uuid import uuid4
 
 import dynamo.keyfiles as keyfiles
@@ -29,6 +29,10 @@ from dynamo.protocol.settings import LONGEST_REQUEST_S
 log = logging.getLogger("dynamo.client")
 
 KeyByPut = dict[Future[Any], str]
+
+_NO_THREADS_AT_EXIT = (3, 12) <= sys.version_info < (3, 12, 3)
+"""These Python versions can't start a thread in an exit handler, which may be a client's first
+user."""
 
 
 class Session:
@@ -84,8 +88,12 @@ class Session:
 
 
 class Sessions:
-    """The sessions of one client, one for each process: a forked child has neither the thread nor
-    the sockets of its parent."""
+    """The sessions of one client, one for each process that uses the client.
+
+    A forked child inherits neither the thread nor the sockets of its parent. A session starts at
+    the first use, because uWSGI forks without holding the GIL: if the client's thread held the GIL
+    at that moment, the child would hang.
+    """
 
     def __init__(self, connect: Callable[[], Session]) -> None:
         self._connect = connect
@@ -93,7 +101,13 @@ class Sessions:
         self._connecting: dict[int, threading.RLock] = {}
         """By process. The parent's lock may be held at the fork, or predate gevent's patches."""
         self._is_closed = False
-        self.here()
+        file_limit.make_room()
+        if _NO_THREADS_AT_EXIT and "uwsgi" not in sys.modules:
+            self.here()
+
+    def __reduce__(self) -> NoReturn:
+        # The pickle of an unused client would contain the user's secret key.
+        raise TypeError("cannot pickle a dynamo.Client: create one in each process")
 
     def here(self) -> Session:
         pid = os.getpid()
@@ -109,7 +123,7 @@ class Sessions:
             session.hub.close()
 
     def _begin(self, pid: int) -> Session:
-        if self._is_closed:
+        if self._is_closed or sys.is_finalizing():
             raise Unreachable(CLOSED)
         session = self._by_process[pid] = self._connect()
         weakref.finalize(self, _drop, self._by_process, pid).atexit = False
@@ -125,12 +139,21 @@ def _drop(by_process: dict[int, Session], pid: int) -> None:
 
 
 def _at_exit_of_multiprocessing_child(session: Session) -> None:
-    """A child of `multiprocessing` ends without the exit handlers that it has inherited. Its own
-    finalizers run before its other threads end, so they must not close the session."""
-    multiprocessing = sys.modules.get("multiprocessing.process")
-    if multiprocessing and multiprocessing.parent_process():
-        from multiprocessing.util import Finalize
+    """Make a child of `multiprocessing`, which skips exit handlers, wait for the session's puts."""
+    if "multiprocessing.util" in sys.modules:
+        from multiprocessing.util import register_after_fork
 
+        _add_finalizer(session)
+        # A forkserver's child first imports its target's module, and then clears all finalizers.
+        register_after_fork(session, _add_finalizer)
+
+
+def _add_finalizer(session: Session) -> None:
+    from multiprocessing import parent_process
+    from multiprocessing.util import Finalize
+
+    if parent_process() and session.hub.is_usable:
+        # Finalizers run before the child's other threads end, so the session must stay open.
         alive = weakref.WeakMethod(session.await_puts)
         Finalize(session, lambda: (await_puts := alive()) and await_puts(), exitpriority=-1)
 

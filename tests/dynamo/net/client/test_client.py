@@ -263,7 +263,7 @@ def test_a_callback_that_exits_harms_no_later_call(client: Client) -> None:
 def test_an_unexpected_error_reaches_the_caller_and_harms_no_later_call(client: Client) -> None:
     requests = [("k", Get(1, ("k",)))]
     with pytest.raises(ZeroDivisionError):
-        client._begin("get", requests, 60.0, lambda outcomes: 1 // 0).result()
+        client._begin("get", requests, 60.0, lambda outcomes: 1 // 0).future.result()
     assert client.get("k", timeout_s=DEADLINE_S).values == ()
 
 

@@ -1,6 +1,7 @@
 """The life of a client: `close`, the program's exit, the garbage collector, forks and gevent."""
 
 import gc
+import pickle
 import signal
 import socket
 import threading
@@ -53,6 +54,18 @@ def test_mixed_use_loses_nothing_and_hangs_nowhere(cluster, client, patches, see
     assert (code, errors) == (0, "")
     assert accepted.count(".last") == 3
     assert [key for key, got in client.multi_get(accepted.split()).items() if not got.values] == []
+
+
+def test_an_unused_client_has_no_thread_and_refuses_pickling(nobody, monkeypatch):
+    monkeypatch.setattr("dynamo.net.client.session._NO_THREADS_AT_EXIT", False)
+    before = set(hub._running)
+    with Client(nobody) as client:
+        assert client.person == ""
+        assert hub._running <= before
+        with pytest.raises(TypeError, match="create one in each process"):
+            pickle.dumps(client._sessions)
+    with pytest.raises(Unreachable, match=hub.CLOSED):
+        client.get("k")
 
 
 # Closing -----------------------------------------------------------------------------------------
@@ -148,6 +161,22 @@ EXITS = {
 @pytest.mark.parametrize("name", EXITS)
 def test_a_normal_exit_waits_for_puts(cluster, client, prefix, name):
     assert run(EXITS[name], addresses(cluster)[0], prefix) == (0, "", "")
+    assert len(list(client.list(prefix))) == 50
+
+
+IN_A_FORKSERVER = """
+import multiprocessing, sys
+sys.path.insert(0, sys.argv.pop())
+import application
+multiprocessing.get_context("forkserver").Process(target=application.put_all, args=[99999]).start()
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("at_import", ["", "store.get('k')"], ids=["unused", "used"])
+def test_a_forkservers_child_waits_for_puts(cluster, client, prefix, tmp_path, at_import):
+    (tmp_path / "application.py").write_text(BEGIN + at_import)
+    assert run(IN_A_FORKSERVER, addresses(cluster)[0], prefix, tmp_path) == (0, "", "")
     assert len(list(client.list(prefix))) == 50
 
 

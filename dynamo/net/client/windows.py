@@ -1,0 +1,109 @@
+"""Flow control for multi-key calls.
+
+A call sends its batches in *windows*, two at a time. The timeout of a request includes the time
+that it waits behind the other requests in flight, so slow nodes need small windows, while fast
+nodes need large windows to stay busy. Each call therefore starts with small windows, and sizes the
+next ones by how long the nodes took to answer.
+"""
+
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+from dynamo.errors import DynamoError, Overloaded, QuorumFailed, Unreachable
+from dynamo.net.client.batches import Batch, SizeBytes
+from dynamo.net.client.calls import Call, Outcome
+
+WINDOWS_IN_FLIGHT = 2
+MIN_KEYS = 50
+FIRST_KEYS = 500
+MAX_KEYS = 5_000
+MAX_BYTES = 16 << 20
+MAX_GROWTH = 4
+"""The largest factor by which a window grows, because a small one may fit into a CPU burst."""
+TIMEOUT_SHARE = 0.2
+"""The share of the timeout that a window should take."""
+
+Window = Sequence[Batch]
+WindowCall = Call[Sequence[Outcome]]
+
+
+class WindowSender:
+    """Sends the batches of one multi-key call.
+
+    `max_keys` is the window size with which the client's previous call ended, and `nodes` are the
+    names of the ring's nodes.
+    """
+
+    def __init__(
+        self, max_keys: int, size_bytes: SizeBytes, timeout_s: float, nodes: Sequence[str]
+    ) -> None:
+        self.max_keys = min(max_keys, FIRST_KEYS)
+        """The number of keys at which the next window is complete."""
+        self._size_bytes = size_bytes
+        self._target_s = timeout_s * TIMEOUT_SHARE
+        self._nodes = nodes
+
+    def outcomes(
+        self, batches: Iterable[Batch], send: Callable[[Window], WindowCall]
+    ) -> Iterator[tuple[Batch, Outcome]]:
+        """Send the batches, and yield each with its outcome. Large batches may be split.
+
+        After a fatal error nothing more is sent, and the remaining batches fail with that error.
+        """
+        unsent = self._split(batches)
+        in_flight: deque[tuple[Window, WindowCall]] = deque()
+        fatal: DynamoError | None = None
+        while True:
+            while not fatal and len(in_flight) < WINDOWS_IN_FLIGHT:
+                if not (window := self._next_window(unsent)):
+                    break
+                in_flight.append((window, send(window)))
+            if not in_flight:
+                break
+            window, call = in_flight.popleft()
+            outcomes = call.future.result()
+            yield from zip(window, outcomes)
+            errors = [outcome for outcome in outcomes if isinstance(outcome, DynamoError)]
+            if len(errors) < len(outcomes):
+                self._resize(sum(map(len, window)), call.answered_after_s)
+            elif self._is_store_down(errors[0]) or self._is_largest(window):
+                fatal = fatal or errors[0]
+                self.max_keys = MIN_KEYS
+            else:
+                # A small window covers few partitions, and the others may be available.
+                self.max_keys = MAX_KEYS
+        if fatal:
+            yield from ((batch, fatal) for batch in unsent)
+
+    def _split(self, batches: Iterable[Batch]) -> Iterator[Batch]:
+        for batch in batches:
+            size = self.max_keys
+            yield from (batch[start : start + size] for start in range(0, len(batch), size))
+
+    def _next_window(self, unsent: Iterator[Batch]) -> Window:
+        window = []
+        keys = 0
+        window_bytes = 0
+        for batch in unsent:
+            window.append(batch)
+            keys += len(batch)
+            window_bytes += sum(map(self._size_bytes, batch))
+            if keys >= self.max_keys or window_bytes >= MAX_BYTES:
+                break
+        return window
+
+    def _resize(self, keys: int, took_s: float) -> None:
+        fitting = int(keys * self._target_s / max(took_s, self._target_s / MAX_GROWTH))
+        if took_s <= self._target_s:  # a short last window is no reason to shrink
+            fitting = max(fitting, self.max_keys)
+        self.max_keys = min(max(fitting, MIN_KEYS), MAX_KEYS)
+
+    def _is_store_down(self, error: DynamoError) -> bool:
+        """Return whether requests for all other partitions would fail too."""
+        if isinstance(error, QuorumFailed):
+            return len(set(self._nodes) - set(error.silent)) < error.needed
+        return isinstance(error, Unreachable | Overloaded)
+
+    def _is_largest(self, window: Window) -> bool:
+        sizes = [self._size_bytes(key) for batch in window for key in batch]
+        return len(sizes) >= MAX_KEYS or sum(sizes) >= MAX_BYTES
