@@ -1,1 +1,5 @@
-"""Runs the real nodes in a virtual world, in which everything is derived from one seed."""
+"""A deterministic simulation that runs the store's real nodes under injected faults.
+
+The network, disks, clocks and clients are simulated, and all randomness comes from one seed.
+Read `run.py` first: it builds a `World` from a `Plan`, runs the workload, and checks the results.
+"""

@@ -1,4 +1,4 @@
-"""`python -m dynamo.simulation --seed N` runs one seed and draws its ladder, or runs many seeds."""
+"""The command `python -m dynamo.simulation`, which draws one seed's run or checks many seeds."""
 
 import argparse
 import signal
@@ -14,11 +14,11 @@ from dynamo.simulation.plan import FAULTS
 from dynamo.simulation.run import Run, Verdict, command, simulate, verdicts
 
 PROGRESS_S = 5.0
-"""How often the progress of many seeds is printed."""
+"""The interval between progress lines when many seeds are run."""
 
 
 def main(arguments: Sequence[str] | None = None, simulate: Callable[[int], Run] = simulate) -> int:
-    """Return 0 if no seed breaks a rule, otherwise 1."""
+    """Run the command, and return its exit code: 1 if any seed violates an invariant, else 0."""
     options = _parser().parse_args(arguments)
     if options.seeds == 1:
         run = simulate(options.seed)
@@ -88,7 +88,7 @@ def _many(
 
 
 def _show(seed: int, simulate: Callable[[int], Run], with_ladder: bool) -> None:
-    """Run a failed seed again, and print what is wrong with it."""
+    """Run a failed seed again, and print its violations or its exception."""
     try:
         run = simulate(seed)
     except Exception:
@@ -101,7 +101,7 @@ def _show(seed: int, simulate: Callable[[int], Run], with_ladder: bool) -> None:
 
 def _print_ladder(run: Run, key: str | None, gossip: bool = False) -> None:
     planned = [*run.plan.client_names, *run.plan.machine_names]
-    # Others, such as the operator, have a column only in the runs in which they send something.
+    # Other participants, such as the operator, have a column only if they sent a message.
     senders = (event.envelope.sender for event in run.trace if isinstance(event, Passage))
     participants = list(dict.fromkeys([*planned, *senders]))
     for line in ladder.draw(run.trace, participants, key, gossip=gossip):
@@ -117,5 +117,5 @@ def _print_result(run: Run) -> None:
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # `... | head` ends it without a traceback
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # exit without a traceback when piped to `head`
     sys.exit(main())

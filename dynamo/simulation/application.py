@@ -1,5 +1,8 @@
-"""An application that never pauses, and is always late. Bulk work yields to it for the whole run,
-so the usual checks show that repair and transfers end all the same."""
+"""A simulated application whose requests never stop and always miss their latency target.
+
+Nodes therefore throttle bulk work for the whole run, and the usual checks show that repairs
+and transfers still finish.
+"""
 
 from itertools import count
 
@@ -8,17 +11,19 @@ from dynamo.simulation.world import World
 
 NAME = "app"
 FIRST_ID = 1 << 33
-"""Above the request ids of all other clients."""
+"""The application's first request id, which is above the ids of all other clients."""
 INTERVAL_S = 0.07
-"""Just enough requests to count as an application."""
+"""The time between requests, just short enough for a node to notice an active application."""
 KEYS = 8
 PAGES_EVERY, PAGES = 8, 6
-"""While faults last, every so many requests come with so many pages of a long listing. These fill a
-node's window, so the requests of the other clients wait."""
+"""The number of listing requests sent with every `PAGES_EVERY`-th request while faults last.
+
+They use up a node's capacity for bulk work, so the other clients' requests have to wait.
+"""
 
 
 class Application:
-    """Gets and puts keys of its own at one node, without waiting for the replies."""
+    """A client that gets and puts its own keys at one node, without waiting for replies."""
 
     def __init__(self, world: World) -> None:
         self._world = world

@@ -1,7 +1,7 @@
-"""Rules that must hold for every history, whatever the faults.
+"""The invariants that every simulated run must satisfy, whatever faults were injected.
 
-`writes` computes which writes the result of a get accounts for. The rules for expiry and for
-conditional puts are in `ttl_checks` and `conditional_put_checks`.
+The module `writes` computes which writes the result of a get accounts for. The invariants of
+expiry and of conditional puts are in `ttl_checks` and `conditional_put_checks`.
 """
 
 import math
@@ -23,9 +23,15 @@ def check(
     w: int,
     reap_after_s: float = math.inf,
 ) -> list[Violation]:
-    """Check a run. `owners` has the owners of each key; `copies` has the copy on each owner's disk
-    at the end, by key; `reap_after_s` is the minimum age of tombstones that are reaped. A `w` of 0
-    stands for a majority."""
+    """Check the operations and final copies of a run, and return the violations.
+
+    Args:
+        history: The operations of all clients.
+        owners: The owners of each key.
+        copies: For each key, the copy on each owner's disk at the end of the run.
+        w: The write quorum, or 0 for a majority.
+        reap_after_s: The minimum age at which tombstones are reaped.
+    """
     violations: list[Violation] = []
     keys = list(owners)
     for key in keys:
@@ -46,7 +52,7 @@ def check(
 def invented_values(
     key: str, writes: Writes, gets: Iterable[Operation], copies: Mapping[str, Siblings]
 ) -> Iterator[Violation]:
-    """Every version is the write of a client, and no two writes have the same dot."""
+    """Check that every version was written by a client, and that no two writes share a dot."""
     sources = [(str(get), get.siblings) for get in gets] + [
         (f"the disk of {node}", siblings) for node, siblings in copies.items()
     ]
@@ -64,13 +70,14 @@ def invented_values(
 
 
 def _matches(version: Version, op: Operation) -> bool:
-    """True if `version` can be the write `op`. The value of an expired version is None."""
+    """Return whether the write `op` can have created `version`. Expiry sets a value to None."""
     if version.value is None and version.expires_at:
         return version.expires_at >= op.expires_at
     return (version.value, version.expires_at) == (op.value, op.expires_at)
 
 
 def _are_one(one: Version, other: Version) -> bool:
+    """Return whether two versions are the same write, ignoring differences caused by expiry."""
     if one.expires_at and None in (one.value, other.value):
         other = other._replace(value=one.value)
     if _differ_in_expiry_only(one, other):
@@ -79,8 +86,11 @@ def _are_one(one: Version, other: Version) -> bool:
 
 
 def _differ_in_expiry_only(one: Version, other: Version) -> bool:
-    """True for the tombstones of an ephemeral delete that two nodes have coordinated: each lasts as
-    long as the data that it has replaced there."""
+    """Return whether two versions are the same ephemeral tombstone, except for its expiry.
+
+    This happens when two nodes coordinate the same delete, because each node makes the
+    tombstone last as long as the data that it replaced on that node.
+    """
     is_tombstone = one.value is None and one.dot.actor.endswith(EPHEMERAL)
     return is_tombstone and one == other._replace(expires_at=one.expires_at)
 
@@ -88,10 +98,10 @@ def _differ_in_expiry_only(one: Version, other: Version) -> bool:
 def lost_writes(
     key: str, writes: Writes, gets: Iterable[Operation], owners: Sequence[str], w: int
 ) -> Iterator[Violation]:
-    """A get that began after a write was acknowledged accounts for that write.
+    """Check that a get returns each write acknowledged before it, or a write that replaced it.
 
-    If fallbacks were part of the write's quorum, this holds only when they have delivered their
-    hints: for the gets at the end, when faults have ended.
+    If fallbacks were part of the write's quorum, this holds only after hinted handoff. Such a
+    write is therefore checked only against the final gets, when the faults have ended.
     """
     acknowledged = [
         (number, op, in_owners(op, owners, w))
@@ -110,9 +120,11 @@ def lost_writes(
 def resurrected(
     key: str, writes: Writes, gets: Iterable[Operation], owners: Sequence[str], w: int
 ) -> Iterator[Violation]:
-    """A get that began after a delete was acknowledged shows nothing that was deleted. The same
-    holds for what a value with a time to live has replaced, however long ago it expired, and for
-    what a blind put has replaced, however slow its writer's clock is."""
+    """Check that no get returns a value after the delete of that value was acknowledged.
+
+    A value must also stay gone if it was replaced by a put with a time to live, even after
+    that put has expired, or by a blind put, however slow its writer's clock is.
+    """
     deletes = [
         (number, op, in_owners(op, owners, w))
         for number, op in enumerate(writes.all)
@@ -136,11 +148,11 @@ def resurrected(
 def _deleted(
     version: Version, number: int, get: Operation, writes: Writes, owners: Sequence[str]
 ) -> bool:
-    """True if the delete certainly replaced this version.
+    """Return whether the delete or put `writes.all[number]` certainly replaced `version`.
 
-    A delete with a context replaced what the context covers. A blind one replaced everything that
-    was written before it, on every replica. A replica need not remember the delete of ephemeral
-    data longer than that data would have lived.
+    A delete with a context replaces what the context covers. A blind delete replaces all
+    earlier writes, on every replica. A replica may forget the delete of ephemeral data once
+    that data would have expired.
     """
     number_of_put = writes.number.get(version.written_at)
     delete = writes.all[number]
@@ -157,14 +169,18 @@ def _deleted(
         return False
     if put.written_at < delete.written_at:
         return True
-    # If one node stored both, a client with a slow clock has learned of the put.
+    # The deleting client's clock is slow. If the two quorums overlap, a node has told that
+    # client about the put, so the delete must still win.
     return all(in_owners(op, owners, w=0) for op in (put, delete))
 
 
 def read_again(
     key: str, writes: Writes, gets: Sequence[Operation], owners: Sequence[str], w: int
 ) -> Iterator[Violation]:
-    """Read, replaced, never read again: also if the value's client still waits, or has failed."""
+    """Check that a value which was read and then replaced is never read again.
+
+    This must hold even if the put of that value has failed or is still in progress.
+    """
     reads: dict[int, list[tuple[Operation, Version]]] = {}
     for get, version, number in _versions_read(writes, gets):
         if version.value is not None and not writes.all[number].ephemeral:
@@ -187,7 +203,7 @@ def read_again(
 
 
 def written_twice(key: str, writes: Writes, gets: Iterable[Operation]) -> Iterator[Violation]:
-    """A put or delete gets a later time only if no get can see it with the earlier one."""
+    """Check that a write which was resent with a later timestamp is never read with the old one."""
     for get, version, number in _versions_read(writes, gets):
         if version.written_at != writes.all[number].written_at:
             text = f"{get} shows {version}, but {writes.all[number]} got a later time"
@@ -197,15 +213,15 @@ def written_twice(key: str, writes: Writes, gets: Iterable[Operation]) -> Iterat
 def _versions_read(
     writes: Writes, gets: Iterable[Operation]
 ) -> Iterator[tuple[Operation, Version, int]]:
-    """Each get with each version that it shows, and the number of that write."""
+    """Yield (get, version, index in `writes.all`) for each version that a get returned."""
     for get in gets:
         for version in get.siblings.versions if get.siblings else ():
-            if version.written_at in writes.number:  # otherwise see `invented_values`
+            if version.written_at in writes.number:  # `invented_values` reports unknown versions
                 yield get, version, writes.number[version.written_at]
 
 
 def in_owners(op: Operation, owners: Sequence[str], w: int) -> bool:
-    """True if owners alone were the quorum of an acknowledged write, in every member's view."""
+    """Return whether a write reached its quorum without fallbacks, in every member's view."""
     lists = op.lists or (owners,)
     return all(
         sum(node in owners for node in op.nodes) >= quorum(w, len(owners)) for owners in lists
@@ -222,9 +238,10 @@ def thin_writes(
     w: int,
     reap_after_s: float = math.inf,
 ) -> Iterator[Violation]:
-    """When the cluster is at rest, before the first read, w owners have every acknowledged write.
+    """Check that at least W owners store each acknowledged, durable write or its replacement.
 
-    `at_rest` has the copy on each owner's disk at that time, by key.
+    `at_rest` maps each key to its copy on each owner's disk after the cluster has settled, and
+    before the final gets cause read repair.
     """
     for key, copies in at_rest.items():
         writes = Writes(key, history, reap_after_s)
@@ -240,7 +257,7 @@ def thin_writes(
 
 
 def forgotten_hints(hints: Mapping[str, Sequence[bytes]]) -> list[Violation]:
-    """At the end all hints have been delivered. `hints` are those still on each node's disk."""
+    """Check that all hints were delivered. `hints` are those left on each node's disk."""
     return [
         Violation("forgotten hint", "", f"{node} still has {hint!r}")
         for node, remaining in hints.items()
@@ -251,7 +268,7 @@ def forgotten_hints(hints: Mapping[str, Sequence[bytes]]) -> list[Violation]:
 def misplaced_copies(
     stored: Mapping[str, Sequence[str]], owners: Mapping[str, Sequence[str]]
 ) -> Iterator[Violation]:
-    """At the end only its owners have a copy of a key. `stored` has the keys on each disk."""
+    """Check that in the end only owners store a key. `stored` lists the keys on each node."""
     for node, keys in stored.items():
         for key in keys:
             if node not in owners[key]:
@@ -260,7 +277,7 @@ def misplaced_copies(
 
 
 def unfinished_changes(cluster: ClusterState) -> Iterator[Violation]:
-    """At the end every membership change is complete, and all members know it."""
+    """Check that every membership change is complete, and that all members know the result."""
     state = cluster.ring_state
     seen = {name: seen.ring_version for name, seen in cluster.seen.items()}
     unaware = [name for name in state.members if seen.get(name) != state.ring_version]
@@ -270,10 +287,10 @@ def unfinished_changes(cluster: ClusterState) -> Iterator[Violation]:
 
 
 def false_siblings(key: str, writes: Writes, gets: Iterable[Operation]) -> Iterator[Violation]:
-    """Siblings were written by clients that did not know each other's write.
+    """Check that siblings are really concurrent: neither writer had seen the other's write.
 
-    A write also appears only once, however often a client, a forwarding node or the network has
-    delivered it, and to whichever nodes. `_are_one_delete` is an exception.
+    Also check that a write appears only once, however often and to whichever nodes it was
+    delivered. `_are_one_delete` describes the only exception.
     """
     for get in gets:
         assert get.siblings is not None
@@ -292,16 +309,21 @@ def false_siblings(key: str, writes: Writes, gets: Iterable[Operation]) -> Itera
 
 
 def _are_one_delete(one: Version, other: Version) -> bool:
-    """True for the tombstones of a delete of which one is ephemeral and the other is not: when the
-    client repeated it, at another node, that node had dropped the expired value already."""
+    """Return whether two versions are different tombstones that one repeated delete may leave.
+
+    They may differ in expiry. Or only one of them is ephemeral, because the client repeated
+    the delete at a node that had already dropped the expired value.
+    """
     is_ephemeral, other_is = (v.dot.actor.endswith(EPHEMERAL) for v in (one, other))
     are_of_both_kinds = one.value is None and other.value is None and is_ephemeral != other_is
     return are_of_both_kinds or _differ_in_expiry_only(one, other)
 
 
 def _is_extra_tombstone(version: Version, writes: Writes) -> bool:
-    """True for the tombstone that is written with an ephemeral value if the data that it replaces
-    would have lived longer."""
+    """Return whether `version` is a tombstone that was written along with an ephemeral put.
+
+    Such a tombstone is added when the replaced data would have outlived the new value.
+    """
     put = writes.all[writes.number[version.written_at]]
     return put.kind == "put" and version.value is None and version.expires_at > put.expires_at
 
@@ -309,7 +331,7 @@ def _is_extra_tombstone(version: Version, writes: Writes) -> bool:
 def differing_copies(
     key: str, copies: Mapping[str, Siblings], rule: str = "differing copies"
 ) -> Iterator[Violation]:
-    """At the end all replicas have the same copy."""
+    """Check that all replicas store the same copy of `key`."""
     first = next(iter(copies.values()))
     if any(copy != first for copy in copies.values()):
         text = "; ".join(f"{node} has {copy}" for node, copy in copies.items())
@@ -317,9 +339,9 @@ def differing_copies(
 
 
 def not_converged(at_rest: Mapping[str, Mapping[str, Siblings]]) -> Iterator[Violation]:
-    """Some time after the last fault all replicas have the same copy, without any read.
+    """Check that the replicas of each key have become equal without the help of read repair.
 
-    `at_rest` has the copy on each owner's disk at that time, by key.
+    `at_rest` maps each key to its copy on each owner's disk, some time after the last fault.
     """
     for key, copies in at_rest.items():
         yield from differing_copies(key, copies, "not converged")
@@ -328,7 +350,10 @@ def not_converged(at_rest: Mapping[str, Mapping[str, Siblings]]) -> Iterator[Vio
 def wrong_lists(
     history: History, owners: Mapping[str, Sequence[str]], w: int
 ) -> Iterator[Violation]:
-    """Lists are in order and include every key that certainly exists. At the end they are exact."""
+    """Check that listings are sorted and include every key that certainly exists.
+
+    The final listings must contain exactly the keys for which the final gets found a value.
+    """
     keys = list(owners)
     final = {op.key: op.siblings for op in history.of_kind("get") if op.client == "reader"}
     live = [key for key in sorted(keys) if (copy := final.get(key)) is not None and copy.values]
@@ -349,8 +374,10 @@ def wrong_lists(
 def _never_deleted(
     history: History, owners: Mapping[str, Sequence[str]], w: int
 ) -> dict[str, float]:
-    """Key -> first acknowledgement, for the keys that were only written durably, and never deleted
-    or given a time to live."""
+    """Return the keys that can't have disappeared, each with the time since when it must exist.
+
+    These keys were only written durably, and were never deleted or given a time to live.
+    """
     excluded = {
         op.key
         for op in history.of_kind("put", "delete")
@@ -365,13 +392,13 @@ def _never_deleted(
 
 
 def quiet_failures(history: History) -> Iterator[Violation]:
-    """When faults have ended, every operation succeeds."""
+    """Check that all final reads succeeded, because they run after the faults have ended."""
     for op in history.operations:
         if op.client == "reader" and not op.succeeded:
             yield Violation("no answer", op.key, f"{op} failed although all nodes run")
 
 
 def shown(get: Operation) -> str:
-    """The result of a get, for messages."""
+    """Format the values that a get returned, for the text of a violation."""
     versions = get.siblings.versions if get.siblings else ()
     return ", ".join((v.value or b"a tombstone").decode() for v in versions) or "nothing"

@@ -1,8 +1,11 @@
-"""Rules for conditional puts; see `dynamo.protocol.requests.conditional_put`.
+"""The invariants of conditional puts (see `dynamo.protocol.requests.conditional_put`).
 
-There is no consensus: two concurrent puts through different nodes may both succeed. The promise is
-weaker. A put that succeeds has seen every write that was acknowledged before it began. Of two puts
-through the same node one has seen the other. A put that is refused has seen some write.
+Conditional puts don't use consensus, so two concurrent puts through different nodes may both
+succeed. These weaker guarantees are checked:
+
+- A successful put has seen every write that was acknowledged before it began.
+- Of two successful puts through the same node, one has seen the other.
+- A put is refused only if there is a write that may conflict with it.
 """
 
 import math
@@ -22,8 +25,10 @@ def check(
     reap_after_s: float = math.inf,
     disks_are_reliable: bool = True,
 ) -> list[Violation]:
-    """Check all conditional puts of a run. `disks_are_reliable` is False if a disk has lost or
-    changed synced data."""
+    """Check all conditional puts of a run, and return the violations.
+
+    Pass `disks_are_reliable=False` if a disk may have lost or corrupted synced data.
+    """
     violations: list[Violation] = []
     for key in dict.fromkeys(op.key for op in history.of_kind("put") if op.condition):
         puts = ConditionalPuts(key, history, owners[key], w, reap_after_s)
@@ -35,7 +40,7 @@ def check(
 
 
 class ConditionalPuts:
-    """The conditional puts of one key, and its other writes."""
+    """Checks the conditional puts of one key against all writes of that key."""
 
     def __init__(
         self,
@@ -51,7 +56,7 @@ class ConditionalPuts:
         self._coordinators = [history.coordinators[key, op.written_at] for op in self._writes.all]
 
     def overlooked(self) -> Iterator[Violation]:
-        """A put that succeeded has seen everything that was acknowledged before it began."""
+        """Check that each successful put saw all writes that were acknowledged before it began."""
         for put_number, put in self._conditional():
             if not put.succeeded:
                 continue
@@ -62,7 +67,7 @@ class ConditionalPuts:
                     yield Violation("condition overlooked", self._key, text)
 
     def both_succeeded(self) -> Iterator[Violation]:
-        """Of two puts that the same node coordinated, one has seen the other."""
+        """Check that of two successful puts with the same coordinator, one saw the other."""
         single = [
             (number, put)
             for number, put in self._conditional()
@@ -76,7 +81,7 @@ class ConditionalPuts:
                 yield Violation("both succeeded", self._key, text)
 
     def wrongly_refused(self) -> Iterator[Violation]:
-        """For a put that was refused there is another write that may have conflicted with it."""
+        """Check that for each refused put there is another write that may have conflicted."""
         for put_number, put in self._conditional():
             if put.refusal is not ErrorReason.CONFLICT:
                 continue
@@ -89,7 +94,7 @@ class ConditionalPuts:
         return [(n, op) for n, op in enumerate(self._writes.all) if op.condition]
 
     def _seen_by(self, put_number: int) -> int:
-        """All writes that a successful put may have seen, and those that they replaced."""
+        """Return a bit mask of the writes that a put may have seen, and those they replaced."""
         writes = self._writes
         put = self._writes.all[put_number]
         assert put.ended_at is not None
@@ -99,7 +104,7 @@ class ConditionalPuts:
         return writes.with_replaced(saw, put.ended_at)
 
     def _may_conflict(self, put_number: int, number: int, op: Operation) -> bool:
-        """True if a put may have been refused because of this write."""
+        """Return whether the write `op` may have caused the refusal of the put `put_number`."""
         writes = self._writes
         put = self._writes.all[put_number]
         ended_at = put.ended_at if put.ended_at is not None else math.inf
@@ -115,7 +120,7 @@ class ConditionalPuts:
         return not harmless and not (once and self._was_replaced(number, put))
 
     def _was_replaced(self, number: int, put: Operation) -> bool:
-        """True if a write that had seen this one was acknowledged before `put` began."""
+        """Return whether an acknowledged write had replaced write `number` before `put` began."""
         return any(
             self._in_owners[later]
             and op.durable

@@ -1,4 +1,4 @@
-"""The faults of a world, and when they strike. Each kind has its own random generator."""
+"""Schedules and injects the simulation's faults. Each kind has its own random generator."""
 
 import math
 from collections.abc import Callable, Iterable
@@ -13,14 +13,14 @@ from dynamo.simulation.world import Machine, World, siblings_in
 from dynamo.values.versions import Siblings, reconcile
 
 CLOCK_JUMPS_S = (-7200.0, -60.0, -5.0, 5.0, 60.0, 7200.0)
-"""Possible errors of a wall clock."""
+"""The offsets by which a `clock_jumps` fault may put a machine's wall clock wrong."""
 
 Snapshot = dict[bytes, bytes]
 """The contents of a disk."""
 
 
 class Faults:
-    """Strikes the machines and the network of `world` until `end` is called."""
+    """Injects faults into the machines and the network of `world` until `end` is called."""
 
     def __init__(self, world: World, losses: "Losses") -> None:
         self._world = world
@@ -29,7 +29,7 @@ class Faults:
         self._losses = losses
         self._ids = count()
         self._lasting: dict[int, Callable[[], None]] = {}
-        """Ends each fault that lasts, by id."""
+        """The function that ends each active fault, by fault id."""
         self._ended = False
         kinds: dict[str, Callable[[Random], None]] = {
             "crashes": self._crash,
@@ -59,7 +59,7 @@ class Faults:
                 self._after(random.uniform(0.0, world.plan.faults_last_s), strike, random)
 
     def end(self) -> None:
-        """End all faults, and repair what can be repaired."""
+        """End all active faults, and inject no new ones. Lost data is not restored."""
         self._world.network.calm = True
         self._ended = True
         for id in list(self._lasting):
@@ -73,6 +73,7 @@ class Faults:
             strike(*arguments)
 
     def _lasts(self, for_s: float, undo: Callable[[], None]) -> None:
+        """Schedule `undo` to end a fault after `for_s`, or earlier if `end` is called."""
         id = next(self._ids)
         self._lasting[id] = undo
         self._clock.after(for_s, self._end, id)
@@ -213,8 +214,11 @@ class Faults:
         self._after(random.uniform(0.1, 2.0), self._restore, machine, snapshot, random)
 
     def _restore(self, machine: Machine, snapshot: Snapshot, random: Random) -> None:
-        """Restore an old copy of the disk when all other members know a later incarnation. Before
-        that no node could detect the old copy."""
+        """Replace a machine's disk by an old snapshot, if the store can survive that.
+
+        First wait until all other members know of a start of the node that is later than the
+        snapshot, because until then no node could detect that the disk is old.
+        """
         if not self._world.would_detect_old_disk(machine, snapshot):
             self._after(0.1, self._restore, machine, snapshot, random)
             return
@@ -228,7 +232,7 @@ class Faults:
             self._swap_disk(machine, snapshot, random.random(), "gets an old copy of its disk")
 
     def _swap_disk(self, machine: Machine, disk: Snapshot, for_s: float, note: str) -> Snapshot:
-        """Stop a machine for `for_s`, and give it another disk. Returns the one that it had."""
+        """Stop a machine for `for_s`, replace its disk's contents, and return the old contents."""
         self._losses.note_other_disk(machine.name)
         self._stop(machine, for_s)
         before = machine.disk.snapshot()
@@ -237,7 +241,7 @@ class Faults:
         return before
 
     def _unmount(self, random: Random) -> None:
-        """Start at least two members, but not all, with empty folders."""
+        """Restart several members with empty disks, and schedule the return of their real disks."""
         world = self._world
         members = [world.machines[name] for name in world.cluster.ring_state.live]
         are_known = all(world.would_detect_old_disk(machine, {}) for machine in members)
@@ -247,7 +251,8 @@ class Faults:
         absent = self._losses.absent
         struck = random.sample(members, random.randint(2, len(members) - 1))
         if {machine.name for machine in struck}.issuperset(world.plan.node_names):
-            struck.remove(world.machines[world.plan.node_names[0]])  # or they form a new cluster
+            # Spare one initial member, or the empty nodes would form a new cluster.
+            struck.remove(world.machines[world.plan.node_names[0]])
         for machine in struck:
             note = "starts without its disk"
             absent[machine.name] = self._swap_disk(machine, {}, 0.3 * random.random(), note)
@@ -255,9 +260,12 @@ class Faults:
             self._clock.after(random.uniform(1.0, 4.0), self._mount, world.machines[name], random)
 
     def _mount(self, machine: Machine, random: Random) -> None:
-        """Give a machine its disk back, also after the faults have ended. That hides what it has
-        stored meanwhile, so this waits until no other machine has lost the same data. If the
-        machine has rebuilt all its data, the disk is an old copy, and waits as in `_restore`."""
+        """Give a machine its real disk back, even if the faults have already ended.
+
+        The data that it stored meanwhile is lost, so wait until no other machine has an
+        unrepaired loss of the same keys. If the machine has already rebuilt its data, the real
+        disk is now an old snapshot, so also wait as `_restore` does.
+        """
         losses = self._losses
         name = machine.name
         hidden = stored_copies(machine.disk)
@@ -275,7 +283,7 @@ class Faults:
         )
 
     def _lose_domain(self, random: Random) -> None:
-        """Take all disks of a host or zone, as soon as the store promises to survive that."""
+        """Erase all disks of a host or zone, as soon as the store guarantees to survive that."""
         world = self._world
         plan = self._world.plan
         kind = random.choice(("host", "zone")) if plan.zones else "host"
@@ -297,7 +305,7 @@ class Faults:
         state = self._world.cluster.ring_state
         members = [world.machines[name] for name in names if name in state.live]
         return (
-            not state.staged  # a commit may be in flight, whose rings are not known yet
+            not state.staged  # a staged membership change may be about to alter the ring
             and world.can_lose(names)
             and all(world.would_detect_old_disk(machine, {}) for machine in members)
             and self._losses.are_repaired()
@@ -306,23 +314,23 @@ class Faults:
 
 
 class Losses:
-    """Data that disks have lost, and that some owner still lacks.
+    """Tracks unrepaired data losses, so that faults never destroy more than the store can survive.
 
-    A disk may lose acknowledged data: a bit flips, an old copy of the disk is restored, or a
-    machine dies and is removed. If the other owners lost the same data before it is repaired, no
-    store could bring it back. So while a machine has lost data of a key, no other machine may lose
-    data of that key. And until a machine has rebuilt its disk, no other one loses its disk for
-    good: their partitions would stay unknown.
+    A disk loses acknowledged data when a bit flips, an old snapshot is restored, or its machine
+    is destroyed. If the other owners lost the same data before the repair, no store could
+    recover it. So while one machine has an unrepaired loss of a key, no other machine may lose
+    data of that key. Likewise, no machine loses its disk permanently while another is still
+    rebuilding its disk, because their shared partitions would stay unknown.
     """
 
     def __init__(self, world: World) -> None:
         self._world = world
         self._open: dict[str, dict[str, list[Siblings]]] = {}
-        """Key -> machine -> the siblings that it lost."""
+        """The lost copies that may not be repaired yet, by key and then by machine."""
         self._last_versions: dict[str, int] = {}
-        """Machine that got another disk -> the version of its entry before that."""
+        """For each machine whose disk was swapped, its membership entry's version before that."""
         self.absent: dict[str, Snapshot] = {}
-        """The disks that will return, by machine."""
+        """The contents of the unmounted disks that machines will get back, by machine."""
 
     def note_other_disk(self, name: str) -> None:
         views = [machine.view for machine in self._world.machines.values() if machine.view]
@@ -330,7 +338,7 @@ class Losses:
         self._last_versions[name] = max((e.version for e in entries if e), default=0)
 
     def rebuilding(self) -> set[str]:
-        """The live members that got another disk, and have not rebuilt it yet."""
+        """Return the live members whose disk was swapped and whose data is not yet rebuilt."""
         for name, version in list(self._last_versions.items()):
             view = self._world.machines[name].view
             entry = view.cluster.members.get(name) if view else None
@@ -339,26 +347,27 @@ class Losses:
         return self._last_versions.keys() & self._world.cluster.ring_state.live
 
     def unsound(self) -> set[str]:
-        """The members that are destroyed, or whose disk is absent or not rebuilt yet."""
+        """Return the members that are destroyed, or whose disk is unmounted or not yet rebuilt."""
         members = self._world.cluster.ring_state.members
         machines = self._world.machines
         in_doubt = {*self.rebuilding(), *self.absent}
         return {name for name in members if name in in_doubt or machines[name].destroyed}
 
     def may_lose(self, name: str, stored: Iterable[bytes]) -> bool:
-        """True if no other machine has an unrepaired loss of a key in these records."""
+        """Return whether no machine but `name` has an unrepaired loss of these records' keys."""
         return all(self._losers(key_of(disk_key)) <= {name} for disk_key in stored)
 
     def are_repaired(self) -> bool:
         return not any(map(self._losers, self._open))
 
     def lose(self, name: str, stored: dict[bytes, bytes]) -> None:
-        """Record that `name` loses these records."""
+        """Note that the machine `name` loses the disk records `stored`."""
         for disk_key, before in stored.items():
             lost = self._open.setdefault(key_of(disk_key), {}).setdefault(name, [])
             lost.append(siblings_in(before))
 
     def _losers(self, key: str) -> set[str]:
+        """Return the machines that lost data of `key` which some owner still lacks."""
         lost = self._open.get(key, {})
         copies = self._world.stored_copies(key).values()
         for name in list(lost):
@@ -368,12 +377,12 @@ class Losses:
 
 
 def stored_copies(disk: MemoryDisk) -> dict[bytes, bytes]:
-    """The records of a node's own copies and of its hints, by disk key."""
+    """Return the encoded copies and hints on a disk, by disk key."""
     return dict([*disk.scan(*COPIES), *disk.scan(*HINTS)])
 
 
 def key_of(disk_key: bytes) -> str:
-    """The key of a record, which is a copy or a hint."""
+    """Extract the user's key from the disk key of a copy or a hint."""
     if disk_key.startswith(HINTS[0]):
         return owner_and_key_of_hint(disk_key)[1]
     return key_of_copy(disk_key)

@@ -1,4 +1,4 @@
-"""The operations of all clients with their results, and the errors of the machines' wall clocks."""
+"""The record of a simulated run: all client operations, their results, and all clock errors."""
 
 import math
 from collections import Counter, defaultdict
@@ -17,37 +17,37 @@ Kind = Literal["get", "put", "delete", "list"]
 
 @dataclass
 class Operation:
-    """One call of one client. Times are virtual, not the client's clock, unless they say so."""
+    """One call of a simulated client. Times are simulation times unless stated otherwise."""
 
     kind: Kind
     key: str = ""
-    """For a list, the key prefix."""
+    """The key to read or write, or the prefix to list."""
     value: bytes | None = None
     """The value of a put, unique in the run."""
     context: Context | None = None
     saw: tuple[float, ...] = ()
-    """`written_at` of the versions that the client had read with `context`."""
+    """The `written_at` times of the versions returned by the get that `context` came from."""
     durable: bool = True
     ttl_s: float = 0.0
     """Time to live, by the client's clock; 0 for no expiry."""
     ephemeral: bool = False
     condition: Condition = Condition.NONE
     r: int = 0
-    """The requested read quorum; 0 for the cluster's."""
+    """The requested read quorum, or 0 for the cluster's default."""
     limit: int = 1000
-    """Keys in a page of a list."""
+    """The maximum number of keys in each page of a listing."""
     with_neighbour: bool = False
-    """True if the request also carries another key with the same owners."""
+    """Whether the request also carries a second key with the same owners, to exercise batches."""
     at_node: str = ""
-    """The node to send it to; "" for any."""
+    """The node to send the request to, or "" to choose at random."""
     client: str = ""
     number: int = 0
     written_at: float = 0.0
-    """By the client's clock. It is unique in the run, so it identifies the write."""
+    """The write's timestamp, by the client's clock. It is unique, so it identifies the write."""
     earlier_times: tuple[float, ...] = ()
-    """Previous values of `written_at`, if the write got a later time."""
+    """The previous values of `written_at`, if the client resent the write with a later time."""
     overtaken: bool = False
-    """True if the client has heard of a newer write, and has not given this one a later time."""
+    """Whether the client was told of a newer write, and did not resend with a later timestamp."""
     began_at: float = 0.0
     ended_at: float | None = None
     succeeded: bool = False
@@ -56,25 +56,25 @@ class Operation:
     nodes: tuple[str, ...] = ()
     """The nodes that had stored the write when it was acknowledged."""
     lists: tuple[tuple[str, ...], ...] = ()
-    """The preference lists that members used at that time; empty for those at the end."""
+    """The key's preference lists when the write was acknowledged. Empty means the final owners."""
     siblings: Siblings | None = None
     """The result of a get."""
     listed: list[str] = field(default_factory=list)
-    """The keys that a list has returned, of all pages."""
+    """The keys that a listing returned, from all its pages."""
 
     @property
     def expires_at(self) -> float:
-        """By the client's clock; 0 for no expiry."""
+        """The time at which the value expires by the client's clock, or 0 if it never does."""
         return self.times[0] + self.ttl_s if self.ttl_s else 0.0
 
     @property
     def is_blind(self) -> bool:
-        """True for a write without a context and a condition."""
+        """Whether this write has neither a context nor a condition."""
         return self.context is None and self.condition is Condition.NONE
 
     @property
     def times(self) -> tuple[float, ...]:
-        """All values of `written_at`; any of them may be the one that was stored."""
+        """All timestamps with which the write was sent. Any of them may have been stored."""
         return (*self.earlier_times, self.written_at)
 
     def __str__(self) -> str:
@@ -90,15 +90,15 @@ class Clocks:
     """The wall clocks of all machines. A clock is correct until it is set."""
 
     epoch_s: float = 0.0
-    """Wall clock time when the world began."""
+    """The correct wall clock time at the start of the simulation."""
     _settings: dict[str, list[tuple[float, float]]] = field(default_factory=dict)
-    """Machine -> (time, error from then on) for each time when its clock was set."""
+    """The changes of each machine's clock, as (simulation time, clock error from then on)."""
 
     def set(self, name: str, at: float, error_s: float) -> None:
         self._settings.setdefault(name, [(-math.inf, 0.0)]).append((at, error_s))
 
     def earliest(self, began: float, ended: float) -> float:
-        """The earliest time that any clock showed in this period.
+        """Return the earliest time that any wall clock showed between two simulation times.
 
         >>> clocks = Clocks(epoch_s=100.0)
         >>> clocks.set("n1", 5.0, -60.0)
@@ -109,12 +109,12 @@ class Clocks:
         return self.epoch_s + min(shown, default=began)
 
     def latest(self, began: float, ended: float) -> float:
-        """The latest time that any clock showed in this period."""
+        """Return the latest time that any wall clock showed between two simulation times."""
         shown = [min(ended, until) + error_s for _, until, error_s in self._errors(began, ended)]
         return self.epoch_s + max(shown, default=ended)
 
     def agreed(self, began: float, ended: float) -> float:
-        """The latest time that more than one clock reached in this period.
+        """Return the latest time that at least two clocks reached between two simulation times.
 
         >>> clocks = Clocks(epoch_s=100.0)
         >>> clocks.set("n1", 1.0, 60.0); clocks.set("n2", 5.0, 30.0)
@@ -126,7 +126,7 @@ class Clocks:
         return reached[-2] if len(reached) > 1 else self.epoch_s + ended
 
     def _errors(self, began: float, ended: float) -> Iterator[tuple[float, float, float]]:
-        """(begin, end, clock error) for each setting of a clock that overlaps this period."""
+        """Yield (start, end, clock error) for each clock setting in effect during this period."""
         yield -math.inf, math.inf, 0.0
         for settings in self._settings.values():
             ends = [at for at, _ in settings[1:]] + [math.inf]
@@ -137,20 +137,26 @@ class Clocks:
 
 @dataclass
 class History:
-    """All operations, in the order in which they began."""
+    """The operations of a run, in the order in which they began, and the events around them."""
 
     operations: list[Operation] = field(default_factory=list)
     deliveries: Counter[tuple[str, float]] = field(default_factory=Counter)
-    """(key, `written_at`) of a write -> how often it has reached a node that coordinates it."""
+    """How often each write reached a coordinator, by (key, `written_at`)."""
     coordinators: dict[tuple[str, float], set[str]] = field(
         default_factory=lambda: defaultdict(set)
     )
-    """(key, `written_at`) of a write -> these nodes."""
+    """The coordinators that each write reached, by (key, `written_at`)."""
     marked: dict[str, dict[float, int]] = field(default_factory=lambda: defaultdict(dict))
-    """Key -> `written_at` of its writes with marks -> their number, in order of arrival."""
+    """The arrival order of the writes that are not blind, by key and then by `written_at`.
+
+    These writes carry a *mark*, by which nodes recognize a repeat (see `values.contexts`).
+    """
     forgotten: set[tuple[str, float]] = field(default_factory=set)
-    """(key, `written_at`) of writes that reached a coordinator after `MARKS` later ones with marks,
-    or again after more than `MARKS` others. It may have taken them for new writes."""
+    """The writes, as (key, `written_at`), that a coordinator may not have recognized as repeats.
+
+    A context remembers only the latest `MARKS` writes. These writes arrived after at least
+    that many newer writes, or arrived again after more than that many others.
+    """
     crashed_at: list[float] = field(default_factory=list)
     changed_at: list[float] = field(default_factory=list)
     """When membership changes were committed."""
@@ -164,7 +170,10 @@ class History:
         self.operations.append(operation)
 
     def next_round(self, operation: Operation, reply: PutReply, put: Put | None) -> Put | None:
-        """Record that a client sends `put` after `reply`. Returns `put` with a unique time."""
+        """Record that `reply` made a client resend its write as `put`, unless `put` is None.
+
+        Return `put`, with any new timestamp made unique within the run.
+        """
         if any(overtaker.key == operation.key for overtaker in reply.overtakers):
             operation.overtaken = True
         if put is None or operation.key not in put.keys or put.written_at == operation.written_at:

@@ -1,4 +1,4 @@
-"""Ladder diagrams: which messages were sent between whom, and when, as text.
+"""Draws the messages of a simulated run as a ladder (sequence) diagram in plain text.
 
 There is one column for each participant, and one row for each envelope at the time of its arrival:
 
@@ -40,7 +40,7 @@ from dynamo.values.contexts import BLIND, MARK, Context
 from dynamo.values.versions import Siblings
 
 COLUMN = 9
-"""Characters between two lines."""
+"""The width of each participant's column, in characters."""
 TIMES = "{:>10}{:>10}  "
 BACKGROUND = Gossip | GossipReply | Rumour | RumourReply | GetTreeRoots | GetTreeRootsReply
 """Messages that nodes exchange periodically."""
@@ -54,9 +54,10 @@ def draw(
     gossip: bool = False,
     contexts: bool = False,
 ) -> Iterator[str]:
-    """The lines of the diagram, for one key or for all. `gossip` includes periodic messages.
+    """Yield the lines of the diagram, showing only the messages about `key` if it is given.
 
-    `contexts` adds the context of each message, such as `{n1:2 n2:1}`.
+    `gossip` includes the periodic messages. `contexts` adds the context of each message, such
+    as `{n1:2 n2:1}`.
     """
     concerns = _concerning(key)
     actor_names = _ActorNames() if contexts else None
@@ -92,13 +93,13 @@ def _passage(passage: Passage, participants: Sequence[str], down: set[str]) -> s
 
 
 def _row(participants: Sequence[str], down: set[str], marks: dict[int, str]) -> str:
-    """The lines of all participants, some of them replaced by a mark."""
+    """Return a row of the participants' vertical lines. `marks` replaces some, by column index."""
     lines = ("." if name in down else "|" for name in participants)
     return "".join(marks.get(index, line).ljust(COLUMN) for index, line in enumerate(lines))
 
 
 def _arrow(row: str, start: int, end: int, head: str, *, lost: bool) -> str:
-    """`row` with an arrow between two lines. Its head is next to the line that it reaches."""
+    """Draw an arrow into `row`. Its head stops just before `end`, or on `end` if it is `lost`."""
     forward = 1 if start < end else -1
     tip = end if lost else end - forward
     between = range(start + forward, tip, forward)
@@ -110,7 +111,7 @@ def _arrow(row: str, start: int, end: int, head: str, *, lost: bool) -> str:
 
 
 def _concerning(key: str | None) -> Callable[[Message], bool]:
-    """Tells whether a message is about `key`. A reply is recognized by the id of its request."""
+    """Return a predicate for the messages about `key`, which matches replies by request id."""
     keys: dict[int, tuple[str, ...]] = {}
 
     def concerns(message: Message) -> bool:
@@ -131,7 +132,7 @@ def _keys_of(message: Message) -> tuple[str, ...]:
 
 
 class _ActorNames:
-    """Short names of a key's actors: the name of the node, with a prime for each later actor."""
+    """Abbreviates actors to their node's name: n1 for its first actor, then n1', n1'' and so on."""
 
     def __init__(self) -> None:
         self._short: dict[str, str] = {}
@@ -149,7 +150,7 @@ class _ActorNames:
 
 
 def _context_of(message: Message) -> Context | None:
-    """The context of the first key in a message, or None."""
+    """Return the context of the first key in a message, or None."""
     match message:
         case Put(items=(item, *_)):
             return item.context
@@ -161,7 +162,7 @@ def _context_of(message: Message) -> Context | None:
 
 
 def label(envelope: Envelope) -> str:
-    """A short description of a message."""
+    """Return the short description of a message that is printed beside its arrow."""
     message = envelope.message
     return f"{type(message).__name__} {_details(message)}".rstrip()
 

@@ -1,7 +1,7 @@
-"""A large cluster without random faults: how long its nodes take to agree, and what they send.
+"""Simulates a large cluster without random faults, to measure its convergence time and traffic.
 
-It runs complete nodes, as everywhere in the simulation. Envelopes are counted and not recorded,
-because a thousand nodes send millions of them.
+It runs complete nodes, like the rest of the simulation. Messages are counted instead of
+recorded, because a thousand nodes send millions of them.
 """
 
 from collections import Counter
@@ -21,7 +21,7 @@ POLL_S = 0.02
 
 
 class Traffic:
-    """Envelopes since the last `clear`, by kind of message.
+    """The number and size of the messages sent since the last `clear`, by message type.
 
     `size_of` returns the size of an envelope in bytes; without it only their number is counted.
     """
@@ -58,7 +58,7 @@ class CountingNetwork(Network):
 
 
 class LargeCluster:
-    """A cluster of `nodes` nodes that are starting, and at least one spare machine.
+    """A newly started, simulated cluster of `nodes` members, with spare machines that can join.
 
     >>> cluster = LargeCluster(nodes=4, partitions=16)
     >>> cluster.until(cluster.has_settled) < 3.0
@@ -74,8 +74,8 @@ class LargeCluster:
         size_of: Callable[[Envelope], int] | None = None,
     ) -> None:
         self.traffic = Traffic(size_of)
-        # With the settings of a real node. resets=1.0: the machine of a killed node refuses
-        # connections.
+        # Use the default settings of a real node. With resets=1.0, requests to a killed node
+        # fail immediately, as when a connection is refused.
         plan = Plan(1, nodes=nodes, clients=0, changes=1, resets=1.0, settings=Settings())
         self.world = World(
             plan,
@@ -114,16 +114,16 @@ class LargeCluster:
         self.world.clock.run(for_s=for_s)
 
     def has_settled(self) -> bool:
-        """True if every member serves requests."""
+        """Return whether every running member is ready to serve requests."""
         return all(machine.node and machine.node.gossip.settled for machine in self.members)
 
     def agrees(self) -> bool:
-        """True if all members have the same cluster state."""
+        """Return whether all running members have the same cluster state."""
         known = [machine.view.cluster for machine in self.members if machine.view is not None]
         return all(cluster == known[0] for cluster in known)
 
     def has_come_to(self, phase: Phase, epoch: int) -> bool:
-        """True if every member is in this phase, or in a later epoch."""
+        """Return whether every running member is in `phase` of `epoch`, or in a later epoch."""
         ring_states = [machine.view.table for machine in self.members if machine.view is not None]
         return all(
             ring_state.ring_version.epoch > epoch
@@ -132,7 +132,7 @@ class LargeCluster:
         )
 
     def stage_join(self) -> None:
-        """Stage that the spare machine joins, and wait until all members know the plan."""
+        """Stage the joining of the spare machine, and wait until all members know that plan."""
         change = Change(ChangeKind.JOIN, self.spare, address=self.spare)
         self._send(StageChange(1, change))
         self.until(lambda: bool(self.table.staged) and self.agrees())
@@ -144,7 +144,7 @@ class LargeCluster:
         self.world.network.send(Envelope(OPERATOR, self.table.members[0], request))
 
     def sharers(self, name: str) -> Collection[str]:
-        """The other members that own a partition together with this one."""
+        """Return the other members that own at least one partition together with `name`."""
         ring = self.table.reading
         n = self.table.n
         shared = (ring.partition_owners(p, n) for p in ring.held_by(name, n))
@@ -160,7 +160,7 @@ class LargeCluster:
         self.world.network.block(both_ways([name], others))
 
     def mark_down(self, name: str) -> set[str]:
-        """The members that consider this one down."""
+        """Return the members that consider the node `name` down."""
         return {
             machine.name
             for machine in self.members

@@ -1,8 +1,8 @@
-"""Checks a history of one register: is there an order of the operations that explains all results,
-and in which each takes effect between its start and its end?
+"""Checks that the history of one register is linearizable.
 
-Source: Wing and Gong, "Testing and Verifying Concurrent Objects" (1993), with Lowe's memory of the
-states that were tried.
+That means that some order of the operations explains all results, with each operation taking
+effect between its start and its end. The search is from Wing and Gong, "Testing and Verifying
+Concurrent Objects" (1993), with Lowe's memoization of the states already tried.
 """
 
 import math
@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 State = bytes | None
-"""The register's value. Each write has a value of its own."""
+"""The register's value, or None if it is empty. No two writes use the same bytes."""
 
 
 @dataclass
@@ -22,11 +22,14 @@ class Transition:
     after: State
     ended_at: float = math.inf
     is_certain: bool = False
-    """Otherwise it takes effect before its end or never, as an unknown outcome and an expiry do."""
+    """Whether the operation is known to have taken effect.
+
+    If not, as with an unknown outcome or an expiry, it takes effect before `ended_at` or never.
+    """
 
 
 def is_linearizable(history: Sequence[Transition]) -> bool:
-    """The register is empty at first.
+    """Return whether `history` is linearizable, for a register that starts empty.
 
     >>> write = Transition(0.0, None, b"a", 1.0, is_certain=True)
     >>> [is_linearizable([write, Transition(at, None, None, 3.0, True)]) for at in (0.5, 2.0)]
@@ -43,7 +46,7 @@ def is_linearizable(history: Sequence[Transition]) -> bool:
         for index in left:
             one = history[index]
             if one.before == state and one.began_at <= deadline:
-                # What has ended before this one began can no longer take effect.
+                # Uncertain operations that ended before this one began can't take effect later.
                 rest = frozenset(i for i in left - {index} if history[i].ended_at >= one.began_at)
                 if (rest, one.after) not in tried:
                     tried.add((rest, one.after))

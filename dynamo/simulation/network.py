@@ -1,6 +1,6 @@
 """Virtual time, and a network that delays, duplicates and loses envelopes.
 
-Time jumps from one event to the next, so a virtual hour costs only what happens in it.
+Time jumps from one event to the next, so idle virtual time costs no real time.
 """
 
 import heapq
@@ -17,13 +17,13 @@ from dynamo.simulation.plan import Plan
 from dynamo.simulation.slow_links import Call, SlowLink, call_of
 
 EVENT_LIMIT = 500_000
-"""Far more than a run needs. Beyond it the world probably never comes to rest, which is a bug."""
+"""The maximum number of events in a run. Exceeding it probably means a livelock in the nodes."""
 NODE_DOWN = "node down"
 """The `fate` of an envelope that reached a machine without a running node."""
 
 
 class Passage(msgspec.Struct, frozen=True, gc=False):
-    """The journey of an envelope. `fate` is "" if it arrived, otherwise the reason why not."""
+    """The trace entry of a sent message. `fate` is "" if it arrived, or else the reason why not."""
 
     sent_at: float
     ended_at: float
@@ -32,7 +32,7 @@ class Passage(msgspec.Struct, frozen=True, gc=False):
 
 
 class Note(NamedTuple):
-    """An event on one machine."""
+    """The trace entry of an event on one machine, such as a crash."""
 
     at: float
     name: str
@@ -40,14 +40,14 @@ class Note(NamedTuple):
 
 
 Trace = list[Passage | Note]
-"""All events, in order of time."""
+"""All messages and machine events of a run, in order of time."""
 
 Way = tuple[str, str]
-"""One direction: (sender, receiver)."""
+"""One direction of a network connection, as (sender, receiver)."""
 
 
 def both_ways(here: Collection[str], there: Collection[str]) -> list[Way]:
-    """Both directions between each node of `here` and each of `there`.
+    """Return both directions between each node of `here` and each node of `there`.
 
     >>> both_ways(["n1"], ["n2", "n3"])
     [('n1', 'n2'), ('n2', 'n1'), ('n1', 'n3'), ('n3', 'n1')]
@@ -56,19 +56,22 @@ def both_ways(here: Collection[str], there: Collection[str]) -> list[Way]:
 
 
 def _may_double(envelope: Envelope) -> bool:
-    """A connection delivers a message once. Duplicates stand for senders that repeat one, and no
-    sender repeats a put as a first try."""
+    """Return whether the network may deliver this envelope twice.
+
+    A real connection never duplicates a message, so a duplicate models a sender's retry. A put
+    flagged as `first_try` can't be a retry.
+    """
     return not (isinstance(envelope.message, Put) and envelope.message.first_try)
 
 
 class Process(Protocol):
-    """What the network asks a machine, as a link does with the node at its other end."""
+    """The state of a simulated machine that a real network link could observe."""
 
     def answers(self) -> bool:
-        """True while the process runs, even if it is busy."""
+        """Return whether the node's process is running and not paused. It may be busy."""
 
     def works_on(self, request: Envelope) -> bool:
-        """True if it has received this request and will reply."""
+        """Return whether the node has received this request and has yet to reply."""
 
 
 class Clock:
@@ -104,25 +107,25 @@ class Network:
 
     def __init__(self, clock: Clock, plan: Plan, trace: Trace) -> None:
         self.receivers: dict[str, Callable[[Envelope], bool]] = {}
-        """Address -> receives an envelope; returns False if the node is down."""
+        """The function that delivers to each address. It returns False if the node is down."""
         self.machines: dict[str, Process] = {}
         self._unchecked: dict[Way, dict[int, Envelope]] = {}
-        """Requests between machines since the last check whether the receiver answers, by id."""
+        """The unanswered requests that `_check` may report as lost, by direction and request id."""
         self.slow_links: dict[str, SlowLink] = {}
-        """By machine. Clients are near every machine."""
+        """The slow link of each machine that has one. Traffic with clients is never slowed."""
         self._on_slow_links: Counter[Call] = Counter()
-        """Number of envelopes under way, of each request and its reply."""
+        """For each request, how many of its copies and replies are in transit on slow links."""
         self.calm = False
-        """True when faults have ended."""
+        """Whether faults have ended, so that no more messages are lost, duplicated or held up."""
         self._blocked: Counter[Way] = Counter()
-        """Number of faults that block a direction at present."""
+        """The number of active faults that block each (sender, receiver) direction."""
         self._clock = clock
         self._plan = plan
         self._trace = trace
         self._chance = plan.stream("network").random
 
     def block(self, ways: Iterable[Way]) -> None:
-        """From now on envelopes in these directions don't arrive."""
+        """Drop all envelopes sent in these directions until `unblock` is called."""
         self._blocked.update(ways)
 
     def unblock(self, ways: Iterable[Way]) -> None:
@@ -134,9 +137,9 @@ class Network:
         chance = self._chance
         if isinstance(envelope.message, Request) and envelope.sender in self.machines:
             if self.machines[envelope.receiver].works_on(envelope):
-                return  # a link does not repeat a request while the receiver works on it
+                return  # a real link does not resend a request that the receiver is handling
             if self._on_slow_links and call_of(envelope) in self._on_slow_links:
-                return  # nor while it is on its way
+                return  # a real link does not resend while the request or reply is in transit
             self._watch(envelope)
         if self._blocked and (envelope.sender, envelope.receiver) in self._blocked:
             self._end(self._clock.now, envelope, "cut off")
@@ -164,7 +167,7 @@ class Network:
         return self.slow_links.get(envelope.sender) or self.slow_links.get(envelope.receiver)
 
     def _move(self, call: Call, left_s: float) -> None:
-        """Report progress to the requester for so long, as its real link would."""
+        """Send `Progress` to the requester during a transfer of `left_s`, as a real link does."""
         interval_s = self._plan.settings.suspect_s / 4
         if left_s > interval_s:
             self._clock.after(interval_s, self._report_progress, call, left_s - interval_s)
@@ -194,11 +197,11 @@ class Network:
                 self._clock.after(0.001, self._lose, envelope)
 
     def _watch(self, request: Envelope) -> None:
-        """Check after a while whether the receiver answers at all.
+        """Schedule a check of whether the receiver of `request` is reachable.
 
-        If it doesn't, the sender's driver reports the request as lost. The real link notices this
-        (`dynamo.net.transport.link`) because its exchanges return soon, however long a request
-        takes.
+        If it is not, the sender is told that the request is lost. This models the real link
+        (`dynamo.net.transport.link`), which detects a silent peer quickly, however long the
+        request itself may take.
         """
         way = request.sender, request.receiver
         if way not in self._unchecked:
@@ -222,7 +225,7 @@ class Network:
         self.receivers[request.sender](request.reply(RequestLost(request.message.id)))
 
     def _end(self, sent_at: float, envelope: Envelope, fate: str) -> int:
-        """Add a passage to the trace, and return its index."""
+        """Record an envelope's arrival or loss in the trace, and return the entry's index."""
         self._trace.append(Passage(sent_at, self._clock.now, envelope, fate))
         return len(self._trace) - 1
 

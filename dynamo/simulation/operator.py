@@ -1,9 +1,9 @@
-"""The operator of a virtual cluster: machines join, leave, are replaced, or are destroyed.
+"""A simulated operator, who adds, removes, replaces and destroys the machines of a cluster.
 
-This happens while clients work and faults strike. The operator makes one change after another, each
-when the one before is complete. It destroys a machine only if the other members can still store N
-replicas of each key, and if no other machine has lost data that this one has. It also removes the
-machines that faults have destroyed, and changes capacities and the number of replicas.
+The operator makes one change at a time, while clients work and faults are injected. It destroys
+a machine only if the other members can still store N replicas of each key, and if no other
+machine has lost data that this machine stores. It also removes the machines that faults have
+destroyed, and changes capacities and the number of replicas.
 """
 
 from collections.abc import Iterator
@@ -87,7 +87,7 @@ class Operator:
             self._commit(node, cluster)
         elif ring_state.staged:
             self._send(node, ClearPlan(0))
-        elif dead:  # the commit of its removal has lost against a concurrent one
+        elif dead:  # a fault destroyed this member, or a concurrent change overrode its removal
             self._send(node, StageChange(0, Change(ChangeKind.REMOVE, dead[0])))
         elif not is_changing and ring_state.ring_version.epoch and self._remaining:
             if self._world.plan.replicas and self._random.random() < 0.5:
@@ -124,7 +124,7 @@ class Operator:
         self._send(node, CommitPlan(0, cluster.ring_state.ring_version, layout))
 
     def _destroy(self, machine: Machine) -> bool:
-        """Destroy a machine; return False if it has data that others have lost."""
+        """Destroy a machine unless that could lose data, and return whether it is destroyed."""
         stored = stored_copies(machine.disk)
         if not machine.destroyed:
             if not self._losses.may_lose(machine.name, stored) or not self._world.can_lose(
@@ -139,7 +139,7 @@ class Operator:
         return True
 
     def _choose(self, cluster: ClusterState) -> Change | None:
-        """A change that this cluster allows; None if there is none."""
+        """Return a random membership change that is possible now, or None if there is none."""
         members = cluster.ring_state.members
         plan = self._world.plan
         machines = self._world.machines

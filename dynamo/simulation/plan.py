@@ -1,4 +1,4 @@
-"""The plan of one seed: the size of the world, and its faults."""
+"""Derives the parameters of a simulated run from a seed: cluster size, workload and faults."""
 
 from dataclasses import dataclass, replace
 from random import Random
@@ -34,26 +34,26 @@ FAULTS = {
     "clock_skew_s": "a client's clock is wrong",
     "careless": "writes ask for no fsync",
 }
-"""Kinds of faults: the field of `Plan` with the amount, and a description."""
+"""A description of each kind of fault, by the name of the `Plan` field that sets its amount."""
 
 REAPING_EVERY = 25
 """One seed in this many reaps tombstones; the other runs are too short for that."""
 DOMAINS_EVERY = 7
-"""In one seed of this many the machines share hosts and zones."""
+"""One seed in this many places its machines on shared hosts and zones, and loses some of those."""
 ABSENT_EVERY = 11
-"""In one of this many other seeds disks are absent for a while."""
+"""One seed in this many temporarily unmounts disks, unless it reaps tombstones or loses hosts."""
 SLOW_LINKS_EVERY = 13
-"""In one seed of this many links are slow, unless it reaps tombstones."""
+"""One seed in this many has slow network links, unless it reaps tombstones."""
 SLOW_DISKS_EVERY = 17
-"""The same for disks."""
+"""One seed in this many has slow disks, unless it reaps tombstones."""
 APPLICATION_EVERY = 6
-"""One seed in this many has an application, to which all other work yields."""
+"""One seed in this many runs an application whose requests have priority over all others."""
 RESTARTS_EVERY = 3
-"""In one seed of this many machines also stop in order."""
+"""One seed in this many also restarts machines cleanly, unless it reaps tombstones."""
 
 
 def stream(seed: int, name: str) -> Random:
-    """A random generator for one part of the world; its numbers don't depend on other parts.
+    """Return an independent random generator for the named part of the simulation.
 
     >>> stream(1, "network").random() == stream(1, "network").random()
     True
@@ -64,7 +64,7 @@ def stream(seed: int, name: str) -> Random:
 
 
 class Steady(Random):
-    """Always returns the middle, so that all delays of a kind are equal."""
+    """A `Random` whose `random()` always returns 0.5, so that all delays of a kind are equal."""
 
     def random(self) -> float:
         return 0.5
@@ -72,10 +72,10 @@ class Steady(Random):
 
 @dataclass(frozen=True)
 class Plan:
-    """The parameters of one run. Shares are between 0 and 1, times are virtual seconds.
+    """The parameters of one simulated run. Times are in virtual seconds.
 
-    `FAULTS` describes the faults. Floats are shares of all envelopes, integers are numbers of
-    events.
+    `FAULTS` describes the fields that inject faults. An integer is the number of such faults,
+    and a float without a unit is the fraction of messages or writes that are affected.
     """
 
     seed: int
@@ -83,7 +83,7 @@ class Plan:
     clients: int = 3
     keys: int = 3
     operations: int = 20
-    """Operations of each client."""
+    """The number of operations that each client performs."""
     pause_s: float = 0.05
     """A client's mean pause between operations."""
     patience_s: float = 0.7
@@ -92,22 +92,22 @@ class Plan:
     duplication: float = 0.0
     slow: float = 0.0
     slow_s: float = 1.0
-    """Maximum delay of slow envelopes."""
+    """The maximum extra delay of a message that the fault `slow` affects."""
     crashes: int = 0
     blackouts: int = 0
     cuts: int = 0
     faults_last_s: float = 3.0
-    """Faults begin before this time."""
+    """The length of the period, from the start of the run, in which faults are scheduled."""
     commit_s: float = 0.01
     """Maximum duration of a commit with fsync."""
     clock_skew_s: float = 0.0
     """Maximum error of a client's clock, in either direction."""
     careless: float = 0.0
-    """Share of writes with durable=False."""
+    """The fraction of writes that use `durable=False`."""
     expiring: float = 0.0
-    """Share of puts with a time to live."""
+    """The fraction of puts that have a time to live."""
     conditional: float = 0.0
-    """Share of puts with a condition."""
+    """The fraction of puts that have a condition."""
     ephemeral_keys: int = 0
     """Number of additional keys with ephemeral values."""
     splits: int = 0
@@ -122,26 +122,30 @@ class Plan:
     bit_flips: int = 0
     full_disks: int = 0
     slow_disks: int = 0
-    """Only with these do machines time their commits, and give requests back."""
+    """The number of slow-disk faults. If it is 0, machines run without a `DiskWatch`."""
     old_disks: int = 0
     absent_disks: int = 0
     changes: int = 0
     lost_domains: int = 0
     hosts: int = 0
-    """The number of hosts of the machines; 0 if nothing is known of hosts."""
+    """The number of hosts that the machines share, or 0 to configure no failure domains."""
     zones: int = 0
-    """The hosts are in so many zones in turn."""
+    """The number of zones, to which the hosts are assigned round-robin."""
     replicas: tuple[int, ...] = ()
-    """The numbers of replicas among which changes choose; they also change capacities then."""
+    """The values of N that the operator may switch to. Each switch also changes node capacities."""
     outages: int = 0
     restarts: int = 0
-    """With these, nodes hash their trees at the start: most faults precede the first exchange."""
+    """The number of clean restarts, in which a node saves its hash trees.
+
+    If there are any, nodes build their trees at startup, because most faults happen before
+    anti-entropy would first build them.
+    """
     resets: float = 0.5
-    """Share of requests to a node that is down which are reported as lost immediately."""
+    """The probability that a request to a stopped node fails at once, like a connection reset."""
     application: bool = False
-    """See `dynamo.simulation.application`. The requests of all other clients are bulk work then."""
+    """Whether an `Application` runs too, which makes the other clients' requests bulk work."""
     steady: bool = False
-    """All envelopes take the same time, and all commits: for runs that are shown in docs."""
+    """Whether message delays and commit times are constant, for the diagrams in the manual."""
     settings: Settings = Settings(
         n=3,
         r=2,
@@ -158,7 +162,7 @@ class Plan:
 
     @classmethod
     def of_seed(cls, seed: int) -> "Plan":
-        """The plan that `python -m dynamo.simulation` runs for a seed."""
+        """Return the plan that `python -m dynamo.simulation` runs for a seed."""
         plan = cls.drawn(seed)
         if seed % APPLICATION_EVERY == APPLICATION_EVERY - 1:
             plan = plan.with_application()
@@ -176,7 +180,7 @@ class Plan:
 
     @classmethod
     def drawn(cls, seed: int) -> "Plan":
-        """A random plan. Each kind of fault occurs in some seeds only."""
+        """Return a random plan, in which each kind of fault is enabled for only some seeds."""
         draw = stream(seed, "plan")
         r, w = draw.choice(((2, 2), (2, 2), (2, 2), (1, 3)))
         plan = cls(
@@ -209,7 +213,8 @@ class Plan:
             full_disks=draw.choice((0, 0, 2)),
             old_disks=draw.choice((0, 0, 1, 3)),
         )
-        # With many keys few writes are followed by another one that would update all replicas.
+        # Some plans use many keys, so that a later write rarely hides a stale replica by
+        # overwriting it.
         plan = replace(
             plan,
             changes=draw.choice((0, 0, 0, 1, 2, 4)),
@@ -219,25 +224,25 @@ class Plan:
             ephemeral_keys=draw.choice((0, 0, 1, 2)),
             loads=draw.choice((0, 0, 3)),
         )
-        if r == 1:  # then a node with an old disk could answer before it reaches another member
+        if r == 1:  # a node could answer alone, before it learns that its disk is old
             plan = replace(plan, old_disks=0)
         return plan.scrubbed() if plan.bit_flips else plan
 
     def stream(self, name: str) -> Random:
-        """The random generator for one part of this world."""
+        """Return an independent random generator for the named part of the simulation."""
         return Steady(f"{self.seed}/{name}") if self.steady else stream(self.seed, name)
 
     def scrubbed(self) -> "Plan":
-        """The same plan with frequent scrubs, which find corrupt copies that no client reads."""
+        """Return this plan with frequent scrubs, which find corrupt copies that no client reads."""
         return replace(self, settings=replace(self.settings, scrub_interval_s=6.0))
 
     def with_application(self) -> "Plan":
-        """The same plan with an application, and a target that no request meets."""
+        """Return this plan with an application, and a latency target that no request can meet."""
         settings = replace(self.settings, latency_target_s=0.001)
         return replace(self, application=True, settings=settings)
 
     def in_domains(self) -> "Plan":
-        """A plan in which whole hosts or zones are lost while members and replicas change."""
+        """Return a variant in which whole hosts or zones are lost while members and N change."""
         draw = stream(self.seed, "domains")
         hosts, zones = draw.choice(((3, 0), (3, 0), (4, 0), (5, 3), (6, 3), (4, 2)))
         return replace(
@@ -248,14 +253,13 @@ class Plan:
             lost_domains=draw.randint(1, 3),
             changes=draw.randint(0, 3),
             replicas=(1, 2, 3, 3, 3, 4, 5),
-            bit_flips=0,  # with one replica nothing could repair them
+            bit_flips=0,  # N may drop to 1, and then a corrupt copy could not be repaired
             old_disks=0,
             settings=replace(self.settings, r=0, w=0),
         )
 
     def with_absent_disks(self) -> "Plan":
-        """A plan in which so many disks are absent that partitions are unknown, while clients work
-        on many keys."""
+        """Return a variant with many keys, in which unmounted disks make partitions unknown."""
         return replace(
             self,
             absent_disks=1,
@@ -270,14 +274,16 @@ class Plan:
         )
 
     def site(self, name: str) -> Site:
-        """Where the machine `name` is. Neighbours on the first ring share a host."""
+        """Return the host and zone of a machine. Consecutive initial members share a host."""
         place = self.machine_names.index(name)
         host = (place * self.hosts // self.nodes if place < self.nodes else place) % self.hosts
         return Site(name, f"h{host + 1}", f"z{host % self.zones + 1}" if self.zones else "")
 
     def soon_reaped(self) -> "Plan":
-        """A plan in which tombstones are reaped soon, and some nodes are down for longer. No
-        envelope takes as long."""
+        """Return a variant in which tombstones are reaped quickly.
+
+        Some outages last longer than a tombstone is kept, but no message is delayed that long.
+        """
         return replace(
             self,
             nodes=3,

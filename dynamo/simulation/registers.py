@@ -1,6 +1,8 @@
-"""Clients that compare and set a few keys, under the faults of a plan. Their histories must be
-linearizable. Once the faults are over a lone caller must succeed, and in the end no record of a
-round may be left."""
+"""Simulates clients that use compare-and-set on a few keys while faults are injected.
+
+The history of each key must be linearizable. After the faults, a client without competitors
+must succeed, and all Paxos records must eventually be reaped.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
@@ -31,28 +33,32 @@ from dynamo.values.ring import RECORDS
 
 TIMEOUT_S = 2.0
 REAPING_EVERY = 10
-"""One seed in this many reaps records while its clients work."""
+"""One seed in this many reaps Paxos records while its clients are still working."""
 WRONG_CLOCK_S = 300.0
 CALM_S = 10.0
-"""After this time without faults no message is late any more, and no node abstains."""
+"""The fault-free time after which all delayed messages have arrived and all nodes vote again."""
 
 
 @dataclass
 class Registers:
-    """What all clients have seen."""
+    """The combined observations of all compare-and-set clients in a run."""
 
     histories: dict[str, list[Transition]] = field(default_factory=lambda: defaultdict(list))
     values: dict[str, State] = field(default_factory=lambda: {register.ABSENT: None})
-    """By version."""
+    """The value of each register version that some client has read or written."""
     verdicts: Counter[Verdict] = field(default_factory=Counter)
     conflicts: list[tuple[Transition, str]] = field(default_factory=list)
-    """Each with the version that was found, whose value a client may learn only later."""
+    """The refused writes, each with the version that it found in place of the expected one.
+
+    That version's value may become known only later, so `violations` fills it in.
+    """
     ids: Iterator[int] = field(default_factory=lambda: count(1))
 
     def violations(self, world: World) -> list[str]:
         problems = []
         for transition, version in self.conflicts:
-            # Nobody has learned that version, so its writer was never answered.
+            # A refused write acts as a read of the version that it found. If that version's
+            # writer never received a reply, its value may be unknown, and the read is optional.
             transition.is_certain = version in self.values
             transition.before = transition.after = self.values.get(version)
         for key, history in self.histories.items():
@@ -63,18 +69,18 @@ class Registers:
 
 
 class RegisterClient:
-    """Makes one call after the other, with the `Call` of the real client."""
+    """A simulated compare-and-set client, which uses the real client's Paxos logic (`Call`)."""
 
     def __init__(self, name: str, world: World, seen: Registers) -> None:
         self.name = name
         self.verdict: Verdict | None = Verdict.YES
-        """That of the latest call; None while it is in progress, `AGAIN` after its timeout."""
+        """The outcome of the latest call: None while it is in progress, `AGAIN` if it timed out."""
         self.versions: dict[str, str] = defaultdict(str)
-        """The version of each key that this client has learned last."""
+        """The latest version of each key that this client knows."""
         self.left = 0
-        """Random calls that are still to be made."""
+        """The number of random calls that this client has yet to finish."""
         self.timeout_s, self.patience_s = TIMEOUT_S, world.plan.patience_s
-        """Of a call, and of each try."""
+        """How long each try waits for a reply. `timeout_s` limits the whole call."""
         self._world = world
         self._seen = seen
         self._random = world.plan.stream(f"register client {name}")
@@ -89,17 +95,18 @@ class RegisterClient:
         self._call(Get(0, (key,)), "", via)
 
     def write(self, key: str, version: str, value: State, ttl_s: float = 0, via: str = "") -> None:
-        """Through the node `via`, or through random ones."""
+        """Start a compare-and-set, through the node `via` or else through random nodes."""
         expires_at = ttl_s and self._wall() + ttl_s
         self._call(Put(0, (Item(key, value),), self._wall(), expires_at=expires_at), version, via)
         if value is not None and ttl_s:
+            # Model the expiry as an optional delete, which wrong clocks may bring forward.
             plan = self._world.plan
             now = self._world.clock.now
             early_s = 2 * plan.clock_skew_s + plan.settings.clock_slack_s
             self._seen.histories[key].append(Transition(now + ttl_s - early_s, value, None))
 
     def work(self, operations: int) -> None:
-        """Random calls, of which the first begins after a pause."""
+        """Schedule this many random calls, each after a random pause."""
         self.left = operations
         self._world.clock.after(self._random.expovariate(1 / self._world.plan.pause_s), self._next)
 
@@ -127,7 +134,8 @@ class RegisterClient:
 
         def send() -> None:
             if clock.now > transition.began_at + self.timeout_s:
-                if isinstance(request, Put) and not call.may_have_written:  # nobody may see it
+                # Drop a put that certainly wrote nothing, so that reading it is a violation.
+                if isinstance(request, Put) and not call.may_have_written:
                     self._seen.histories[request.key].remove(transition)
                 self._end(Verdict.AGAIN)
                 return
@@ -190,10 +198,10 @@ class RegisterClient:
 
 
 def plan_of_seed(seed: int) -> Plan:
-    """The faults of that seed in the store's simulation, with few keys and much contention."""
+    """Return the store simulation's plan for `seed`, changed to few keys and high contention."""
     plan = Plan.of_seed(seed)
     if seed % REAPING_EVERY == 0 or plan.fast_clocks:
-        # Calls, messages and the errors of clocks must be shorter than `reap_after_s`.
+        # Call durations, message delays and clock errors must all be below `reap_after_s`.
         plan = plan.soon_reaped()
         settings = replace(plan.settings, reap_after_s=3.0, anti_entropy_s=1.0)
         plan = replace(plan, settings=settings, faults_last_s=30.0, slow_links=0, lost_domains=0)
@@ -204,7 +212,7 @@ def plan_of_seed(seed: int) -> Plan:
 
 
 def simulate(plan: Plan, node_type: NodeMaker = Node) -> tuple[Registers, list[str]]:
-    """What the clients of a plan have seen, and what is wrong with that."""
+    """Run a plan, and return the clients' observations and a description of each violation."""
     world = World(plan, node_type)
     seen = Registers()
     losses = Losses(world)
@@ -229,7 +237,11 @@ def simulate(plan: Plan, node_type: NodeMaker = Node) -> tuple[Registers, list[s
 
 
 def _is_read_at_last(world: World, reader: RegisterClient, key: str) -> bool:
-    """Nodes with another disk abstain for some rounds of anti-entropy."""
+    """Return whether a linearizable read of `key` eventually succeeds.
+
+    Retries are needed because a node whose disk was swapped does not vote in Paxos for some
+    rounds of anti-entropy.
+    """
     for _ in range(30):
         reader.read(key)
         world.clock.run(until=lambda: reader.verdict is not None)
@@ -239,8 +251,11 @@ def _is_read_at_last(world: World, reader: RegisterClient, key: str) -> bool:
 
 
 def _lone_caller_succeeds(world: World, seen: Registers, key: str) -> bool:
-    """With the slowest clock, it frees a lock, takes it and frees it. It asks the first owner, as
-    the real client does."""
+    """Return whether a client without competitors can delete, write and again delete `key`.
+
+    The client has the slowest allowed clock, and writes through the key's first owner, as the
+    real client does.
+    """
     caller = RegisterClient("lone", world, seen)
     caller.skew_s = -world.plan.clock_skew_s
     caller.timeout_s = caller.patience_s = CALM_S
@@ -256,7 +271,7 @@ def _lone_caller_succeeds(world: World, seen: Registers, key: str) -> bool:
 
 
 def records_in(world: World) -> list[str]:
-    """The reserved keys on the disks of all members."""
+    """Return the keys of the Paxos records that remain on the disks of live members."""
     disks = (world.machines[name].disk for name in world.cluster.ring_state.live)
     keys = (key_of_copy(disk_key) for disk in disks for disk_key, _ in disk.scan(*COPIES))
     return [key for key in keys if key.startswith(RECORDS)]

@@ -1,4 +1,4 @@
-"""Runs one seed: the world, the workload, and the checks. Or many seeds, on all cores."""
+"""Runs and checks the simulation of one seed, or of many seeds in parallel."""
 
 import hashlib
 import math
@@ -28,15 +28,15 @@ from dynamo.simulation.writes import Violation
 from dynamo.values.versions import Siblings
 
 CHUNK = 5
-"""Seeds that a process gets at a time."""
+"""The number of seeds that are sent to a pool process at a time."""
 
 Verdict = tuple[int, bool]
-"""A seed, and whether it broke a rule or raised an exception."""
+"""A seed, and whether its run violated an invariant or raised an exception."""
 
 
 @dataclass(frozen=True)
 class Run:
-    """The result of one seed."""
+    """The result of simulating one seed."""
 
     plan: Plan
     history: History
@@ -44,11 +44,11 @@ class Run:
     violations: list[Violation]
     commits: int
     copies: dict[str, Mapping[str, Siblings]]
-    """Key -> owner -> the copy on its disk at the end."""
+    """The copies on disk at the end of the run, by key and then by owner."""
 
     @property
     def fingerprint(self) -> str:
-        """Equal for two runs in which exactly the same events happened."""
+        """A hash of the trace, which is equal for two runs with exactly the same events."""
         digest = hashlib.blake2b(digest_size=8)
         for event in self.trace:
             digest.update(repr(event).encode())
@@ -80,8 +80,10 @@ def simulate(
     machine_type: type[Machine] = Machine,
     workload: Callable[[World], None] = work,
 ) -> Run:
-    """Run a plan, or the plan of a seed, and check the result. `workload` runs clients and faults,
-    and leaves the cluster at rest."""
+    """Simulate a plan, or the plan of a seed, and check all invariants.
+
+    `workload` must run the clients and faults, and then let the cluster settle.
+    """
     if isinstance(plan, int):
         plan = Plan.of_seed(plan)
     try:
@@ -123,7 +125,7 @@ def simulate(
 
 
 def _disk_keys(world: World, range_: tuple[bytes, bytes]) -> dict[str, list[bytes]]:
-    """The disk keys in this range, on each machine that was not destroyed."""
+    """Return the disk keys in this range, for each machine that was not destroyed."""
     return {
         name: [disk_key for disk_key, _ in machine.disk.scan(*range_)]
         for name, machine in world.machines.items()
@@ -132,7 +134,7 @@ def _disk_keys(world: World, range_: tuple[bytes, bytes]) -> dict[str, list[byte
 
 
 def command(seed: int) -> str:
-    """The shell command that repeats a seed.
+    """Return the shell command that simulates a seed again.
 
     >>> command(7)
     'make simulate SEED=7'
@@ -141,7 +143,7 @@ def command(seed: int) -> str:
 
 
 def verdicts(seeds: range, processes: int, simulate: Callable[[int], Run]) -> Iterator[Verdict]:
-    """Judge the seeds, in order. With several processes `simulate` must be importable."""
+    """Yield (seed, whether it failed) in order. Several processes need a picklable `simulate`."""
     judged = partial(judge, simulate)
     if processes == 1 or len(seeds) < 2 * CHUNK:
         yield from map(judged, seeds)
@@ -152,7 +154,10 @@ def verdicts(seeds: range, processes: int, simulate: Callable[[int], Run]) -> It
 
 
 def judge(simulate: Callable[[int], Run], seed: int) -> Verdict:
-    """Run one seed. An exception is shown when the seed is run again for its report."""
+    """Simulate one seed, and return it with whether it failed.
+
+    An exception is only counted here. It is printed when the seed is run again for the report.
+    """
     try:
         return seed, bool(simulate(seed).violations)
     except Exception:
@@ -160,5 +165,5 @@ def judge(simulate: Callable[[int], Run], seed: int) -> Verdict:
 
 
 def ignore_interrupts() -> None:
-    """Control-C ends the parent, which ends the pool."""
+    """Make a pool process ignore Ctrl-C, because the interrupted parent terminates the pool."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)

@@ -1,4 +1,4 @@
-"""Machines that reach the others over a link with a rate and a delay."""
+"""Simulated network links with limited bandwidth and added latency."""
 
 from collections import Counter
 from dataclasses import dataclass, field
@@ -12,7 +12,7 @@ Call = tuple[str, str, int]
 
 
 def call_of(envelope: Envelope) -> Call:
-    """The request that an envelope is, or answers."""
+    """Return the identity of the request that an envelope contains or replies to."""
     ends = envelope.sender, envelope.receiver
     requester, responder = ends if isinstance(envelope.message, Request) else reversed(ends)
     return requester, responder, envelope.message.id
@@ -20,18 +20,18 @@ def call_of(envelope: Envelope) -> Call:
 
 @dataclass
 class SlowLink:
-    """The link of one machine. All envelopes to it share the rate, and so do all from it."""
+    """One machine's slow link. Each direction has one queue, limited to `bytes_per_s`."""
 
     machine: str
     bytes_per_s: float
     delay_s: float
-    """Of one direction."""
+    """The one-way latency of the link."""
     carried_bytes: Counter[str] = field(default_factory=Counter)
-    """By direction, "in" or "out"."""
+    """The number of bytes that the link has carried, by direction ("in" or "out")."""
     _free_at: dict[str, float] = field(default_factory=dict)
 
     def carry(self, envelope: Envelope, now: float) -> float:
-        """Queue an envelope; returns how long it takes to arrive.
+        """Queue an envelope, and return the number of seconds until it arrives.
 
         >>> from dynamo.protocol.messages import Ping
         >>> link, ping = SlowLink("n1", bytes_per_s=34, delay_s=0.5), Envelope("n2", "n1", Ping(1))

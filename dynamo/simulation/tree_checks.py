@@ -1,8 +1,8 @@
-"""The rule for hash trees: between steps, each complete tree equals a fresh hash of its index.
+"""Checks that each complete hash tree of a node equals a tree rebuilt from its index on disk.
 
-A tree that follows writes keeps an error until the next scrub, and a crash would hide it. So
-machines check while they run: the segments that each commit changes, and all trees when a node
-begins and ends.
+Trees are updated with each write, so an error would persist until the next scrub, but a crash
+would erase the evidence. Simulated machines therefore check during the run: the changed
+segments after each commit, and all trees when a node starts or stops.
 """
 
 from collections.abc import Iterable, Iterator
@@ -21,7 +21,7 @@ from dynamo.values.hashtree import SEGMENTS, HashTree, hash_of
 
 
 def of_all(node: Node, disk: Disk) -> Iterator[Violation]:
-    """Check all complete trees of `node`."""
+    """Check all completely built hash trees of `node` against its disk."""
     for partition in node.trees.in_memory:
         tree = node.trees.known_tree(partition)
         if tree is not None and tree.root != fresh_tree(disk, partition).root:
@@ -29,7 +29,7 @@ def of_all(node: Node, disk: Disk) -> Iterator[Violation]:
 
 
 def of_commit(node: Node, disk: Disk, writes: Iterable[Write]) -> Iterator[Violation]:
-    """Check the segments that `writes` have just changed."""
+    """Check the hash tree segments (leaves) that the committed `writes` have changed."""
     for disk_key in (write.key for write in writes if write.key.startswith(INDEX[0])):
         partition = partition_of(disk_key)
         (segment, _) = segment_and_key_of_index(disk_key)
@@ -40,7 +40,7 @@ def of_commit(node: Node, disk: Disk, writes: Iterable[Write]) -> Iterator[Viola
 
 
 def fresh_tree(disk: Disk, partition: int) -> HashTree:
-    """The tree of a partition, from nothing but the index on `disk`."""
+    """Build a partition's hash tree from scratch, using only the index on `disk`."""
     tree = HashTree()
     for segment, entries in _entries(disk, partition, 0, SEGMENTS).items():
         tree.put(segment, hash_of(entries))

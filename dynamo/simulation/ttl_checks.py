@@ -1,8 +1,8 @@
-"""Rules for values with a time to live, and for ephemeral values.
+"""The invariants of values with a time to live, and of ephemeral values.
 
-A value reads as absent from its expiry on, by the clock of the node that answers. The history does
-not record which node that is, and its clock may be wrong. So a value that is returned must not have
-expired by all clocks, and a value that is hidden must have expired by at least one.
+A value reads as absent once it has expired by the clock of the answering node. The history does
+not record that node, and its clock may be wrong. So a returned value must be unexpired by at
+least one clock, and a hidden value must be expired by at least one clock.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -14,7 +14,7 @@ from dynamo.values.versions import Version
 
 
 def check(history: History) -> list[Violation]:
-    """Check the results of all gets."""
+    """Check that no get returned an expired value or hid an unexpired one."""
     puts = {written_at: op for op in history.of_kind("put") for written_at in op.times if op.ttl_s}
     gets = [op for op in history.of_kind("get") if op.succeeded]
     violations: list[Violation] = []
@@ -37,9 +37,9 @@ def _wrongly_shown(get: Operation, version: Version, clocks: Clocks) -> Iterator
 def leftovers(
     history: History, ephemeral: Sequence[str], disks: Mapping[str, Collection[bytes]]
 ) -> Iterator[Violation]:
-    """When all ephemeral values have expired, none of `disks` has a record of their keys.
+    """Check that no trace of the `ephemeral` keys is left on `disks` after they have expired.
 
-    A delete that found no copy is an exception: its tombstone is not ephemeral.
+    Deleted keys may remain, because a delete that finds no copy writes an ordinary tombstone.
     """
     deleted = {op.key.encode() for op in history.of_kind("delete")}
     names = [key.encode() for key in ephemeral]

@@ -1,5 +1,8 @@
-"""Virtual clients: each does one operation at a time, and tries other nodes after a timeout, or
-when a node gives its request back."""
+"""The simulated clients and their random operations.
+
+Each client performs one operation at a time. It tries another node after a timeout, or when
+a node with a slow disk gives its request back.
+"""
 
 from collections.abc import Iterator
 from itertools import count
@@ -41,27 +44,30 @@ CHANGES_S = 120.0
 """When faults have ended, all membership changes must be complete within this time."""
 
 REPAIR_S = 3.0
-"""Within this time read repair has updated the stale replicas."""
+"""How long the simulation continues after the final gets, so that read repair can finish."""
 
 EPHEMERAL_SHARE = 0.3
-"""Share of operations on keys with ephemeral values, if there are any."""
+"""The fraction of operations that use ephemeral keys, if the plan has such keys."""
 
 EPHEMERAL_TTL_S = (0.3, 1.0, 3.0, 8.0)
-"""Times to live of ephemeral values. They have expired when the cluster is at rest."""
+"""The possible times to live of ephemeral values. All run out before the final checks."""
 
 TTL_S = (0.2, 1.0, 4.0, 1000.0)
-"""Times to live of other values."""
+"""The possible times to live of non-ephemeral values."""
 
 OPERATOR_IDS = 1 << 31
 READER_IDS = 1 << 32
-"""First request id of the reader, above those of all clients."""
+"""The first request id of the client that does the final reads, above the workload's ids."""
 
 Readings = dict[str, Siblings]
-"""Key -> the result of a client's last get of it."""
+"""The result of a client's latest get of each key."""
 
 
 class VirtualClient:
-    """Executes the operations of a script, which may use `readings`, one after another."""
+    """A simulated client that performs a script of operations, one at a time.
+
+    The script is an iterator, so it can base later operations on the results in `readings`.
+    """
 
     def __init__(self, name: str, world: World, ids: Iterator[int], pause_s: float) -> None:
         self.name = name
@@ -74,9 +80,9 @@ class VirtualClient:
         self._clock_ahead_s = EPOCH_S + self._random.uniform(-skew_s, skew_s)
         self._operation: Operation | None = None
         self._sent: list[int] = []
-        """The ids of the requests whose replies it waits for."""
+        """The ids of the current operation's requests whose replies are still accepted."""
         self._put: Put | None = None
-        """The current round of a write, as it was last sent."""
+        """The latest request of the current write, or None if the operation is a read."""
         self.working = False
         world.network.receivers[name] = self.receive
 
@@ -86,16 +92,16 @@ class VirtualClient:
         self._rest()
 
     def has_ended(self) -> bool:
-        """True when all operations of the script have ended."""
+        """Return whether all operations of the script have ended."""
         return not self.working
 
     def receive(self, envelope: Envelope) -> bool:
         operation = self._operation
         message = envelope.message
         if operation is None or message.id not in self._sent:
-            return True  # late, or twice: of no interest any more
+            return True  # ignore a late or duplicate reply
         if isinstance(message, Progress):
-            return True  # its timeout is an explicit one
+            return True  # this client's deadline is fixed, so progress does not extend it
         if isinstance(message, ListKeysReply):
             self._take_page(operation, message)
         elif isinstance(message, GetReply) and operation.kind == "get":
@@ -131,7 +137,7 @@ class VirtualClient:
         self._ask(operation, "")
 
     def nodes_for(self, operation: Operation) -> list[str]:
-        """The nodes to ask in turn."""
+        """Return up to three random nodes, which the operation tries in turn."""
         running = self._world.running
         return self._random.sample(running, min(3, len(running)))
 
@@ -146,7 +152,7 @@ class VirtualClient:
         id = next(self._ids)
         if self._put and self._sent:
             self._put = repeated(self._put)
-        # A page that answers an earlier request must not be taken for this one.
+        # A listing accepts only the newest reply, as an older one may be for another page.
         self._sent = [id] if operation.kind == "list" else [*self._sent, id]
         request = self._request(operation, id, after, remaining_s)
         self._after = after
@@ -157,7 +163,7 @@ class VirtualClient:
         self._nodes = self._nodes[1:] + self._nodes[:1]
         patience_s = min(self._world.plan.patience_s, remaining_s)
         if self._put and self._random.random() < self._world.plan.duplication:
-            patience_s = 0.0  # as after a lost connection
+            patience_s = 0.0  # resend at once, as a client does after losing its connection
         self._world.clock.after(patience_s, self._try_next_node, id, after)
 
     def _try_next_node(self, id: int, after: str) -> None:
@@ -177,7 +183,7 @@ class VirtualClient:
     def _first_try(self, operation: Operation) -> Put:
         key = operation.key
         other_key = self._world.neighbour_of(key, same_partition=False)
-        # The checked key comes last: nodes use the first one where one key stands for all.
+        # The checked key comes last, to catch a node that treats a batch like its first key.
         keys = (other_key, key) if operation.with_neighbour else (key,)
         return Put(
             0,
@@ -236,7 +242,7 @@ class VirtualClient:
 
 
 def random_script(plan: Plan, client: VirtualClient) -> Iterator[Operation]:
-    """Operations that conflict: few keys, contexts that are used repeatedly, blind puts."""
+    """Yield random operations that conflict often, through blind puts and reused contexts."""
     random = stream(plan.seed, f"script {client.name}")
     special = stream(plan.seed, f"special {client.name}")
     for number in range(1, plan.operations + 1):
@@ -246,7 +252,8 @@ def random_script(plan: Plan, client: VirtualClient) -> Iterator[Operation]:
         is_blind = chosen.kind != "list" and chosen.context is None
         chosen.with_neighbour = is_blind and random.random() < 0.5
         if chosen.kind == "delete" and ephemeral and special.random() < 0.9:
-            # A delete may leave a tombstone that is not ephemeral; then the key rejects such puts.
+            # Turn most deletes of ephemeral keys into puts. A delete may leave an ordinary
+            # tombstone, after which the key rejects ephemeral puts.
             chosen.kind, chosen.value = "put", f"{client.name}.{number}".encode()
         if chosen.kind == "put":
             _add_options(chosen, special, plan, ephemeral=bool(ephemeral))
@@ -297,7 +304,7 @@ def final_script(plan: Plan, state: RingState) -> Iterator[Operation]:
 
 
 def work(world: World) -> None:
-    """Run the clients with faults, then wait until the cluster is at rest."""
+    """Run the clients while injecting faults, then end the faults and let the cluster settle."""
     ids = count(1)
     losses = Losses(world)
     faults = Faults(world, losses)
@@ -320,7 +327,7 @@ def work(world: World) -> None:
 
 
 def read_back(world: World) -> None:
-    """Read every key without faults."""
+    """Read and list all keys after the faults have ended, and wait for read repair."""
     reader = VirtualClient("reader", world, count(READER_IDS), pause_s=0.0)
     reader.follow(final_script(world.plan, world.cluster.ring_state))
     world.clock.run(until=reader.has_ended)

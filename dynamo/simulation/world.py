@@ -1,5 +1,4 @@
-"""The virtual world: a clock, and a network and machines that fail. A machine is the server's loop
-around one node.
+"""The simulated world: a clock, a network, and machines that each run one real node.
 
 All randomness comes from generators seeded with the plan's seed. Nothing depends on the order of a
 set or on memory addresses, so a seed always gives the same run.
@@ -26,59 +25,63 @@ from dynamo.values.versions import EMPTY, Siblings
 
 PARTITIONS = 8
 NEIGHBOURS = 16
-"""How many keys are tried to find one in another partition with the same owners."""
+"""The number of candidates that `neighbour_of` tries to find a second key with the same owners."""
 
 EPOCH_S = 1_000_000.0
 """Wall clock time when a world begins; large enough for a clock to be set back by hours."""
 
 NodeMaker = Callable[..., Node]
-"""Has the parameters of `Node`; tests pass broken nodes."""
+"""A factory with the parameters of `Node`. Tests use it to inject deliberately broken nodes."""
 
 NetworkMaker = Callable[[Clock, Plan, Trace], Network]
 
 
 class Machine:
-    """One node with its disk, in the same loop as the server: step, send copies, commit, then send
-    the rest."""
+    """A simulated server, which runs one node on an in-memory disk.
+
+    It has the real server's loop: step the node, send copies to other replicas, commit the
+    writes, and then send the remaining messages.
+    """
 
     def __init__(self, name: str, world: "World") -> None:
         self.name = name
         self.disk = MemoryDisk()
         self.commits = 0
         self.wall_error_s = 0.0
-        """Error of this machine's wall clock."""
+        """How far this machine's wall clock is ahead of the correct time."""
         self._world = world
         self._clock = world.clock
         self._random = world.plan.stream(f"machine {name}")
         self.node: Node | None = None
-        """The node that runs here."""
+        """The running node, or None while the machine is down."""
         self._up: frozenset[str] = frozenset()
         """The members that its node considered up after the last step."""
         self._incarnation = 0
+        """A counter of discarded nodes, used to ignore timers that were set for an earlier node."""
         self._origin = 0.0
         self._inbox: list[Envelope] = []
         self._unanswered: dict[tuple[str, int], Envelope] = {}
         """Received requests without a reply, by sender and id."""
         self._arrived_at: dict[tuple[str, int], float] = {}
-        """When those of them arrived that are marked for admission control."""
+        """The arrival times of unanswered application and bulk requests, for admission control."""
         self._committing: Step | None = None
         self._wake_at: float | None = None
         self._slow_s = 0.0
         self._busy_s = 0.0
         self._work_s = 0.0
-        """Processor time of the current step, before its commit."""
+        """The simulated CPU time of the current step, which passes before its commit begins."""
         self._late = False
         """True while a slow machine delays its next step."""
         self._paused = False
         self._committed_in_pause: Step | None = None
         self._fsync_s = 0.0
         self._hung_in: Step | None = None
-        """The step whose commit ends only when the disk recovers."""
+        """The step whose commit is stuck in a hanging fsync, if any."""
         self._watch: DiskWatch | None = None
         self._full = False
         self._read_only = False
         self.destroyed = False
-        """True if it will never run again."""
+        """Whether the machine has failed permanently."""
 
     @property
     def view(self) -> View | None:
@@ -92,10 +95,10 @@ class Machine:
         self.note("is destroyed")
 
     def start(self) -> None:
-        """Start a node on the present disk. Does nothing if one runs or the machine is
-        destroyed."""
+        """Start a node on the current disk, unless one is running or the machine is destroyed."""
         if self.node is None and not self.destroyed:
-            self._origin = self._random.uniform(0.0, 1000.0)  # monotonic clocks differ
+            # Each start gives the machine's monotonic clock an arbitrary origin.
+            self._origin = self._random.uniform(0.0, 1000.0)
             self._make_node()
             self.note("starts")
             self._step()
@@ -104,14 +107,17 @@ class Machine:
         return self._random.getrandbits(38)
 
     def commit_last_writes(self) -> None:
-        """Prepare to stop, as after SIGTERM; `crash` must follow. A machine that is in a commit, or
-        can't make one, is killed before it gets that far."""
+        """Save the node's hash trees, as in a clean shutdown. Call `crash` next to stop the node.
+
+        A machine that is committing, paused or out of disk space saves nothing, as if it had
+        been killed first.
+        """
         if self.node is not None and not (self._committing or self._paused or self._full):
             self.disk.commit(self.node.last_writes(), sync=True)
             self.note("saves its hash trees")
 
     def check_trees(self) -> None:
-        """Compare all complete trees with the disk, unless they are ahead of it by a commit."""
+        """Check the node's hash trees against its disk, unless a commit is still in progress."""
         if self.node is not None and self._committing is None:
             self._world.wrong_trees.update(tree_checks.of_all(self.node, self.disk))
 
@@ -157,25 +163,26 @@ class Machine:
             self._step()
 
     def slow_down(self, slow_s: float) -> None:
-        """From now on each step and each commit takes up to `slow_s` longer; 0.0 ends it."""
+        """Delay each later step and commit by up to `slow_s`. Pass 0.0 to end the fault."""
         self._slow_s = slow_s
         self.note(f"is up to {slow_s:.2f} s late with each step" if slow_s else "is on time again")
 
     def share_processor(self, busy_s: float) -> None:
-        """From now on each message takes `busy_s`, because other programs use the processor, and
-        envelopes wait meanwhile; 0.0 ends it."""
+        """Simulate a busy CPU, on which each message takes `busy_s`. Pass 0.0 to end the fault."""
         self._busy_s = busy_s
         self.note(f"takes {busy_s:.2f} s for each message" if busy_s else "is no longer busy")
 
     def set_clock(self, error_s: float) -> None:
-        """Set the error of the wall clock; 0.0 corrects it."""
+        """Put the wall clock ahead by `error_s`, which may be negative. Pass 0.0 to correct it."""
         self.wall_error_s = error_s
         self._world.history.clocks.set(self.name, self._clock.now, error_s)
         self.note(f"has a clock error of {error_s:+.0f} s" if error_s else "has a correct clock")
 
     def delay_fsync(self, fsync_s: float) -> None:
-        """From now on each fsync takes `fsync_s` longer. If that is infinite, it hangs until the
-        next call; 0.0 ends it."""
+        """Make each later fsync take `fsync_s` longer. Pass 0.0 to end the fault.
+
+        With an infinite delay, an fsync hangs until this method is called again.
+        """
         self._fsync_s = fsync_s
         self.note(f"takes {fsync_s} s for an fsync" if fsync_s else "has a sound disk again")
         step = self._hung_in
@@ -187,7 +194,7 @@ class Machine:
         return DiskWatch() if self._world.plan.slow_disks else None
 
     def fill_disk(self, *, has_reserve: bool = False) -> None:
-        """From now on every commit fails; with a reserve, unless its node only deletes."""
+        """Make commits fail as on a full disk. With `has_reserve`, deletes remain possible."""
         self._full = True
         if has_reserve:
             self.disk.full = "the disk is full"
@@ -231,7 +238,7 @@ class Machine:
         self._inbox.append(envelope)
 
     def _turn_away(self, request: Envelope) -> bool:
-        """Answer a request now if the disk is too slow for it; True if it is answered."""
+        """Reject a request at once if the disk is too slow, and return whether it was rejected."""
         if self._watch is None or self.node is None or self._paused:
             return False
         reply = self._watch.reply_to(request, self.node, self._now)
@@ -240,7 +247,7 @@ class Machine:
         return reply is not None
 
     def _give_back(self, step: Step) -> None:
-        """If the commit of `step` is still in progress, it is overdue."""
+        """Send waiting requests back to their senders if the commit of `step` is overdue."""
         if self._committing is not step or self.node is None or self._paused:
             return
         self.note("has an overdue commit")
@@ -251,7 +258,7 @@ class Machine:
 
     @property
     def _now(self) -> float:
-        """By this machine's monotonic clock."""
+        """The current time by this machine's monotonic clock."""
         return self._clock.now + self._origin
 
     def _make_node(self) -> None:
@@ -266,14 +273,16 @@ class Machine:
             self.node.trees.tree(partition)
 
     def _forget(self) -> None:
-        """Drop the plans of the last node, whose memory is lost."""
+        """Cancel the pending commit and timers of the node that is being discarded."""
         self._committing = self._wake_at = self._committed_in_pause = self._hung_in = None
         self._late = False
         self._incarnation += 1
 
     def _replace_node(self) -> None:
-        """Replace the node by a new one, as the server does when the disk becomes read-only or
-        writable. The new node receives all requests without a reply."""
+        """Replace the node, as the real server does when its disk becomes read-only or writable.
+
+        The new node receives all unanswered requests again.
+        """
         self.check_trees()
         self._forget()
         self._make_node()
@@ -315,12 +324,14 @@ class Machine:
             self._plan_wake()
 
     def work_s(self, envelopes: Sequence[Envelope], step: Step) -> float:
-        """The processor time of a step."""
+        """Return the simulated CPU time that the node needs for a step."""
         return self._busy_s * len(envelopes)
 
     def perform(self, step: Step) -> None:
-        """Send the copies of a step, commit its writes, then send the rest. Envelopes that arrive
-        meanwhile wait."""
+        """Send a step's copies to other replicas, commit its writes, then send its other messages.
+
+        Messages that arrive in the meantime wait for the next step.
+        """
         self._committing = step
         if self._work_s:
             self._clock.after(self._work_s, self._commit, self._incarnation, step)
@@ -387,7 +398,8 @@ class Machine:
         if wake_at is None or (self._wake_at is not None and self._wake_at <= wake_at):
             return
         self._wake_at = wake_at
-        # A little later: otherwise rounding between the two clocks could wake it too early forever.
+        # Add a microsecond, or rounding between the machine's clock and the simulation's could
+        # wake the node just too early, again and again.
         delay_s = max(0.0, wake_at - self._origin - self._clock.now) + 1e-6
         self._clock.after(delay_s, self._wake, self._incarnation, wake_at)
 
@@ -442,7 +454,7 @@ class World:
         return EPOCH_S + self.clock.now
 
     def make_node(self, name: str, disk: MemoryDisk, incarnation: int, read_only: str) -> Node:
-        """A node on `disk`. `read_only` is the reason why the disk is read-only, or ""."""
+        """Create a node on `disk`. `read_only` is the reason why the disk is read-only, or ""."""
         plan = self.plan
         initial = self._initial
         if name in plan.spare_names:
@@ -458,14 +470,14 @@ class World:
 
     @property
     def cluster(self) -> ClusterState:
-        """The latest cluster state of any running node, or the last one if none runs."""
+        """The newest cluster state of any running node, or the last known state if none runs."""
         views = [machine.view for machine in self.machines.values() if machine.view is not None]
         states = [view.cluster for view in views] or [self._latest]
         self._latest = max(states, key=lambda cluster: cluster.ring_state.ring_version)
         return self._latest
 
     def write_lists(self, key: str) -> tuple[tuple[str, ...], ...]:
-        """All preference lists of `key` that some member uses at this moment."""
+        """Return all preference lists that members currently use for writes of `key`."""
         lists: dict[tuple[str, ...], None] = {}
         for name, machine in self.machines.items():
             if machine.view is not None and name in machine.view.members:
@@ -474,13 +486,19 @@ class World:
 
     @property
     def running(self) -> list[str]:
-        """The initial members that were not destroyed; if there are none, all such machines."""
+        """The nodes that clients may contact, which can be down but are not destroyed.
+
+        These are the surviving initial members or, if there are none, the surviving spares.
+        """
         alive = [name for name, machine in self.machines.items() if not machine.destroyed]
         return [name for name in self.plan.node_names if name in alive] or alive
 
     def would_detect_old_disk(self, machine: Machine, snapshot: Mapping[bytes, bytes]) -> bool:
-        """True if all other members run, and know a later incarnation of a machine than `snapshot`,
-        an old copy of its disk."""
+        """Return whether the cluster would notice if `machine` restarted from `snapshot`.
+
+        All other members must be running and know a newer version of the machine's membership
+        entry than the snapshot contains.
+        """
         name = machine.name
         disk = MemoryDisk()
         disk.restore(snapshot)
@@ -493,8 +511,11 @@ class World:
         )
 
     def can_lose(self, names: Collection[str]) -> bool:
-        """True if the store promises to survive the loss of these machines: one, or all of one host
-        or zone. They must have fewer than W replicas in each ring that a node uses."""
+        """Return whether the store guarantees to survive the loss of these machines.
+
+        `names` is one machine, or all machines of a host or zone. Together they must hold fewer
+        than W replicas of a key, in every ring that a node still uses.
+        """
         views = [machine.view for machine in self.machines.values() if machine.view]
         tables = [self.cluster.ring_state, *(v.table for v in views if v.me in v.members)]
         for ring in (ring for table in tables for ring in table.writing):
@@ -504,8 +525,11 @@ class World:
         return True
 
     def put_arrived(self, node: str, put: Put) -> None:
-        """Count the writes of a put that `node` will coordinate: it owns the key in a ring that it
-        uses, or may learn of before it handles the put."""
+        """Record in the history which writes of `put` the receiving `node` may coordinate.
+
+        A node may coordinate a key if it is an owner in its own ring, or in the newest rings,
+        which it may learn of before it handles the put.
+        """
         view = self.machines[node].view
         rings = [*self.cluster.ring_state.writing, *([view.ring] if view else [])]
         for item in put.items:
@@ -513,13 +537,16 @@ class World:
                 self.history.count_delivery(node, put, item)
 
     def owners(self, key: str) -> tuple[str, ...]:
-        """The nodes that should store `key` now."""
+        """Return the nodes that should store `key` now."""
         ring = self.cluster.ring_state.reading
         return ring.preference_list(key, ring.n)
 
     def neighbour_of(self, key: str, *, same_partition: bool) -> str:
-        """Another key with the same owners, which operations carry and nothing checks. It is of
-        another partition, if there is one with these owners."""
+        """Return another key with the same owners, which makes a request for `key` a batch.
+
+        The values of that key are never checked. Unless `same_partition` is set, a key in a
+        different partition is preferred.
+        """
         ring = self.cluster.ring_state.reading
         owners = set(self.owners(key))
         others = (
@@ -533,7 +560,7 @@ class World:
         return f"{{{key}}}neighbour"
 
     def stored_copies(self, key: str) -> Mapping[str, Siblings]:
-        """The copy of `key` on the disk of each owner; a corrupt copy counts as empty."""
+        """Return the copy of `key` on each owner's disk. A missing or corrupt copy is empty."""
         disk_key = copy_key(self.cluster.ring_state.reading.partition_of(key), key)
         return {
             name: siblings_in(self.machines[name].disk.get(disk_key)) for name in self.owners(key)
@@ -541,6 +568,6 @@ class World:
 
 
 def siblings_in(stored: bytes | None) -> Siblings:
-    """The siblings in a record; `EMPTY` if it is missing or corrupt."""
+    """Decode the siblings in a disk record, or return `EMPTY` if it is missing or corrupt."""
     siblings = None if stored is None else record.siblings_in(stored)
     return EMPTY if siblings is None else siblings

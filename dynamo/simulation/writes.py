@@ -1,4 +1,4 @@
-"""Which writes of a key the result of a get accounts for.
+"""Computes which writes of a key the result of a get accounts for, to detect lost writes.
 
 A write is identified by its key and `written_at`, which the workload makes unique. Write u
 *replaces* write t if u's context covers t, or if u is blind (has no context) and has the later
@@ -21,7 +21,7 @@ from dynamo.values.contexts import MARKS
 
 
 class Violation(NamedTuple):
-    """A broken rule."""
+    """A violated invariant: its name, the affected key, and a description."""
 
     rule: str
     key: str
@@ -32,7 +32,10 @@ class Violation(NamedTuple):
 
 
 class Writes:
-    """The writes of one key. Sets of them are bit masks, which are fast to combine."""
+    """The puts and deletes of one key, and which of them replace which.
+
+    A write's *number* is its index in `all`. For speed, a set of writes is a bit mask of numbers.
+    """
 
     def __init__(self, key: str, history: History, reap_after_s: float = math.inf) -> None:
         self.all = [op for op in history.of_kind("put", "delete") if op.key == key]
@@ -40,12 +43,11 @@ class Writes:
             written_at: number for number, op in enumerate(self.all) for written_at in op.times
         }
         self.ancestors: list[int] = []
-        """For each write, the writes that its client had seen, and in turn those that their clients
-        had seen."""
-        for op in self.all:  # in order of their beginning, so the writes that it saw come first
+        """For each write, a bit mask of the writes that its client had seen, transitively."""
+        for op in self.all:  # ordered by start time, so a write's ancestors are already done
             seen = 0
             for stamp in op.saw:
-                if stamp in self.number:  # otherwise see `invented_values`
+                if stamp in self.number:  # `checkers.invented_values` reports unknown versions
                     seen |= 1 << self.number[stamp] | self.ancestors[self.number[stamp]]
             self.ancestors.append(seen)
         self._crashed_at = history.crashed_at
@@ -59,9 +61,11 @@ class Writes:
         self.replaces = [self._replaced_by(number) for number in range(len(self.all))]
 
     def knows_all_of(self, later: int, number: int) -> bool:
-        """True if the write `later`, whose client had seen the write `number`, replaces that one
-        wherever it was delivered. A context names only the latest `MARKS` writes, including its
-        own."""
+        """Return whether write `later` replaces every duplicate of write `number`, which it saw.
+
+        A write that was delivered several times may be stored under several dots. A context
+        covers all of them only for the latest `MARKS` writes, including `later` itself.
+        """
         if self.delivered[number] == 1:
             return True
         written_at = self.all[number].written_at
@@ -79,7 +83,10 @@ class Writes:
         return bits(n for n, other in enumerate(self.all) if other.times[0] < op.written_at)
 
     def absent_for(self, number: int) -> int:
-        """The deletes, and the values that may have expired, which this write may have met."""
+        """Return a bit mask of the writes that may have made the key look absent to a put.
+
+        These are the deletes, and the values that may have expired.
+        """
         op = self.all[number]
         once = op.succeeded and self.delivered[number] == 1
         ended_at = op.ended_at if once and op.ended_at is not None else math.inf
@@ -91,11 +98,11 @@ class Writes:
         )
 
     def may_have_expired(self, op: Operation, began: float, ended: float) -> bool:
-        """True if this write had expired by some clock in this period."""
+        """Return whether the value of `op` had expired by any clock during this period."""
         return 0 < op.expires_at <= self.clocks.latest(began, ended)
 
     def accounted(self, get: Operation) -> int:
-        """All writes that the result of a get accounts for."""
+        """Return a bit mask of the writes that a get returned, or was allowed to omit."""
         assert get.siblings is not None and get.ended_at is not None
         returned = bits(
             self.number[v.written_at] for v in get.siblings.versions if v.written_at in self.number
@@ -103,7 +110,11 @@ class Writes:
         return self.with_replaced(returned, get.ended_at)
 
     def with_replaced(self, writes: int, before: float) -> int:
-        """`writes`, those that may be gone before this time, and everything that they replaced."""
+        """Extend the bit mask `writes` by the writes that a reader of them need not see.
+
+        These are the writes that may have been lost, reaped or dropped by the time `before`,
+        and, transitively, all writes that any included write replaced.
+        """
         new = writes | self.may_be_lost(before) | self._may_be_reaped(before)
         new |= self._may_be_dropped(before)
         begun = bits(n for n, op in enumerate(self.all) if op.began_at < before)
@@ -117,8 +128,11 @@ class Writes:
         return accounted
 
     def may_be_lost(self, before: float) -> int:
-        """Writes without fsync, if a machine has crashed before this time. Also ephemeral writes,
-        if their owners may have changed, because new owners receive them last."""
+        """Return a bit mask of the writes that the store was allowed to lose by the time `before`.
+
+        A write without fsync may be lost in a later crash. An ephemeral write may be lost in a
+        membership change, because new owners receive ephemeral data last.
+        """
         crashes = [at for at in self._crashed_at if at < before]
         last = max(crashes, default=-1.0)
         return bits(
@@ -129,9 +143,11 @@ class Writes:
         )
 
     def _may_be_reaped(self, before: float) -> int:
-        """Deletes that reached a node long enough before this time for their tombstones to be
-        reaped. What they deleted must be gone too: see `resurrected`. Also expired values,
-        but one clock is not enough for that."""
+        """Return a bit mask of the deletes and expired values that may be reaped by `before`.
+
+        A value must have expired by more than one clock. `checkers.resurrected` checks that
+        the data which these writes replaced stays gone.
+        """
         latest = before - self._reap_after_s
         return bits(
             n
@@ -144,14 +160,16 @@ class Writes:
         )
 
     def _may_be_dropped(self, before: float) -> int:
-        """Ephemeral writes that a node may have dropped before this time, and deletes of them,
-        whose tombstones last only as long as the deleted data would have."""
+        """Return a bit mask of the ephemeral writes that may have expired by the time `before`.
+
+        Their deletes are included, because those tombstones expire with the deleted data.
+        """
         gone = bits(
             n
             for n, op in enumerate(self.all)
             if op.ephemeral and self.may_have_expired(op, op.began_at, before)
         )
-        for n, op in enumerate(self.all):  # in order of their beginning: ancestors come first
+        for n, op in enumerate(self.all):  # ordered by start time, so ancestors come first
             if gone and op.kind == "delete":
                 blind = op.context is None
                 gone |= (blind or not self.ancestors[n] & ~gone) << n
@@ -159,7 +177,8 @@ class Writes:
 
 
 def bits(numbers: Iterable[int]) -> int:
-    """
+    """Return the bit mask in which the given bit positions are set.
+
     >>> bits([0, 2])
     5
     """
@@ -170,7 +189,7 @@ def bits(numbers: Iterable[int]) -> int:
 
 
 def members(mask: int) -> Iterator[int]:
-    """
+    """Yield the positions of the set bits of `mask`, lowest first.
     >>> list(members(5))
     [0, 2]
     """
