@@ -65,26 +65,26 @@ def _positive(text: str) -> int:
 
 
 def _many(
-    judged: Iterable[Verdict],
+    results: Iterable[Verdict],
     simulate: Callable[[int], Run],
     seeds: range,
     options: argparse.Namespace,
 ) -> int:
     began = time.monotonic()
-    bad = 0
+    failures = 0
     printed_at = began
-    for done, (seed, is_bad) in enumerate(judged, start=1):
-        if is_bad:
-            bad += 1
+    for done, (seed, has_failed) in enumerate(results, start=1):
+        if has_failed:
+            failures += 1
             _show(seed, simulate, options.ladder)
-        last = done == len(seeds) or bad == options.most
-        if last or time.monotonic() - printed_at >= PROGRESS_S:
+        is_last = done == len(seeds) or failures == options.most
+        if is_last or time.monotonic() - printed_at >= PROGRESS_S:
             printed_at = time.monotonic()
-            print(f"{done:,} of {len(seeds):,} seeds, {bad} with violations", flush=True)
-        if last:
+            print(f"{done:,} of {len(seeds):,} seeds, {failures} with violations", flush=True)
+        if is_last:
             break
     print(f"{time.monotonic() - began:.1f} s")
-    return 1 if bad else 0
+    return 1 if failures else 0
 
 
 def _show(seed: int, simulate: Callable[[int], Run], with_ladder: bool) -> None:

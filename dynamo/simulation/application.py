@@ -15,7 +15,8 @@ FIRST_ID = 1 << 33
 INTERVAL_S = 0.07
 """The time between requests, just short enough for a node to notice an active application."""
 KEYS = 8
-PAGES_EVERY, PAGES = 8, 6
+PAGES_EVERY = 8
+PAGES = 6
 """The number of listing requests sent with every `PAGES_EVERY`-th request while faults last.
 
 They use up a node's capacity for bulk work, so the other clients' requests have to wait.

@@ -76,23 +76,23 @@ def _matches(version: Version, op: Operation) -> bool:
     return (version.value, version.expires_at) == (op.value, op.expires_at)
 
 
-def _are_one(one: Version, other: Version) -> bool:
+def _are_one(version: Version, other: Version) -> bool:
     """Return whether two versions are the same write, ignoring differences caused by expiry."""
-    if one.expires_at and None in (one.value, other.value):
-        other = other._replace(value=one.value)
-    if _differ_in_expiry_only(one, other):
+    if version.expires_at and None in (version.value, other.value):
+        other = other._replace(value=version.value)
+    if _differ_in_expiry_only(version, other):
         return True
-    return one == other
+    return version == other
 
 
-def _differ_in_expiry_only(one: Version, other: Version) -> bool:
+def _differ_in_expiry_only(version: Version, other: Version) -> bool:
     """Return whether two versions are the same ephemeral tombstone, except for its expiry.
 
     This happens when two nodes coordinate the same delete, because each node makes the
     tombstone last as long as the data that it replaced on that node.
     """
-    is_tombstone = one.value is None and one.dot.actor.endswith(EPHEMERAL)
-    return is_tombstone and one == other._replace(expires_at=one.expires_at)
+    is_tombstone = version.value is None and version.dot.actor.endswith(EPHEMERAL)
+    return is_tombstone and version == other._replace(expires_at=version.expires_at)
 
 
 def lost_writes(
@@ -154,17 +154,17 @@ def _deleted(
     earlier writes, on every replica. A replica may forget the delete of ephemeral data once
     that data would have expired.
     """
-    number_of_put = writes.number.get(version.written_at)
+    put_number = writes.number.get(version.written_at)
     delete = writes.all[number]
-    if number_of_put is None:
+    if put_number is None:
         return False
-    put = writes.all[number_of_put]
+    put = writes.all[put_number]
     ended_at = get.ended_at or math.inf
     if put.ephemeral and writes.may_have_expired(put, delete.began_at, ended_at):
         return False
     if delete.context is not None:
-        has_seen = writes.ancestors[number] >> number_of_put & 1 == 1
-        return has_seen and writes.knows_all_of(number, number_of_put)
+        has_seen = writes.ancestors[number] >> put_number & 1 == 1
+        return has_seen and writes.knows_all_of(number, put_number)
     if not ended_before(put, delete):
         return False
     if put.written_at < delete.written_at:
@@ -185,14 +185,15 @@ def read_again(
     for get, version, number in _versions_read(writes, gets):
         if version.value is not None and not writes.all[number].ephemeral:
             reads.setdefault(number, []).append((get, version))
-    lasting = [
+    permanent_writes = [
         (number, op)
         for number, op in enumerate(writes.all)
         if op.succeeded and op.durable and not op.ephemeral and in_owners(op, owners, w)
     ]
-    for number, found in reads.items():
-        (first, version), (last, _) = found[0], found[-1]
-        for later, op in lasting:
+    for number, value_reads in reads.items():
+        first, version = value_reads[0]
+        last, _ = value_reads[-1]
+        for later, op in permanent_writes:
             if not (ended_before(first, op) and ended_before(op, last)):
                 continue
             has_seen = writes.ancestors[later] >> number & 1 and writes.knows_all_of(later, number)
@@ -308,15 +309,17 @@ def false_siblings(key: str, writes: Writes, gets: Iterable[Operation]) -> Itera
                 yield Violation("false sibling", key, text)
 
 
-def _are_one_delete(one: Version, other: Version) -> bool:
+def _are_one_delete(version: Version, other: Version) -> bool:
     """Return whether two versions are different tombstones that one repeated delete may leave.
 
     They may differ in expiry. Or only one of them is ephemeral, because the client repeated
     the delete at a node that had already dropped the expired value.
     """
-    is_ephemeral, other_is = (v.dot.actor.endswith(EPHEMERAL) for v in (one, other))
-    are_of_both_kinds = one.value is None and other.value is None and is_ephemeral != other_is
-    return are_of_both_kinds or _differ_in_expiry_only(one, other)
+    is_ephemeral, other_is_ephemeral = (v.dot.actor.endswith(EPHEMERAL) for v in (version, other))
+    are_of_both_kinds = (
+        version.value is None and other.value is None and is_ephemeral != other_is_ephemeral
+    )
+    return are_of_both_kinds or _differ_in_expiry_only(version, other)
 
 
 def _is_extra_tombstone(version: Version, writes: Writes) -> bool:

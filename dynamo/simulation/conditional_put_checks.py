@@ -68,16 +68,16 @@ class ConditionalPuts:
 
     def both_succeeded(self) -> Iterator[Violation]:
         """Check that of two successful puts with the same coordinator, one saw the other."""
-        single = [
+        delivered_once = [
             (number, put)
             for number, put in self._conditional()
             if put.succeeded and self._writes.delivered[number] == 1
         ]
-        for (one_number, one), (other_number, other) in combinations(single, 2):
-            seen = self._seen_by(other_number) >> one_number & 1
-            seen |= self._seen_by(one_number) >> other_number & 1
-            if self._coordinators[one_number] == self._coordinators[other_number] and not seen:
-                text = f"{one} and {other} succeeded through one node, but neither saw the other"
+        for (first_number, first), (second_number, second) in combinations(delivered_once, 2):
+            seen = self._seen_by(second_number) >> first_number & 1
+            seen |= self._seen_by(first_number) >> second_number & 1
+            if self._coordinators[first_number] == self._coordinators[second_number] and not seen:
+                text = f"{first} and {second} succeeded through one node, but neither saw the other"
                 yield Violation("both succeeded", self._key, text)
 
     def wrongly_refused(self) -> Iterator[Violation]:

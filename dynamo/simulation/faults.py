@@ -53,10 +53,10 @@ class Faults:
             "absent_disks": self._unmount,
             "lost_domains": self._lose_domain,
         }
-        for kind, strike in kinds.items():
+        for kind, inject in kinds.items():
             random = stream(world.plan.seed, kind)
             for _ in range(getattr(world.plan, kind)):
-                self._after(random.uniform(0.0, world.plan.faults_last_s), strike, random)
+                self._after(random.uniform(0.0, world.plan.faults_last_s), inject, random)
 
     def end(self) -> None:
         """End all active faults, and inject no new ones. Lost data is not restored."""
@@ -65,12 +65,12 @@ class Faults:
         for id in list(self._lasting):
             self._end(id)
 
-    def _after(self, delay_s: float, strike: Callable[..., None], *arguments: object) -> None:
-        self._clock.after(delay_s, self._strike, strike, *arguments)
+    def _after(self, delay_s: float, inject: Callable[..., None], *arguments: object) -> None:
+        self._clock.after(delay_s, self._strike, inject, *arguments)
 
-    def _strike(self, strike: Callable[..., None], *arguments: object) -> None:
+    def _strike(self, inject: Callable[..., None], *arguments: object) -> None:
         if not self._ended:
-            strike(*arguments)
+            inject(*arguments)
 
     def _lasts(self, for_s: float, undo: Callable[[], None]) -> None:
         """Schedule `undo` to end a fault after `for_s`, or earlier if `end` is called."""
@@ -128,8 +128,8 @@ class Faults:
         self._block(deaf, f"receives nothing from {','.join(senders)}", ways, random)
 
     def _break_link(self, random: Random) -> None:
-        one, other = random.sample(self._names, 2)
-        self._block(one, f"is cut off from {other}", both_ways([one], [other]), random)
+        name, other = random.sample(self._names, 2)
+        self._block(name, f"is cut off from {other}", both_ways([name], [other]), random)
 
     def _block(self, name: str, text: str, ways: list[Way], random: Random) -> None:
         machine = self._world.machines[name]
@@ -153,11 +153,11 @@ class Faults:
         links[machine.name] = SlowLink(machine.name, bytes_per_s, delay_s)
         machine.note(f"has a link of {bytes_per_s:,} bytes a second, with a delay of {delay_s} s")
 
-        def mend() -> None:
+        def restore() -> None:
             links.pop(machine.name, None)
             machine.note("has a fast link again")
 
-        self._lasts(random.uniform(0.5, 3.0), mend)
+        self._lasts(random.uniform(0.5, 3.0), restore)
 
     def _slow_down(self, random: Random) -> None:
         machine = self._any_machine(random)
@@ -249,11 +249,11 @@ class Faults:
             self._after(0.1, self._unmount, random)
             return
         absent = self._losses.absent
-        struck = random.sample(members, random.randint(2, len(members) - 1))
-        if {machine.name for machine in struck}.issuperset(world.plan.node_names):
+        victims = random.sample(members, random.randint(2, len(members) - 1))
+        if {machine.name for machine in victims}.issuperset(world.plan.node_names):
             # Spare one initial member, or the empty nodes would form a new cluster.
-            struck.remove(world.machines[world.plan.node_names[0]])
-        for machine in struck:
+            victims.remove(world.machines[world.plan.node_names[0]])
+        for machine in victims:
             note = "starts without its disk"
             absent[machine.name] = self._swap_disk(machine, {}, 0.3 * random.random(), note)
         for name in absent:
@@ -292,12 +292,12 @@ class Faults:
         if not self._may_lose(names):
             self._after(0.1, self._lose_domain, random)
             return
-        is_for_good = random.random() < 0.4
+        is_permanent = random.random() < 0.4
         for machine in (world.machines[name] for name in names):
             self._losses.lose(machine.name, stored_copies(machine.disk))
             note = f"loses its disk with the {kind} {domain}"
             self._swap_disk(machine, {}, 2 * random.random(), note)
-            if is_for_good:
+            if is_permanent:
                 machine.destroy()
 
     def _may_lose(self, names: list[str]) -> bool:

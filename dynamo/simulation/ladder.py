@@ -84,7 +84,9 @@ def _passage(passage: Passage, participants: Sequence[str], down: set[str]) -> s
     envelope = passage.envelope
     start, end = (participants.index(n) for n in (envelope.sender, envelope.receiver))
     arrived = _ms(passage.ended_at) if passage.fate in ("", NODE_DOWN) else passage.fate
-    head = "x" if passage.fate else ">" if start < end else "<"
+    head = ">" if start < end else "<"
+    if passage.fate:
+        head = "x"
     row = _row(participants, down, {start: "o"})
     row = _arrow(row, start * COLUMN, end * COLUMN, head, lost=bool(passage.fate))
     times = TIMES.format(_ms(passage.sent_at), arrived)

@@ -39,16 +39,18 @@ def is_linearizable(history: Sequence[Transition]) -> bool:
     tried: set[tuple[frozenset[int], State]] = {first}
     to_try: list[tuple[frozenset[int], State]] = [first]
     while to_try:
-        left, state = to_try.pop()
-        deadline = min((history[i].ended_at for i in left if history[i].is_certain), default=None)
+        pending, state = to_try.pop()
+        deadline = min(
+            (history[i].ended_at for i in pending if history[i].is_certain), default=None
+        )
         if deadline is None:
             return True
-        for index in left:
-            one = history[index]
-            if one.before == state and one.began_at <= deadline:
+        for index in pending:
+            op = history[index]
+            if op.before == state and op.began_at <= deadline:
                 # Uncertain operations that ended before this one began can't take effect later.
-                rest = frozenset(i for i in left - {index} if history[i].ended_at >= one.began_at)
-                if (rest, one.after) not in tried:
-                    tried.add((rest, one.after))
-                    to_try.append((rest, one.after))
+                rest = frozenset(i for i in pending - {index} if history[i].ended_at >= op.began_at)
+                if (rest, op.after) not in tried:
+                    tried.add((rest, op.after))
+                    to_try.append((rest, op.after))
     return False

@@ -52,7 +52,7 @@ def both_ways(here: Collection[str], there: Collection[str]) -> list[Way]:
     >>> both_ways(["n1"], ["n2", "n3"])
     [('n1', 'n2'), ('n2', 'n1'), ('n1', 'n3'), ('n3', 'n1')]
     """
-    return [way for one in here for other in there for way in ((one, other), (other, one))]
+    return [way for name in here for other in there for way in ((name, other), (other, name))]
 
 
 def _may_double(envelope: Envelope) -> bool:

@@ -127,9 +127,9 @@ class Operator:
         """Destroy a machine unless that could lose data, and return whether it is destroyed."""
         stored = stored_copies(machine.disk)
         if not machine.destroyed:
-            if not self._losses.may_lose(machine.name, stored) or not self._world.can_lose(
-                [machine.name]
-            ):
+            if not self._losses.may_lose(machine.name, stored):
+                return False
+            if not self._world.can_lose([machine.name]):
                 return False
             if self._losses.unsound() - {machine.name}:
                 return False

@@ -63,7 +63,7 @@ class Registers:
             transition.before = transition.after = self.values.get(version)
         for key, history in self.histories.items():
             if not is_linearizable(history):
-                lines = "".join(f"\n  {one}" for one in history)
+                lines = "".join(f"\n  {op}" for op in history)
                 problems.append(f"seed {world.plan.seed}: {key} is not linearizable:{lines}")
         return problems
 
@@ -79,7 +79,8 @@ class RegisterClient:
         """The latest version of each key that this client knows."""
         self.left = 0
         """The number of random calls that this client has yet to finish."""
-        self.timeout_s, self.patience_s = TIMEOUT_S, world.plan.patience_s
+        self.timeout_s = TIMEOUT_S
+        self.patience_s = world.plan.patience_s
         """How long each try waits for a reply. `timeout_s` limits the whole call."""
         self._world = world
         self._seen = seen
@@ -163,7 +164,8 @@ class RegisterClient:
             settled.ended_at = now
         if reply.verdict is Verdict.UNKNOWN:
             return
-        transition.is_certain, self.versions[key] = True, reply.version
+        transition.is_certain = True
+        self.versions[key] = reply.version
         if reply.verdict is Verdict.NO:
             seen.conflicts.append((transition, reply.version))
             if reply.version not in seen.values:

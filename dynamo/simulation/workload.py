@@ -254,7 +254,8 @@ def random_script(plan: Plan, client: VirtualClient) -> Iterator[Operation]:
         if chosen.kind == "delete" and ephemeral and special.random() < 0.9:
             # Turn most deletes of ephemeral keys into puts. A delete may leave an ordinary
             # tombstone, after which the key rejects ephemeral puts.
-            chosen.kind, chosen.value = "put", f"{client.name}.{number}".encode()
+            chosen.kind = "put"
+            chosen.value = f"{client.name}.{number}".encode()
         if chosen.kind == "put":
             _add_options(chosen, special, plan, ephemeral=bool(ephemeral))
         yield chosen
@@ -266,7 +267,8 @@ def _add_options(put: Operation, random: Random, plan: Plan, *, ephemeral: bool)
         put.condition = Condition.ABSENT if put.context is None else Condition.UNCHANGED
         put.with_neighbour = False
     if ephemeral:
-        put.ephemeral, put.durable = True, random.random() < 0.2
+        put.ephemeral = True
+        put.durable = random.random() < 0.2
         put.with_neighbour = False
         put.ttl_s = random.choice(EPHEMERAL_TTL_S)
     elif random.random() < plan.expiring:

@@ -504,7 +504,7 @@ class World:
         disk.restore(snapshot)
         stored = load(WriteBatch(disk))
         version = stored.members[name].version if stored and name in stored.members else 0
-        views = [self.machines[one].view for one in self.cluster.ring_state.live if one != name]
+        views = [self.machines[peer].view for peer in self.cluster.ring_state.live if peer != name]
         return all(
             view and name in view.members and view.cluster.members[name].version > version
             for view in views
@@ -549,14 +549,12 @@ class World:
         """
         ring = self.cluster.ring_state.reading
         owners = set(self.owners(key))
-        others = (
-            () if same_partition else (f"neighbour{number}/{key}" for number in range(NEIGHBOURS))
-        )
-        for other in others:
-            if ring.partition_of(other) != ring.partition_of(key) and owners == {
-                *self.owners(other)
-            }:
-                return other
+        if not same_partition:
+            for number in range(NEIGHBOURS):
+                other = f"neighbour{number}/{key}"
+                is_elsewhere = ring.partition_of(other) != ring.partition_of(key)
+                if is_elsewhere and set(self.owners(other)) == owners:
+                    return other
         return f"{{{key}}}neighbour"
 
     def stored_copies(self, key: str) -> Mapping[str, Siblings]:
