@@ -190,6 +190,7 @@ def bits(numbers: Iterable[int]) -> int:
 
 def members(mask: int) -> Iterator[int]:
     """Yield the positions of the set bits of `mask`, lowest first.
+
     >>> list(members(5))
     [0, 2]
     """
