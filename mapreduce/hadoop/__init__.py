@@ -1,8 +1,10 @@
 """Hadoop's MapReduce classes on top of `mapreduce.Job`, for porting programs from Hadoop.
 
-Methods have Hadoop's names in Python's spelling. docs/guides/hadoop.md has two ported programs, and
-docs/reference/hadoop-classes.md lists the differences and the properties. A job of these classes is
-an ordinary job of one step.
+Methods have Hadoop's names, in snake_case. docs/guides/hadoop.md shows two ported programs, and
+docs/reference/hadoop-classes.md lists the differences and the supported properties.
+
+In the source, read `job.py` first, and then `setup.py`, which converts a Hadoop-style job to
+an ordinary job with one step.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -58,7 +60,7 @@ __all__ = [
 
 
 def __getattr__(name: str) -> Any:
-    # `job` imports the runners. The processes that run tasks import this package without them.
+    # Import `job` lazily, because it imports the runners, which task processes don't need.
     if name in ("ControlledJob", "Job", "JobControl"):
         import mapreduce.hadoop.job as jobs
 

@@ -1,4 +1,4 @@
-"""Checks the classes of a job before it is submitted, without creating objects of them."""
+"""Checks the user's Hadoop classes before a job is submitted, without instantiating them."""
 
 import inspect
 import pkgutil
@@ -18,7 +18,7 @@ from mapreduce.hadoop.writables import (
 )
 
 CLASSES: Mapping[str, tuple[str, type, type | None]] = {
-    # Field of `Settings` -> the setter, the required base class, and the default.
+    # For each field of `Settings`: its setter, the required base class, and the default class.
     "mapper": ("set_mapper_class", Mapper, Mapper),
     "reducer": ("set_reducer_class", Reducer, Reducer),
     "combiner": ("set_combiner_class", Reducer, None),
@@ -32,7 +32,7 @@ CLASSES: Mapping[str, tuple[str, type, type | None]] = {
 }
 
 _CALLS: Mapping[type, Mapping[str, tuple[str, ...]]] = {
-    # Base class -> method -> descriptions of its arguments, without `self`.
+    # For each base class: the methods that tasks call, and descriptions of their arguments.
     Mapper: {
         "setup": ("the context",),
         "map": ("a key", "a value", "the context"),
@@ -54,8 +54,10 @@ _ABSTRACT = (Partitioner.get_partition, WritableComparator.compare)
 
 
 def checked_class(setter: str, value: Any, base: type, wrong: list[str]) -> Any:
-    """The class that `setter` got, as a class or by name. If it can't be used, returns None and
-    adds the errors to `wrong`."""
+    """Resolve and check the class, or class name, that the user passed to `setter`.
+
+    If the class can't be used, append the reasons to `errors` and return None.
+    """
     if isinstance(value, str):
         try:
             value = pkgutil.resolve_name(value)

@@ -1,4 +1,4 @@
-"""The contexts of mappers and reducers: they read records or groups, and write pairs."""
+"""The context objects through which Hadoop-style mappers and reducers read and write pairs."""
 
 import functools
 import itertools
@@ -21,8 +21,10 @@ from mapreduce.hadoop.writables import Writable, reader_of, wrapped
 from mapreduce.values.snapshots import snapshot
 
 BATCH_PAIRS = 1024
-"""The user's `run` is paused after this many written pairs, or fewer large ones, until they have
-been processed."""
+"""The maximum number of pairs that a context buffers before it pauses the user's `run` method.
+
+The engine then processes the buffered pairs. Large pairs fill the buffer sooner.
+"""
 
 
 class FileSplit(NamedTuple):
@@ -36,7 +38,7 @@ class FileSplit(NamedTuple):
 
 @dataclass(frozen=True)
 class Counter:
-    """One of the job's counters. Its value here is the count of this task only."""
+    """A job counter, as one task sees it. `get_value` returns only this task's count."""
 
     context: Context
     name: str
@@ -49,7 +51,7 @@ class Counter:
 
 
 def counter_name(group: str | Enum, name: str | None = None) -> str:
-    """The name of a counter in `mapreduce.Job`, for its group and name or for a member of an enum.
+    """Return the engine's name for a counter, given its group and name or an enum member.
 
     >>> counter_name("words", "long"), counter_name(Enum("Words", "LONG").LONG)
     ('words.long', 'Words.LONG')
@@ -58,13 +60,13 @@ def counter_name(group: str | Enum, name: str | None = None) -> str:
 
 
 class TaskContext:
-    """The base of both contexts. `user` is the name of the user's class, for errors."""
+    """The base of `MapContext` and `ReduceContext`. `user` names the user's class in errors."""
 
     def __init__(self, context: Context, settings: Settings, user: str) -> None:
         self.context = context
-        """The task's `mapreduce.Context`, for example for its side files."""
+        """The task's `mapreduce.Context`, which gives access to side files, for example."""
         self.settings = settings
-        """Internal: the classes of the job."""
+        """Internal: the job's key, value, partitioner and comparator classes."""
         self.current_key: Any = None
         """The key of the current record or group."""
         self._user = user
@@ -76,7 +78,7 @@ class TaskContext:
 
     @functools.cached_property
     def configuration(self) -> Configuration:
-        """The job's configuration, with Hadoop's properties of the task."""
+        """The job's configuration, plus the properties that Hadoop sets for each task."""
         return Configuration({**self.context.params, **properties(self.context)})
 
     def write(self, key: Any, value: Any) -> None:
@@ -92,12 +94,14 @@ class TaskContext:
             self._pause()
 
     def get_current_key(self) -> Any:
-        """The same as `current_key`."""
+        """Return the key of the current record or group."""
         return self.current_key
 
     def get_counter(self, group: str | Enum, name: str | None = None) -> Counter:
-        """A counter with `increment(by=1)` and `get_value()`, by its group and name or by a member
-        of an enum. Its value is the count of this task only."""
+        """Return a counter, given its group and name or an enum member.
+
+        The counter has `increment(by=1)`, and `get_value()`, which returns this task's count.
+        """
         return Counter(self.context, counter_name(group, name))
 
     def set_status(self, status: str) -> None:
@@ -105,36 +109,38 @@ class TaskContext:
         self.context.status = status
 
     def get_configuration(self) -> Configuration:
-        """The same as `configuration`."""
+        """Return the job's configuration, plus the properties that Hadoop sets for each task."""
         return self.configuration
 
     def get_job_name(self) -> str:
-        """The name of the job."""
+        """Return the name of the job."""
         return self.context.job
 
     def get_task_attempt_id(self) -> str:
-        """The name of this attempt, such as "map-00003.1"."""
+        """Return the name of this attempt, such as "map-00003.1"."""
         return self.context.task
 
     def progress(self) -> None:
-        """Does nothing: a task is alive while its process is."""
+        """Do nothing. Unlike in Hadoop, a task need not report progress to stay alive."""
 
     def taken(self) -> list[Pair]:
-        """Internal: the pairs written since the last call."""
+        """Internal: remove and return the buffered pairs."""
         pairs = self._pairs.copy()
         self._batcher.clear()
         del self._pairs[: len(pairs)]  # a thread may have written more meanwhile
         return pairs
 
     def streamed(self, run: Callable[["TaskContext"], object]) -> Generator[Pair, None, None]:
-        """Internal: yield the pairs that `run` writes, while it runs in a greenlet. It is paused
-        while they are processed. If the generator is closed early, an exception ends `run`, and
-        pairs that it writes after that are lost."""
+        """Internal: call `run(self)` in a greenlet, and yield the pairs that it writes.
+
+        `run` is paused while the caller processes each batch. If the generator is closed early,
+        an exception is raised in `run`, and any pairs that it writes afterwards are lost.
+        """
         running = greenlet.greenlet(run)
         thread = threading.get_ident()
 
         def pause() -> None:
-            if threading.get_ident() == thread:  # other threads can't switch to its greenlets
+            if threading.get_ident() == thread:  # a greenlet can't be switched across threads
                 running.parent.switch()
 
         self._pause = pause
@@ -150,7 +156,7 @@ class TaskContext:
                 running.throw()
 
     def _writes_output(self) -> None:
-        """Let `write` check and convert pairs for the job's output."""
+        """Make `write` produce the job's final output instead of pairs for the shuffle."""
         settings = self.settings
         self._declare("output", settings.output_key, settings.output_value)
         if settings.as_objects:
@@ -182,7 +188,7 @@ def _written(key: Any, value: Any) -> Pair:
 
 
 def _copied(key: Any, value: Any) -> Pair:
-    """Copies of both objects, as user code may change its own."""
+    """Return copies of a key and a value, because user code may modify the originals later."""
     return type(key).read_fields(key.write()), type(value).read_fields(value.write())
 
 
@@ -191,17 +197,17 @@ def _as_text(key: Any, value: Any) -> Pair:
 
 
 def _key_as_value(key: Any, value: Any) -> Pair:
-    """The key in place of the value, for a format that writes only values."""
+    """Return a pair with the key as its value, for an output format that writes only values."""
     return None, key.output()
 
 
 class MapContext(TaskContext):
-    """A mapper's context: `while context.next_key_value(): ...`."""
+    """The context through which a mapper reads records, with `next_key_value`, and writes pairs."""
 
     def __init__(
         self, context: Context, settings: Settings, user: str, records: Iterable[Pair]
     ) -> None:
-        """Internal: tasks create their contexts."""
+        """Internal: only tasks create contexts."""
         super().__init__(context, settings, user)
         self.current_value: Any = None
         """The value of the current record."""
@@ -212,23 +218,23 @@ class MapContext(TaskContext):
             self._pair_of = PairPartitioner(settings.partitioner(), context.reducers)
 
     def next_key_value(self) -> bool:
-        """Read the next record. Returns False at the end."""
+        """Advance to the next record, and return False if there is none."""
         for key, value in self._records:
             self.current_key, self.current_value = wrapped(key), wrapped(value)
             return True
         return False
 
     def get_current_value(self) -> Any:
-        """The same as `current_value`."""
+        """Return the value of the current record."""
         return self.current_value
 
     def get_input_split(self) -> FileSplit:
-        """An object whose `get_path()` returns the file of the current record."""
+        """Return an object whose `get_path()` gives the input file of the current record."""
         return FileSplit(self.context.input)
 
 
 class ReduceContext(TaskContext):
-    """A reducer's context: `while context.next_key(): ...`.
+    """The context through which a reducer reads groups, with `next_key`, and writes pairs.
 
     With a grouping comparator the keys of a group may differ. Then `current_key` is the key of the
     last value read, while the argument `key` of `reduce` remains the first one.
@@ -243,7 +249,7 @@ class ReduceContext(TaskContext):
         *,
         combines: bool = False,
     ) -> None:
-        """Internal: tasks create their contexts."""
+        """Internal: only tasks create contexts."""
         super().__init__(context, settings, user)
         self.values: Iterator[Any] = iter(())
         """An iterator over the values of the current group. They need not fit into memory."""
@@ -257,15 +263,14 @@ class ReduceContext(TaskContext):
             self._groups = self._by_key(groups) if rank is None else self._by_rank(groups, rank)
 
     def next_key(self) -> bool:
-        """Read the next group, and skip unread values of the current one. Returns False at the
-        end."""
+        """Advance to the next group, skipping unread values, and return False if there is none."""
         for values in self._groups:
             self.values = values
             return True
         return False
 
     def get_values(self) -> Iterator[Any]:
-        """The same as `values`."""
+        """Return an iterator over the values of the current group."""
         return self.values
 
     def _by_key(self, groups: Iterable[tuple[Any, Iterable[Any]]]) -> Iterator[Iterator[Any]]:
@@ -276,27 +281,27 @@ class ReduceContext(TaskContext):
     def _by_rank(
         self, groups: Iterable[tuple[Any, Iterable[Any]]], rank: Callable[[Any], Any]
     ) -> Iterator[Iterator[Any]]:
-        """Join the groups of adjacent keys with the same rank."""
+        """Yield each group's values, merging adjacent keys that compare equal under `rank`."""
         for _, same in itertools.groupby(groups, lambda group: call_for(rank, group[0])):
             key, values = next(same)
             self.current_key = self._read_key(key)
             yield Once(self._read(values), self._others(same))  # noqa: B031
 
     def _others(self, same: Iterable[tuple[Any, Iterable[Any]]]) -> Iterator[Any]:
-        """The values of all keys in a joined group after the first."""
+        """Yield the values of a merged group's remaining keys, keeping `current_key` up to date."""
         for key, values in same:
             self.current_key = self._read_key(key)
             yield from self._read(values)
 
     def _read(self, values: Iterable[Any]) -> Iterator[Any]:
-        """Convert values to objects. `map` would end silently if `read_fields` raises
-        StopIteration."""
+        """Return an iterator that converts serialized values to Writables."""
+        # `map` is avoided because it would end silently if `read_fields` raised StopIteration.
         read = self._read_value
         return Once(read(value) for value in values)
 
 
 class MultipleOutputs:
-    """The named outputs of a task. `add_named_output` adds them to the job."""
+    """A writer for a job's named outputs, which must be declared with `add_named_output`."""
 
     def __init__(self, context: TaskContext) -> None:
         self._context = context
@@ -306,10 +311,9 @@ class MultipleOutputs:
         self._context.context.emit(key.output(), value.output(), to=name)
 
     def close(self) -> None:
-        """Does nothing: the outputs are closed at the end of the task."""
+        """Do nothing, because the outputs are closed at the end of the task."""
 
     @staticmethod
     def add_named_output(job: Any, name: str, output_format: str = "text") -> None:
-        """Add the output `name` to a job. `output_format` is as for
-        `Job.set_output_format_class`."""
+        """Add a named output to a job, in a format that `Job.set_output_format_class` accepts."""
         job.named_outputs[name] = output_format

@@ -1,5 +1,4 @@
-"""`Job` in Hadoop's style: configure it with setters, then submit it and wait. `JobControl` runs
-jobs that depend on each other."""
+"""Hadoop's `Job`, which submits and monitors a job, and `JobControl`, for dependent jobs."""
 
 import logging
 import sys
@@ -32,10 +31,10 @@ _POLL_S = 0.1
 class Job(JobSetup):
     """A job that is configured with setters, as in Hadoop.
 
-    `configuration` has Hadoop's properties (docs/reference/hadoop-classes.md) and your own.
-    `runner` is "local" (so many `processes` on this machine), "inline" (this process, for
-    debuggers: errors of your code are raised unchanged), "cluster" (the cluster in the file
-    `cluster`) or "spark".
+    `configuration` contains Hadoop's properties (docs/reference/hadoop-classes.md) and your own.
+    `runner` is "local" (`processes` processes on this machine), "inline" (this process, for
+    debugging: your code's errors are raised unchanged), "cluster" (the cluster that the file
+    `cluster` describes) or "spark".
 
     The defaults are Hadoop's: a mapper and a reducer that pass on all pairs, one reduce task,
     `LongWritable` keys and `Text` values. Setters take a class, or its name as "module:Class".
@@ -88,15 +87,18 @@ class Job(JobSetup):
         name: str = DEFAULT_NAME,
         **where: Any,
     ) -> "Job":
-        """Create a job, with Hadoop's order of arguments. `where` are `runner`, `cluster` and
-        `processes`, as for `Job`."""
+        """Create a job, with the arguments in Hadoop's order.
+
+        The keyword arguments are `runner`, `cluster` and `processes`, as for `Job`.
+        """
         return cls(name, configuration, **where)
 
     def submit(self) -> None:
-        """Start the job and return. The runner "inline" returns when the job has ended.
+        """Start the job without waiting for it. The "inline" runner runs it to its end.
 
-        Raises `JobError` for invalid settings, a missing input or an existing output. Then nothing
-        has been changed.
+        Raises:
+            JobError: A setting is invalid, an input is missing, or the output already exists.
+                Nothing has been changed.
         """
         if self._running is not None:
             raise JobError(f"the job {self.name!r} was submitted already: create a new Job")
@@ -112,9 +114,11 @@ class Job(JobSetup):
             self._running = LocalRun(job, output, runner=runner, processes=self.processes)
 
     def wait_for_completion(self, verbose: bool = False) -> bool:
-        """Submit the job, unless that was done, and wait for its end. Returns True if it succeeded.
-        Otherwise the error is in `failure` and in the log. `verbose` prints progress and
-        counters."""
+        """Submit the job if necessary, wait for it to end, and return whether it succeeded.
+
+        The error of a failed job is logged and stored in `failure`. `verbose` prints the
+        progress and the final counters.
+        """
         if self._running is None:
             self.submit()
         assert self._running is not None
@@ -136,25 +140,29 @@ class Job(JobSetup):
         return None if self._running is None else self._running.status().state
 
     def get_job_id(self) -> str:
-        """The job's name for `mapreduce status`, `logs` and `history`."""
+        """Return the name that identifies the job in `mapreduce status`, `logs` and `history`."""
         return self._submitted().name
 
     def is_complete(self) -> bool:
-        """True if the job has ended, whether it has succeeded or not."""
+        """Return whether the job has ended, successfully or not."""
         return self.status is not None and self.status.ended
 
     def is_successful(self) -> bool:
-        """True if the job has ended and has written its output."""
+        """Return whether the job has succeeded and written its output."""
         return self.status is JobState.SUCCEEDED
 
     def map_progress(self) -> float:
-        """The finished part of the map tasks' work, from 0 to 1. Running tasks count by the
-        position in their input."""
+        """Return the finished fraction of the map stage, from 0 to 1.
+
+        A running task contributes the fraction of its input that it has read.
+        """
         return self._progress("map")
 
     def reduce_progress(self) -> float:
-        """The finished part of the reduce tasks, from 0 to 1. A running task counts only if it sets
-        `context.context.progress`."""
+        """Return the finished fraction of the reduce stage, from 0 to 1.
+
+        A running task contributes only if it sets `context.context.progress`.
+        """
         return self._progress("reduce")
 
     def _progress(self, stage: str) -> float:
@@ -171,7 +179,7 @@ class Job(JobSetup):
         self._submitted().kill()
 
     def result(self) -> RunResult:
-        """Wait for the job's end, and return its output pairs. Raises `JobFailed`."""
+        """Wait for the job to end, and return its output pairs or raise `JobFailed`."""
         if self._result is None:
             self._result = self._submitted().results()
         return self._result
@@ -182,13 +190,17 @@ class Job(JobSetup):
         return self._running
 
     def get_counters(self) -> dict[str, int]:
-        """Wait for the job's end, and return all its counters, including those of the engine. The
-        names of your own are "group.name". Raises `JobFailed`."""
+        """Wait for the job to end, and return all its counters or raise `JobFailed`.
+
+        Your own counters are named "group.name". The engine's counters are included too.
+        """
         return self.result().counters
 
     def find_counter(self, group: str | Enum, name: str | None = None) -> int:
-        """The final value of one of your counters, by its group and name or by a member of an enum;
-        0 if it was never incremented. Waits for the job's end."""
+        """Wait for the job to end, and return the value of one of your counters.
+
+        Pass its group and name, or an enum member. A counter that was never incremented is 0.
+        """
         return self.get_counters().get(counter_name(group, name), 0)
 
 
@@ -200,11 +212,10 @@ class KilledLocally(Exception):
 
 
 class LocalRun:
-    """A job that this process runs, on this machine or on Spark, with the methods of `JobHandle`
-    that `Job` needs.
+    """A stand-in for `JobHandle`, for a job that this process runs locally or on Spark.
 
-    Returns when the job has started, and for the runner "inline" when it has ended. Raises the
-    error of a job that could not start.
+    The constructor starts the job in a thread, and raises if the job can't start. With the
+    "inline" runner, the constructor runs the whole job.
     """
 
     def __init__(self, job: engine.Job, output: str, **where: Any) -> None:
@@ -266,7 +277,10 @@ class LocalRun:
             self._started.set()
 
     def _update(self, status: JobStatus) -> None:
-        """Called by the runner several times a second."""
+        """Record and display the job's status, and abort the job if `kill` was called.
+
+        The runner calls this method several times a second.
+        """
         self._status = status
         self._started.set()
         if self._show is not None:
@@ -279,7 +293,7 @@ class LocalRun:
 
 
 class ControlledJob:
-    """A `job` for `JobControl`, with the jobs that must succeed before it starts: `depending`."""
+    """A job for `JobControl`, which starts only after all jobs in `depending` have succeeded."""
 
     def __init__(self, job: Job, depending: "Iterable[ControlledJob]" = ()) -> None:
         self.job = job
@@ -314,9 +328,14 @@ class JobControl:
         self.jobs.append(job)
 
     def run(self) -> bool:
-        """Run all jobs. Returns True if all have succeeded. If one fails, the jobs that depend on
-        it are not started. If the dependencies have a cycle, raises `JobError` before any job
-        starts."""
+        """Run all jobs, and return whether all succeeded.
+
+        If a job fails, the jobs that depend on it are not started.
+
+        Raises:
+            JobError: The dependencies form a cycle, or include a job that was not added.
+                No job has been started.
+        """
         self._check()
         waiting = list(self.jobs)
         running = list[ControlledJob]()
@@ -334,11 +353,11 @@ class JobControl:
         return not self.get_failed_jobs()
 
     def get_failed_jobs(self) -> list[ControlledJob]:
-        """The jobs that have failed, and those that depended on them."""
+        """Return the jobs that have failed, including those that depended on a failed job."""
         return [entry for entry in self.jobs if entry.has_failed]
 
     def get_successful_jobs(self) -> list[ControlledJob]:
-        """The jobs that have succeeded."""
+        """Return the jobs that have succeeded."""
         return [entry for entry in self.jobs if entry.job.is_successful()]
 
     def _check(self) -> None:
@@ -360,7 +379,7 @@ def _can_never_run(entry: ControlledJob) -> bool:
 
 
 def _start(entry: ControlledJob) -> bool:
-    """Submit a job. Returns False if it can't run."""
+    """Submit a job and return True, or set `entry.message` and return False if it can't run."""
     if _can_never_run(entry):
         failed = ", ".join(other.job.name for other in entry.depending if other.has_failed)
         entry.message = f"not started, as it depends on failed jobs: {failed}"

@@ -1,6 +1,6 @@
-"""Hadoop's `Mapper` and `Reducer`, and the classes that run them in tasks.
+"""Hadoop's `Mapper` and `Reducer`, and the adapters through which the engine runs them.
 
-A task calls `map_all` or `reduce_all` of these classes once, which calls the user's `run`.
+A task calls an adapter's `map_all` or `reduce_all` once, and that calls the user's `run`.
 """
 
 import contextlib
@@ -16,21 +16,21 @@ from mapreduce.hadoop.settings import Settings, without_partitions
 
 
 class Mapper:
-    """The base of mappers. By default `map` writes each record unchanged.
+    """The base class of mappers. By default `map` writes each record unchanged.
 
     For text input `key` is a LongWritable with the position of the line in its file, in bytes, and
     `value` is the line as Text.
     """
 
     def setup(self, context: MapContext) -> None:
-        """Called once before the first record of a task."""
+        """Prepare the mapper. This is called once, before the first record of a task."""
 
     def map(self, key: Any, value: Any, context: MapContext) -> None:
-        """Called for each record."""
+        """Process one record, and write any results with `context.write`."""
         context.write(key, value)
 
     def cleanup(self, context: MapContext) -> None:
-        """Called once after the last record of a task, or when `map` has failed."""
+        """Finish the task. This is called once, after the last record or when `map` fails."""
 
     def run(self, context: MapContext) -> None:
         """Run the whole task. Can be overridden, for example to read less or to use threads."""
@@ -43,23 +43,25 @@ class Mapper:
 
 
 class Reducer:
-    """The base of reducers and combiners. By default `reduce` writes each value with its key.
+    """The base class of reducers and combiners. By default `reduce` writes each pair unchanged.
 
-    Of a combiner only `setup` and `reduce` are called, any number of times. It must write pairs
-    with the key that it got.
+    For a combiner, only `setup` and `reduce` are called, any number of times. A combiner must
+    write its pairs with the key that it received.
     """
 
     def setup(self, context: ReduceContext) -> None:
-        """Called once before the first key of a task."""
+        """Prepare the reducer. This is called once, before the first key of a task."""
 
     def reduce(self, key: Any, values: Iterator[Any], context: ReduceContext) -> None:
-        """Called for each key, in order. `values` are read while they are iterated, and can be
-        iterated only once."""
+        """Process one key and its values, and write any results with `context.write`.
+
+        Keys arrive in sorted order. `values` is read lazily, and can be iterated only once.
+        """
         for value in values:
             context.write(context.current_key, value)
 
     def cleanup(self, context: ReduceContext) -> None:
-        """Called once after the last key of a task, or when `reduce` has failed."""
+        """Finish the task. This is called once, after the last key or when `reduce` fails."""
 
     def run(self, context: ReduceContext) -> None:
         """Run the whole task. Can be overridden, for example to stop early."""
@@ -73,8 +75,10 @@ class Reducer:
 
 @contextlib.contextmanager
 def _cleaned_up(cleanup: Callable[[Any], object], context: TaskContext) -> Iterator[None]:
-    """Call `cleanup` at the end, also after an error. If it fails too, the first error is raised
-    with a note about the second."""
+    """Call `cleanup` at the end of the `with` block, even after an error.
+
+    If `cleanup` fails too, the first error is raised, with a note about the second.
+    """
     try:
         yield
     except BaseException as error:
@@ -87,30 +91,34 @@ def _cleaned_up(cleanup: Callable[[Any], object], context: TaskContext) -> Itera
 
 
 def _returned(method: Callable[..., object]) -> JobError:
-    """The error of a method that returned a value, which would be lost."""
+    """Return the error for a user's method that returned a value instead of writing it."""
     return JobError(
         f"{place_of(method)} returned a value: write pairs with context.write(key, value)"
     )
 
 
 class _Task(TaskObject):
-    """The mapper, reducer or combiner that a task creates. Its methods have the names of the user's
-    methods, so that errors show these."""
+    """The base of the adapters that present the user's Hadoop class `user` to the engine.
+
+    An adapter's methods take the names of the user's methods, so that errors show those names.
+    """
 
     def __init__(self, settings: Settings, user: type) -> None:
         self.settings = settings
         self.user = user
 
     def _streamed(self, context: TaskContext) -> Iterator[Pair]:
-        """The pairs that `run` writes. The end of the task ends `run` too, also after an error
-        elsewhere."""
+        """Return an iterator over the pairs that the user's `run` method writes.
+
+        `run` is stopped when the task ends, even if the task fails outside the user's code.
+        """
         pairs = context.streamed(self.user().run)
         self.context.ending.callback(pairs.close)
         return pairs
 
 
 class MapTask(_Task):
-    """A mapper's `run` over all records of a task."""
+    """An adapter that calls a Hadoop mapper's `run` on all records of a task."""
 
     def __init__(self, settings: Settings, user: type[Mapper]) -> None:
         super().__init__(settings, user)
@@ -123,7 +131,7 @@ class MapTask(_Task):
 
 
 class ReduceTask(_Task):
-    """A reducer's `run` over all groups of a task."""
+    """An adapter that calls a Hadoop reducer's `run` on all groups of a task."""
 
     def __init__(self, settings: Settings, user: type[Reducer]) -> None:
         super().__init__(settings, user)
@@ -138,7 +146,7 @@ class ReduceTask(_Task):
 
 
 class CombineTask(_Task):
-    """Calls a combiner's `reduce` for one key at a time."""
+    """An adapter that calls a Hadoop combiner's `reduce` for one key at a time."""
 
     def __init__(self, settings: Settings, user: type[Reducer]) -> None:
         super().__init__(settings, user)
@@ -171,14 +179,14 @@ class CombineTask(_Task):
 
 
 def factory(task: type[_Task], settings: Settings, user: type) -> Callable[[], Any]:
-    """A function that creates a task's object. It has the name of the user's class."""
-    # Without the other classes, so that an edit of the reducer does not change the map tasks.
+    """Return a function that creates the adapter `task`, and is named after the user's class."""
+    # Remove the other user classes from the settings, so that editing the reducer does not
+    # change the fingerprints of the map tasks.
     settings = dataclasses.replace(settings, mapper=Mapper, reducer=Reducer, combiner=None)
     return named_like(user, functools.partial(task, settings, user))
 
 
 def named_like(user: type, function: Callable[..., Any]) -> Callable[..., Any]:
-    """Give a function the name and module of the user's class, so that this module is sent with the
-    job."""
+    """Give `function` the name and module of the user's class, so the job ships that module."""
     vars(function).update(__name__=user.__qualname__, __module__=user.__module__)
     return function

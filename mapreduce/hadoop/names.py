@@ -1,6 +1,6 @@
 """The names of configuration properties before Hadoop 2, which programs still use.
 
-Hadoop's `ConfigUtil` lists them as deprecated. Properties of its servers are omitted here.
+Hadoop's `ConfigUtil` lists them as deprecated. The properties of Hadoop's servers are omitted.
 """
 
 from collections import defaultdict
@@ -79,4 +79,4 @@ def _same_names() -> Mapping[str, Sequence[str]]:
 
 
 SAME_NAMES = _same_names()
-"""Name of a property -> all its names, the newest first. Only for properties with several names."""
+"""Maps each name of a renamed property to all names of that property, the current name first."""

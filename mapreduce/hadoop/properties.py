@@ -20,7 +20,7 @@ SEPARATOR = "mapreduce.output.textoutputformat.separator"
 KEY_SEPARATOR = "mapreduce.input.keyvaluelinerecordreader.key.value.separator"
 COMPRESS = "mapreduce.output.fileoutputformat.compress"
 WHOLE_FILES_BYTES = 1 << 40
-"""Split sizes from here on mean that files are not divided. Programs often use Long.MAX_VALUE."""
+"""A split size at least this large is taken as unlimited. Programs often use Long.MAX_VALUE."""
 
 
 # Options of `mapreduce.Job` ----------------------------------------------------------------------
@@ -70,12 +70,14 @@ OPTIONS: Mapping[str, tuple[str, Callable[[str], Any]]] = {
     "mapreduce.input.fileinputformat.split.maxsize": ("split_bytes", _number),
     "mapreduce.input.fileinputformat.split.minsize": ("least_split_bytes", _number),
 }
-"""Property -> the option of `mapreduce.Job`, and a function that parses the value. Hadoop has some
-separately for maps and reduces. Here these are one option, so both must have the same value."""
+"""Maps each supported Hadoop property to its `mapreduce.Job` option and a parser for its value.
+
+Where Hadoop has separate map and reduce properties for one option, their values must be equal.
+"""
 
 
 def options(configuration: Configuration, wrong: list[str]) -> dict[str, Any]:
-    """The options of `mapreduce.Job` that a configuration sets. Adds errors to `wrong`."""
+    """Convert Hadoop properties to `mapreduce.Job` options, appending any problems to `errors`."""
     values: dict[str, Any] = {}
     set_by: dict[str, str] = {}
     for name, (option, parsed) in OPTIONS.items():
@@ -95,10 +97,12 @@ def options(configuration: Configuration, wrong: list[str]) -> dict[str, Any]:
 
 
 def _with_splits(values: dict[str, Any]) -> dict[str, Any]:
-    """Compute the split size as Hadoop's FileInputFormat does: at least `minsize`, even if a block
-    or `maxsize` is smaller."""
+    """Adjust the options' split size as Hadoop's FileInputFormat does.
+
+    A split is at least `minsize`, even if the block size or `maxsize` is smaller.
+    """
     if values.get("split_bytes", 0) >= WHOLE_FILES_BYTES:
-        values["split_bytes"] = EXTENT_BYTES  # in Hadoop, one block is the most then
+        values["split_bytes"] = EXTENT_BYTES  # without a `maxsize`, Hadoop splits by block
     least = values.get("least_split_bytes", 0)
     if least >= WHOLE_FILES_BYTES:
         del values["least_split_bytes"]
@@ -118,12 +122,14 @@ CODECS = {
     "Lz4": "lz4",
     "ZStandard": "zstd",
 }
-"""Hadoop's codec classes, without the suffix "Codec". The first two write zlib's format, which is
-that of gzip with another header."""
+"""Maps Hadoop's codec classes, without the suffix "Codec", to the compression used here.
+
+Hadoop's Default and Deflate codecs write the zlib format, which is gzip with another header.
+"""
 
 
 def input_format(configuration: Configuration, name: str) -> str:
-    """An input format with its options from the configuration.
+    """Return the input format `name`, extended by the options that the configuration sets.
 
     >>> configuration = Configuration({"key.value.separator.in.input.line": ":"})
     >>> input_format(configuration, "pairs"), input_format(configuration, "text")
@@ -135,8 +141,9 @@ def input_format(configuration: Configuration, name: str) -> str:
 
 
 def output_format(configuration: Configuration, name: str) -> str:
-    """An output format with its options from the configuration. Raises `JobError` for an
-    unsupported codec.
+    """Return the output format `name`, extended by the options that the configuration sets.
+
+    Raise `JobError` for an unsupported codec.
 
     >>> configuration = Configuration({"mapred.output.compress": "true", SEPARATOR: ","})
     >>> output_format(configuration, "text")
@@ -151,7 +158,7 @@ def output_format(configuration: Configuration, name: str) -> str:
 
 
 def _with_option(name: str, option: str, value: str) -> str:
-    """Add an option, unless the format's name has it already."""
+    """Append `:option=value` to a format name, unless `value` is empty or the option is set."""
     return name if not value or f":{option}=" in name else f"{name}:{option}={value}"
 
 
@@ -173,7 +180,7 @@ def _codec(configuration: Configuration, kind: str) -> str:
     unit = configuration.get(f"{COMPRESS}.type", "RECORD")
     if unit not in ("NONE", "RECORD", "BLOCK"):
         raise JobError(f"{COMPRESS}.type is {unit!r}, which is not one of NONE, RECORD, BLOCK")
-    if unit == "NONE" and kind == "pickle":  # the type affects only sequence files
+    if unit == "NONE" and kind == "pickle":  # NONE applies only to sequence (pickle) files
         return ""
     value = configuration.get(f"{COMPRESS}.codec", "DefaultCodec")
     codec = CODECS.get(value.rpartition(".")[2].removesuffix("Codec"))
@@ -239,7 +246,7 @@ REFUSED: Mapping[str, str] = {
     "mapreduce.jobtracker.address": "use Job(runner='local') or runner='cluster'",
     "fs.defaultFS": "use full URLs as paths, such as hdfs://host/folder",
 }
-"""Property without a counterpart here -> the alternative."""
+"""The unsupported Hadoop properties, each with the alternative that its error suggests."""
 _DEFAULTS: Mapping[str, str] = {
     "mapreduce.input.fileinputformat.input.dir.nonrecursive.ignore.subdirs": "false",
     "mapreduce.input.linerecordreader.line.maxlength": "2147483647",
@@ -252,11 +259,11 @@ _DEFAULTS: Mapping[str, str] = {
     "mapreduce.jobtracker.address": "local",
     "fs.defaultFS": "file:///",
 }
-"""Values that are accepted, as they ask for what happens anyway. Empty values are accepted too."""
+"""The values of `REFUSED` properties that are accepted, because they describe the default."""
 
 
 def refusals(configuration: Configuration) -> Iterator[str]:
-    """The errors of properties that would have no effect."""
+    """Yield an error message for each unsupported property that has a non-default value."""
     for name, alternative in REFUSED.items():
         value = configuration.get(name, "")
         if value.strip(" ") not in ("", _DEFAULTS.get(name)):

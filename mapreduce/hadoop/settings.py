@@ -1,5 +1,4 @@
-"""The settings of a job that its tasks need, and the base classes of partitioners and
-comparators.
+"""The job settings that tasks need, and the base classes of partitioners and comparators.
 
 The engine's partitioners see only keys, but Hadoop's see the value too. So a partitioner is called
 when a pair is written, and its result is stored in front of the key.
@@ -24,8 +23,9 @@ from mapreduce.values.portable_hash import partition_of
 
 
 class Configuration(UserDict[str, str]):
-    """Properties that are sent with the job to all tasks. A property that Hadoop has renamed is
-    known by both names.
+    """String properties that are sent to all tasks of a job.
+
+    A property that Hadoop has renamed can be accessed by both its old and its new name.
 
     >>> configuration = Configuration({"wordcount.least": "3"})
     >>> configuration.set("wordcount.case", False)
@@ -53,7 +53,7 @@ class Configuration(UserDict[str, str]):
         return self._name_used(name) in self.data
 
     def _name_used(self, name: Any) -> Any:
-        """The name under which a property was set, for any of its names."""
+        """Return the alias of `name` under which the property was set, or else `name` itself."""
         names = SAME_NAMES.get(name, ())
         return next((one for one in names if one in self.data), name)
 
@@ -62,26 +62,27 @@ class Configuration(UserDict[str, str]):
         self[name] = str(value)
 
     def get_int(self, name: str, default: int) -> int:
-        """The property as an int, or `default`. Raises `ValueError` if it is not an int."""
+        """Return a property as an int, or `default` if unset. Raise `ValueError` if invalid."""
         return int(self.get(name, str(default)))
 
     def get_float(self, name: str, default: float) -> float:
-        """The property as a float, or `default`. Raises `ValueError` if it is not a number."""
+        """Return a property as a float, or `default` if unset. Raise `ValueError` if invalid."""
         return float(self.get(name, str(default)))
 
     def get_boolean(self, name: str, default: bool) -> bool:
-        """True for "true" and False for "false", in upper or lower case; `default` for other
-        values."""
+        """Return a property as a bool, or `default` unless it is "true" or "false" in any case."""
         text = self.get(name, "").strip().lower()
         return text == "true" if text in ("true", "false") else default
 
 
 class Partitioner:
-    """The base of partitioners."""
+    """The base class of partitioners, which choose the reduce task for each pair."""
 
     def get_partition(self, key: Any, value: Any, num_partitions: int) -> int:
-        """Return the partition of a pair that a mapper wrote, from 0 to `num_partitions` - 1. Not
-        called if there is only one partition."""
+        """Return the partition of a mapper's pair, from 0 to `num_partitions` - 1.
+
+        This method is not called if there is only one partition.
+        """
         raise NotImplementedError
 
 
@@ -100,16 +101,21 @@ class HashPartitioner(Partitioner):
 
 
 class TotalOrderPartitioner(Partitioner):
-    """Sorts the whole output: all keys of a partition precede those of the next one. The job
-    samples its input itself, so it needs no partition file."""
+    """A partitioner that sorts the whole output: each partition's keys precede the next one's.
+
+    The job samples its own input, so it needs no partition file.
+    """
 
 
 class WritableComparator:
-    """The base of sort and grouping comparators."""
+    """The base class of sort comparators and grouping comparators."""
 
     def compare(self, one: Any, other: Any) -> int:
-        """Return a negative number if `one` comes first, a positive one if `other` does, and 0 if
-        they are equal."""
+        """Compare two keys.
+
+        Returns:
+            A negative number if `one` comes first, a positive number if `other` does, or else 0.
+        """
         raise NotImplementedError
 
 
@@ -119,7 +125,7 @@ def has_own_hash(kind: type) -> bool:
 
 @dataclass(frozen=True)
 class Settings:
-    """The classes of a job, for its tasks."""
+    """The classes and output settings of a Hadoop-style job, which are sent to its tasks."""
 
     mapper: type
     reducer: type
@@ -129,25 +135,25 @@ class Settings:
     output_key: type[Writable]
     output_value: type[Writable]
     partitioner: type[Partitioner] | None = None
-    """The user's own partitioner, which gets keys and values. With it, the shuffle's keys are
-    `PartitionedKey`s."""
+    """The user's custom partitioner, if any. The shuffle's keys are then `PartitionedKey`s."""
     sort_comparator: type[WritableComparator] | None = None
     grouping_comparator: type[WritableComparator] | None = None
     as_objects: bool = False
-    """True if the output format stores objects and not text."""
+    """Whether the output format stores the Writables themselves, instead of their text."""
     bare_key: bool = False
-    """True if the output has only keys, as the value class is NullWritable."""
+    """Whether the text output contains only keys, because the value class is NullWritable."""
 
     def sort_rank(self) -> Rank | None:
-        """The function that gives the rank of a written key for sorting; None for the natural
-        order."""
+        """Return the sort key function for serialized keys, or None for their natural order."""
         if self.sort_comparator is not None:
             return Ranked(self.map_key, self.sort_comparator().compare)
         return rank_of(self.map_key)
 
     def group_rank(self) -> Rank | None:
-        """The function that gives written keys of one group the same rank; None if a group has only
-        equal keys."""
+        """Return a function whose results are equal for the serialized keys of one reduce group.
+
+        Return None if only equal keys are grouped.
+        """
         if self.grouping_comparator is not None:
             return Ranked(self.map_key, self.grouping_comparator().compare)
         return self.sort_rank()
@@ -156,14 +162,16 @@ class Settings:
 # Partitions of pairs -----------------------------------------------------------------------------
 
 PartitionedKey = tuple[int, Any]
-"""The number of a partition and a written key. Hadoop's partitioners get keys and values, those of
-`mapreduce.Job` only keys. So the partition is computed when a pair is written, and stored in its
-key."""
+"""A shuffle key that consists of a partition number and the user's serialized key.
+
+Hadoop's partitioners receive the key and the value, but the engine's receive only the key. So
+the partition is computed when a pair is written, and stored in its key.
+"""
 
 
 @dataclass(frozen=True)
 class PairPartitioner:
-    """Converts a pair for the shuffle, with the partition that the user's partitioner returns."""
+    """Serializes a pair, and prefixes its key with the result of the user's partitioner."""
 
     user: Partitioner
     partitions: int
@@ -185,7 +193,7 @@ def stored_partition(key: PartitionedKey, partitions: int) -> int:
 
 @dataclass(frozen=True)
 class PartitionedKeyRank:
-    """Ranks keys within their partition."""
+    """A sort key function for `PartitionedKey`s, which ignores the partition number."""
 
     rank: Rank
 
@@ -205,7 +213,7 @@ def without_partitions(
 
 @dataclass(frozen=True)
 class KeyPartitioner:
-    """`HashPartitioner` as a partitioner of `mapreduce.Job`, which gets written keys."""
+    """Adapts `HashPartitioner` to the engine, whose partitioners receive serialized keys."""
 
     kind: type[Writable]
 

@@ -1,4 +1,4 @@
-"""Hadoop's setters of a job. Checks the settings and converts them to a `mapreduce.Job`."""
+"""The setters of a Hadoop-style job, their validation, and the conversion to a `mapreduce.Job`."""
 
 import functools
 import os
@@ -42,7 +42,7 @@ FORMATS = {
     "TextOutputFormat": "text",
     "SequenceFileOutputFormat": "pickle",
 }
-"""Hadoop's name of a format -> the name here (docs/reference/formats.md)."""
+"""Maps Hadoop's format classes to the format names in docs/reference/formats.md."""
 DEFAULT_NAME = "job"
 
 
@@ -77,11 +77,11 @@ class JobSetup:
         self.name = name
 
     def set_mapper_class(self, mapper: type | str) -> None:
-        """Set the subclass of `Mapper` that reads the inputs without a mapper of their own."""
+        """Set the `Mapper` subclass for all inputs that have no mapper of their own."""
         self._class_settings["mapper"] = mapper
 
     def set_reducer_class(self, reducer: type | str) -> None:
-        """Set the subclass of `Reducer`."""
+        """Set the `Reducer` subclass that the reduce tasks run."""
         self._class_settings["reducer"] = reducer
 
     def set_combiner_class(self, combiner: type | str) -> None:
@@ -89,8 +89,10 @@ class JobSetup:
         self._class_settings["combiner"] = combiner
 
     def set_partitioner_class(self, partitioner: type | str) -> None:
-        """Set the subclass of `Partitioner` that chooses the reduce task of each pair. With
-        `TotalOrderPartitioner`, the whole output is sorted."""
+        """Set the `Partitioner` subclass that chooses the reduce task for each pair.
+
+        With `TotalOrderPartitioner`, the whole output is sorted.
+        """
         self._class_settings["partitioner"] = partitioner
 
     def set_sort_comparator_class(self, comparator: type | str) -> None:
@@ -98,8 +100,7 @@ class JobSetup:
         self._class_settings["sort_comparator"] = comparator
 
     def set_grouping_comparator_class(self, comparator: type | str) -> None:
-        """Set the subclass of `WritableComparator` that decides which adjacent keys share one call
-        of `reduce`."""
+        """Set the `WritableComparator` that decides which adjacent keys share a `reduce` call."""
         self._class_settings["grouping_comparator"] = comparator
 
     def set_map_output_key_class(self, kind: type | str) -> None:
@@ -123,23 +124,33 @@ class JobSetup:
         self._num_reduce_tasks = number
 
     def set_input_format_class(self, name: str) -> None:
-        """Set the input format by its name: "TextInputFormat", "KeyValueTextInputFormat",
-        "SequenceFileInputFormat", "CombineTextInputFormat", "CombineSequenceFileInputFormat", or
-        any of docs/reference/formats.md, such as "csv:header=yes". Sequence files are pickle files
-        here."""
+        """Set the input format by its name.
+
+        Args:
+            name: "TextInputFormat", "KeyValueTextInputFormat", "SequenceFileInputFormat",
+                "CombineTextInputFormat", "CombineSequenceFileInputFormat", or any format in
+                docs/reference/formats.md, such as "csv:header=yes". Sequence files are pickle
+                files here.
+        """
         self._input_format = name
 
     def set_output_format_class(self, name: str) -> None:
-        """Set the output format by its name: "TextOutputFormat", "SequenceFileOutputFormat", or any
-        of docs/reference/formats.md."""
+        """Set the output format by its name.
+
+        Args:
+            name: "TextOutputFormat", "SequenceFileOutputFormat", or any format in
+                docs/reference/formats.md.
+        """
         self._output_format = name
 
     def add_input_path(
         self, path: str | Path, input_format: str | None = None, mapper: type | str | None = None
     ) -> None:
-        """Add an input: a file, a folder or a glob. On a cluster a relative path is uploaded, and
-        an absolute one is in the store. With its own format and mapper, this is Hadoop's
-        MultipleInputs."""
+        """Add a file, a folder or a glob to the job's inputs.
+
+        On a cluster, a relative path is uploaded, and an absolute path refers to the store.
+        `input_format` and `mapper` apply to this input only, as with Hadoop's MultipleInputs.
+        """
         self._inputs.append((path, input_format, mapper))
 
     def set_output_path(self, path: str | Path) -> None:
@@ -151,21 +162,26 @@ class JobSetup:
         self.files.append(path)
 
     def add_module(self, path: str | Path) -> None:
-        """Send a Python module or package with the job, if it is not sent automatically (Hadoop:
-        `addFileToClassPath`)."""
+        """Send a Python module or package with the job, like Hadoop's `addFileToClassPath`.
+
+        This is needed only for modules that are not sent automatically.
+        """
         self.modules.append(path)
 
     # Validation ----------------------------------------------------------------------------------
 
     def validate(self) -> None:
-        """Raise a `JobError` that lists everything that is missing or wrong. Nothing is
-        submitted."""
+        """Check the job without submitting it, and raise a `JobError` that lists any problems."""
         self._checked(self._without_paths())
 
     def to_job(self) -> engine.Job:
-        """Convert this job to a `mapreduce.Job`, for a source file that `mapreduce run` or
-        `new_job` runs. Paths may be missing, as these commands set them. Raises `JobError` like
-        `validate`."""
+        """Convert this job to a `mapreduce.Job`, which `mapreduce run` or `new_job` can run.
+
+        The input and output paths may be unset, because those commands supply them.
+
+        Raises:
+            JobError: Any other setting is missing or invalid.
+        """
         return self._checked([])
 
     def _without_paths(self) -> list[str]:
@@ -173,6 +189,7 @@ class JobSetup:
         return wrong + (["no output: call set_output_path"] if self._output is None else [])
 
     def _checked(self, wrong: list[str]) -> engine.Job:
+        """Return the converted job, or raise a `JobError` with `errors` and all other problems."""
         classes = self._classes(wrong)
         mappers = [
             checked_class("mapper of an input", mapper, Mapper, wrong)
@@ -203,7 +220,7 @@ class JobSetup:
         return classes
 
     def _class_errors(self, classes: Mapping[str, Any]) -> list[str]:
-        """The errors of classes that have the right base classes."""
+        """Return error messages for an unsortable key class and for unused combiner methods."""
         wrong = []
         key = classes["map_key"]
         combiner = classes["combiner"]
@@ -216,7 +233,7 @@ class JobSetup:
         return wrong
 
     def _text_errors(self) -> list[str]:
-        """The errors of values that must be texts or paths, and are not."""
+        """Return an error message for each name or path that is empty or has the wrong type."""
         formats = "the name of a format, such as 'TextInputFormat'"
         own_formats = [name for _, name, _ in self._inputs if name is not None]
         texts = [
@@ -234,7 +251,7 @@ class JobSetup:
         return [f"{setter} takes {what}, not {value!r}" for setter, what, value in wrong]
 
     def _options(self, wrong: list[str]) -> dict[str, Any]:
-        """The options of `mapreduce.Job` from the configuration. Adds errors to `wrong`."""
+        """Return the configuration's `mapreduce.Job` options, appending problems to `errors`."""
         options = properties.options(self.configuration, wrong)
         wrong += properties.refusals(self.configuration)
         if self.runner not in get_args(engine.Runner):
@@ -322,8 +339,10 @@ def _is_path(value: object) -> bool:
 
 
 def _pair_partitioner(partitioner: Any) -> Any:
-    """The partitioner if it is the user's own, which gets keys and values. None for those of this
-    package, which need only keys."""
+    """Return `partitioner` if it is a custom class, which needs values as well as keys.
+
+    Return None for the built-in partitioners, which need only keys.
+    """
     if partitioner is None or issubclass(partitioner, TotalOrderPartitioner):
         return None
     own = partitioner.get_partition is not HashPartitioner.get_partition
@@ -345,7 +364,7 @@ def _step(settings: Settings, reducers: int, partitioner: Any) -> Step:
 
 
 def _partitioning(settings: Settings, partitioner: Any) -> dict[str, Any]:
-    """The arguments of `Step` for partitioning and sorting keys."""
+    """Return the `Step` arguments that partition and sort the job's keys."""
     rank = settings.sort_rank()
     if (own := settings.partitioner) is not None:
         stored = named_like(own, functools.partial(stored_partition))

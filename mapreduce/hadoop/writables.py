@@ -17,8 +17,10 @@ from mapreduce.errors import JobError, raised_by
 
 
 class Writable:
-    """The base of values. A dataclass is written as a tuple of its fields, which may be Writables
-    too. Any other class has to define `write` and `read_fields`.
+    """The base class of values.
+
+    A dataclass is serialized as a tuple of its fields, which may be Writables too. Any other
+    subclass must define `write` and `read_fields`.
 
     >>> @dataclasses.dataclass
     ... class Visit(Writable):
@@ -35,8 +37,7 @@ class Writable:
     __slots__ = ()
 
     def write(self) -> Any:
-        """The value of the object in built-in types, from which `read_fields` can create it
-        again."""
+        """Serialize the object to built-in types, from which `read_fields` can recreate it."""
         return tuple(
             getattr(self, name) if kind is None else getattr(self, name).write()
             for name, kind in _fields_of(type(self))
@@ -50,7 +51,7 @@ class Writable:
         return cls(*values)
 
     def output(self) -> Any:
-        """The value that text formats write."""
+        """Return the value that text output formats write for this object."""
         return str(self)
 
     def __str__(self) -> str:
@@ -58,8 +59,10 @@ class Writable:
 
 
 class WritableComparable(Writable):
-    """The base of keys. A dataclass is sorted by its fields, in their order. A class with its own
-    `compare_to` is sorted by that, and keys for which it returns 0 form one group.
+    """The base class of keys.
+
+    A dataclass is sorted by its fields, in their order. A class that defines `compare_to` is
+    sorted by that method, and keys for which it returns 0 form one group.
 
     >>> @dataclasses.dataclass
     ... class Temperature(WritableComparable):
@@ -74,17 +77,20 @@ class WritableComparable(Writable):
     __slots__ = ()
 
     def compare_to(self, other: Any) -> int:
-        """Return a negative number if this key comes before `other`, a positive one if it comes
-        after, and 0 if they are equal."""
+        """Compare this key with another key.
+
+        Returns:
+            A negative number if this key comes first, a positive number if `other` does, or else 0.
+        """
         own = self.write()
         others = other.write()
         return int(own > others) - int(own < others)
 
     def hash_code(self) -> int:
-        """Return an int. The partition of the key is its remainder modulo the number of partitions.
+        """Return the key's hash. Its partition is this hash modulo the number of partitions.
 
-        It must be the same for equal keys and in all processes, unlike Python's `hash`. If a class
-        does not define it, the value of `write` is hashed.
+        The hash must be the same for equal keys and, unlike Python's `hash`, in all processes.
+        If a class does not define this method, the result of `write` is hashed.
         """
         raise NotImplementedError
 
@@ -93,11 +99,11 @@ class WritableComparable(Writable):
 
 
 Rank = Callable[[Any], Any]
-"""Returns the value by which a written key is sorted."""
+"""A sort key function, which takes a key as serialized by `Writable.write`."""
 
 
 def rank_of(kind: type[WritableComparable]) -> Rank | None:
-    """The ranking of a class of keys; None if the written values have the right order already."""
+    """Return the sort key function of a key class, or None if it defines no custom order."""
     if kind.compare_to is not WritableComparable.compare_to:
         return Ranked(kind, kind.compare_to)
     if kind.__lt__ is not WritableComparable.__lt__:
@@ -107,14 +113,14 @@ def rank_of(kind: type[WritableComparable]) -> Rank | None:
 
 @dataclasses.dataclass(frozen=True)
 class Ranked:
-    """Ranks written keys of a class with a comparison function of their objects."""
+    """A sort key function that deserializes keys of class `kind` and orders them by `compare`."""
 
     kind: type[Writable]
     compare: Callable[[Any, Any], int]
 
     @property
     def __wrapped__(self) -> Callable[[Any, Any], int]:
-        """The user's function, for errors."""
+        """The user's comparison function, so that error messages can name it."""
         return self.compare
 
     def __call__(self, written: Any) -> Any:
@@ -134,7 +140,7 @@ def _by_less(one: Any, other: Any) -> int:
 
 
 def reader_of(kind: type[Writable]) -> Callable[[Any], Any]:
-    """A function that creates objects from written values, with as few calls as possible."""
+    """Return the fastest function that deserializes `kind`: its constructor or `read_fields`."""
     is_plain = issubclass(kind, _Box) and kind.__init__ is _Box.__init__
     own = vars(kind).get("read_fields")
     return kind if is_plain and own is None else kind.read_fields
@@ -144,7 +150,7 @@ _Fields = tuple[tuple[str, type[Writable] | None], ...]
 
 
 def _find_fields(kind: Any) -> _Fields:
-    """The fields of a dataclass, each with its class if that is a Writable."""
+    """Return (name, class) for each dataclass field. The class is None unless it is a Writable."""
     name = kind.__qualname__
     if not dataclasses.is_dataclass(kind):
         raise JobError(
@@ -170,7 +176,7 @@ _fields_of: Callable[[Any], _Fields] = functools.cache(_find_fields)
 
 
 def check_holds(kind: type[Writable]) -> None:
-    """Raise `JobError` for a class that can't be written or read."""
+    """Raise `JobError` if a Writable class can't be serialized or deserialized."""
     read = inspect.getattr_static(kind, "read_fields")
     if not isinstance(read, classmethod | staticmethod):
         raise JobError(
@@ -188,19 +194,19 @@ def check_holds(kind: type[Writable]) -> None:
 
 
 class _Box(WritableComparable):
-    """One value of a built-in type, with Hadoop's `get` and `set`."""
+    """A Writable that wraps one value of a built-in type, with Hadoop's `get` and `set`."""
 
     __slots__ = ("value",)
     default: ClassVar[Any] = None
-    """Internal: the value of an object that was given none."""
+    """Internal: the value to wrap if the constructor receives none."""
     holds: ClassVar[type] = object
-    """Internal: the type of the value."""
+    """Internal: the exact type that the wrapped value must have."""
 
     def __init__(self, value: Any = None) -> None:
         self.value = self.default if value is None else value
 
     def get(self) -> Any:
-        """The value, as a built-in type."""
+        """Return the wrapped value."""
         return self.value
 
     def set(self, value: Any) -> None:
@@ -255,7 +261,7 @@ class Text(_Box):
 
 
 class LongWritable(_Box):
-    """An int of 64 bits."""
+    """A signed 64-bit integer."""
 
     __slots__ = ()
     default = 0
@@ -273,7 +279,7 @@ class LongWritable(_Box):
 
 
 class IntWritable(LongWritable):
-    """An int of 32 bits. Larger numbers are an error; in Java they would overflow.
+    """A signed 32-bit integer. Writing a larger number is an error, where Java would overflow.
 
     >>> IntWritable(1 << 31).write()
     Traceback (most recent call last):
@@ -311,7 +317,7 @@ class BooleanWritable(_Box):
 
 
 class BytesWritable(_Box):
-    """Bytes."""
+    """A byte string."""
 
     __slots__ = ()
     default = b""
@@ -319,14 +325,14 @@ class BytesWritable(_Box):
 
 
 class NullWritable(_Box):
-    """No value. Text formats write neither it nor the separator."""
+    """A placeholder for an absent key or value. Text formats omit it and its separator."""
 
     __slots__ = ()
     holds = type(None)
 
     @staticmethod
     def get() -> "NullWritable":
-        """The singleton."""
+        """Return the shared `NullWritable` instance."""
         return _NULL
 
     def __str__(self) -> str:
@@ -342,8 +348,7 @@ _FOR: dict[type, type[Writable]] = {
 
 
 def wrapped(value: Any) -> Any:
-    """Wrap a value of an input format in its type: a line in Text, a position in LongWritable. Rows
-    of tables stay unchanged.
+    """Wrap an input key or value in the Writable for its type. Other types are left unchanged.
 
     >>> wrapped(7), wrapped("line"), wrapped(["a", "row"])
     (LongWritable(7), Text('line'), ['a', 'row'])
