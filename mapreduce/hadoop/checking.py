@@ -53,7 +53,7 @@ _CALLS: Mapping[type, Mapping[str, tuple[str, ...]]] = {
 _ABSTRACT = (Partitioner.get_partition, WritableComparator.compare)
 
 
-def checked_class(setter: str, value: Any, base: type, wrong: list[str]) -> Any:
+def checked_class(setter: str, value: Any, base: type, errors: list[str]) -> Any:
     """Resolve and check the class, or class name, that the user passed to `setter`.
 
     If the class can't be used, append the reasons to `errors` and return None.
@@ -62,16 +62,16 @@ def checked_class(setter: str, value: Any, base: type, wrong: list[str]) -> Any:
         try:
             value = pkgutil.resolve_name(value)
         except (ImportError, AttributeError, ValueError) as error:
-            wrong.append(f"{setter}: {value!r} can't be found: {error}")
+            errors.append(f"{setter}: {value!r} can't be found: {error}")
             return None
     if value is None:
         return None
     if not (isinstance(value, type) and issubclass(value, base)):
         what = value.__qualname__ if isinstance(value, type) else repr(value)[:60]
-        wrong.append(f"{setter} takes a class derived from {base.__name__}, not {what}")
+        errors.append(f"{setter} takes a class derived from {base.__name__}, not {what}")
         return None
     faults = list(_faults(value, base))
-    wrong += [f"{setter}: {fault}" for fault in faults]
+    errors += [f"{setter}: {fault}" for fault in faults]
     return None if faults else value
 
 

@@ -88,7 +88,8 @@ class TaskContext:
         """
         if type(key) is not self._key_class or type(value) is not self._value_class:
             self._raise_wrong_class(key, value)
-        self._pairs.append(pair := snapshot(self._pair_of(key, value)))
+        pair = snapshot(self._pair_of(key, value))
+        self._pairs.append(pair)
         is_full = self._batcher.is_filled_by(pair) or len(self._pairs) >= BATCH_PAIRS
         if is_full and self._pause is not None:
             self._pause()
@@ -147,8 +148,10 @@ class TaskContext:
         try:
             while not running.dead:
                 running.parent = greenlet.getcurrent()
-                # The first switch calls `run(self)`, later ones resume it.
-                running.switch(*(() if running else (self,)))
+                if running:  # a greenlet is true once it has started
+                    running.switch()
+                else:
+                    running.switch(self)
                 yield from self.taken()
         finally:
             self._pause = None
@@ -220,7 +223,8 @@ class MapContext(TaskContext):
     def next_key_value(self) -> bool:
         """Advance to the next record, and return False if there is none."""
         for key, value in self._records:
-            self.current_key, self.current_value = wrapped(key), wrapped(value)
+            self.current_key = wrapped(key)
+            self.current_value = wrapped(value)
             return True
         return False
 

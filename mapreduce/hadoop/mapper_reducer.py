@@ -35,11 +35,11 @@ class Mapper:
     def run(self, context: MapContext) -> None:
         """Run the whole task. Can be overridden, for example to read less or to use threads."""
         self.setup(context)
-        user: Callable[..., object] = self.map
+        method: Callable[..., object] = self.map
         with _cleaned_up(self.cleanup, context):
             while context.next_key_value():
-                if user(context.current_key, context.current_value, context) is not None:
-                    raise _returned(user)
+                if method(context.current_key, context.current_value, context) is not None:
+                    raise _returned(method)
 
 
 class Reducer:
@@ -66,11 +66,11 @@ class Reducer:
     def run(self, context: ReduceContext) -> None:
         """Run the whole task. Can be overridden, for example to stop early."""
         self.setup(context)
-        user: Callable[..., object] = self.reduce
+        method: Callable[..., object] = self.reduce
         with _cleaned_up(self.cleanup, context):
             while context.next_key():
-                if user(context.current_key, context.values, context) is not None:
-                    raise _returned(user)
+                if method(context.current_key, context.values, context) is not None:
+                    raise _returned(method)
 
 
 @contextlib.contextmanager
@@ -122,8 +122,8 @@ class MapTask(_Task):
 
     def __init__(self, settings: Settings, user: type[Mapper]) -> None:
         super().__init__(settings, user)
-        own = user.map if user.run is Mapper.run else user.run
-        self.map_all = functools.update_wrapper(lambda records: self._map_all(records), own)
+        method = user.map if user.run is Mapper.run else user.run
+        self.map_all = functools.update_wrapper(lambda records: self._map_all(records), method)
 
     def _map_all(self, records: Iterable[Pair]) -> Iterator[Pair]:
         context = MapContext(self.context, self.settings, self.user.__qualname__, records)
@@ -135,8 +135,8 @@ class ReduceTask(_Task):
 
     def __init__(self, settings: Settings, user: type[Reducer]) -> None:
         super().__init__(settings, user)
-        own = user.reduce if user.run is Reducer.run else user.run
-        self.reduce_all = functools.update_wrapper(lambda groups: self._reduce_all(groups), own)
+        method = user.reduce if user.run is Reducer.run else user.run
+        self.reduce_all = functools.update_wrapper(lambda groups: self._reduce_all(groups), method)
 
     def _reduce_all(self, groups: Iterable[tuple[Any, Iterator[Any]]]) -> Iterator[Pair]:
         if self.settings.partitioner is not None:
@@ -167,9 +167,9 @@ class CombineTask(_Task):
     def _combined(self, key: Any, values: Iterator[Any]) -> list[Pair]:
         context = self._context_for([(key, values)])
         context.next_key()
-        user: Callable[..., object] = self._combiner.reduce
-        if user(context.current_key, context.values, context) is not None:
-            raise _returned(user)
+        method: Callable[..., object] = self._combiner.reduce
+        if method(context.current_key, context.values, context) is not None:
+            raise _returned(method)
         return context.taken()
 
     def _context_for(self, groups: Iterable[tuple[Any, Iterable[Any]]]) -> ReduceContext:

@@ -76,20 +76,20 @@ Where Hadoop has separate map and reduce properties for one option, their values
 """
 
 
-def options(configuration: Configuration, wrong: list[str]) -> dict[str, Any]:
+def options(configuration: Configuration, errors: list[str]) -> dict[str, Any]:
     """Convert Hadoop properties to `mapreduce.Job` options, appending any problems to `errors`."""
     values: dict[str, Any] = {}
     set_by: dict[str, str] = {}
-    for name, (option, parsed) in OPTIONS.items():
+    for name, (option, parse) in OPTIONS.items():
         if name not in configuration:
             continue
         try:
-            value = parsed(configuration[name])
+            value = parse(configuration[name])
         except ValueError as error:
-            wrong.append(f"{name} is {configuration[name]!r}, which is {error}")
+            errors.append(f"{name} is {configuration[name]!r}, which is {error}")
             continue
         if values.setdefault(option, value) != value:
-            wrong.append(
+            errors.append(
                 f"{set_by[option]} and {name} are the same option here: give both the same value"
             )
         set_by.setdefault(option, name)
@@ -103,12 +103,12 @@ def _with_splits(values: dict[str, Any]) -> dict[str, Any]:
     """
     if values.get("split_bytes", 0) >= WHOLE_FILES_BYTES:
         values["split_bytes"] = EXTENT_BYTES  # without a `maxsize`, Hadoop splits by block
-    least = values.get("least_split_bytes", 0)
-    if least >= WHOLE_FILES_BYTES:
+    min_bytes = values.get("least_split_bytes", 0)
+    if min_bytes >= WHOLE_FILES_BYTES:
         del values["least_split_bytes"]
         return {**values, "task_per_file": True}
-    if least > values.get("split_bytes", EXTENT_BYTES):
-        values["split_bytes"] = least
+    if min_bytes > values.get("split_bytes", EXTENT_BYTES):
+        values["split_bytes"] = min_bytes
     return values
 
 

@@ -55,7 +55,7 @@ class Configuration(UserDict[str, str]):
     def _name_used(self, name: Any) -> Any:
         """Return the alias of `name` under which the property was set, or else `name` itself."""
         names = SAME_NAMES.get(name, ())
-        return next((one for one in names if one in self.data), name)
+        return next((alias for alias in names if alias in self.data), name)
 
     def set(self, name: str, value: object) -> None:
         """Set a property. The value is converted to a string."""

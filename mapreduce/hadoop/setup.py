@@ -185,52 +185,52 @@ class JobSetup:
         return self._checked([])
 
     def _without_paths(self) -> list[str]:
-        wrong = [] if self._inputs else ["no input: call add_input_path"]
-        return wrong + (["no output: call set_output_path"] if self._output is None else [])
+        errors = [] if self._inputs else ["no input: call add_input_path"]
+        return errors + (["no output: call set_output_path"] if self._output is None else [])
 
-    def _checked(self, wrong: list[str]) -> engine.Job:
+    def _checked(self, errors: list[str]) -> engine.Job:
         """Return the converted job, or raise a `JobError` with `errors` and all other problems."""
-        classes = self._classes(wrong)
+        classes = self._classes(errors)
         mappers = [
-            checked_class("mapper of an input", mapper, Mapper, wrong)
+            checked_class("mapper of an input", mapper, Mapper, errors)
             for _, _, mapper in self._inputs
         ]
-        wrong += [*self._class_errors(classes), *self._text_errors()]
-        options = self._options(wrong)
+        errors += [*self._class_errors(classes), *self._text_errors()]
+        options = self._options(errors)
         job = None
-        if not wrong:
+        if not errors:
             try:
                 job = self._converted(classes, mappers, options)
             except JobError as error:
-                wrong.append(str(error))
+                errors.append(str(error))
         if job is None:
-            listed = "".join(f"\n  - {error}" for error in wrong)
+            listed = "".join(f"\n  - {error}" for error in errors)
             raise JobError(f"the job {self.name!r} can't run as it is:{listed}")
         return job
 
-    def _classes(self, wrong: list[str]) -> dict[str, Any]:
+    def _classes(self, errors: list[str]) -> dict[str, Any]:
         classes = {}
         for name, (setter, base, default) in CLASSES.items():
             value = self._class_settings[name]
             if value is None and default is not None:
-                wrong.append(f"{setter}: None is not a class")
-            classes[name] = checked_class(setter, value, base, wrong)
+                errors.append(f"{setter}: None is not a class")
+            classes[name] = checked_class(setter, value, base, errors)
         classes["map_key"] = classes["map_key"] or classes["output_key"]
         classes["map_value"] = classes["map_value"] or classes["output_value"]
         return classes
 
     def _class_errors(self, classes: Mapping[str, Any]) -> list[str]:
         """Return error messages for an unsortable key class and for unused combiner methods."""
-        wrong = []
+        errors = []
         key = classes["map_key"]
         combiner = classes["combiner"]
         is_sorted = key is not None and self._reducers() != 0
         if is_sorted and not issubclass(key, WritableComparable):
-            wrong.append(f"map output keys are sorted: {key.__name__} is not a WritableComparable")
+            errors.append(f"map output keys are sorted: {key.__name__} is not a WritableComparable")
         for method in ("run", "cleanup") if combiner is not None else ():
             if getattr(combiner, method) is not getattr(Reducer, method):
-                wrong.append(f"set_combiner_class: {combiner.__name__}.{method} is never called")
-        return wrong
+                errors.append(f"set_combiner_class: {combiner.__name__}.{method} is never called")
+        return errors
 
     def _text_errors(self) -> list[str]:
         """Return an error message for each name or path that is empty or has the wrong type."""
@@ -246,23 +246,23 @@ class JobSetup:
         paths = [("add_input_path", "a path", path) for path, _, _ in self._inputs]
         if self._output is not None:
             paths.append(("set_output_path", "a path", self._output))
-        wrong: list[tuple[str, str, Any]] = [one for one in texts if not _is_text(one[2])]
-        wrong += [one for one in paths if not _is_path(one[2])]
-        return [f"{setter} takes {what}, not {value!r}" for setter, what, value in wrong]
+        invalid: list[tuple[str, str, Any]] = [entry for entry in texts if not _is_text(entry[2])]
+        invalid += [entry for entry in paths if not _is_path(entry[2])]
+        return [f"{setter} takes {what}, not {value!r}" for setter, what, value in invalid]
 
-    def _options(self, wrong: list[str]) -> dict[str, Any]:
+    def _options(self, errors: list[str]) -> dict[str, Any]:
         """Return the configuration's `mapreduce.Job` options, appending problems to `errors`."""
-        options = properties.options(self.configuration, wrong)
-        wrong += properties.refusals(self.configuration)
+        options = properties.options(self.configuration, errors)
+        errors += properties.refusals(self.configuration)
         if self.runner not in get_args(engine.Runner):
             known = ", ".join(get_args(engine.Runner))
-            wrong.append(f"there is no runner {self.runner!r}: use one of {known}")
+            errors.append(f"there is no runner {self.runner!r}: use one of {known}")
         reducers = self._reducers()
         if type(reducers) is not int or reducers < 0:
             setter = (
                 "set_num_reduce_tasks" if self._num_reduce_tasks is not None else properties.REDUCES
             )
-            wrong.append(f"{setter} takes an int of 0 or more, not {reducers!r}")
+            errors.append(f"{setter} takes an int of 0 or more, not {reducers!r}")
         return options
 
     def _reducers(self) -> Any:
@@ -345,8 +345,8 @@ def _pair_partitioner(partitioner: Any) -> Any:
     """
     if partitioner is None or issubclass(partitioner, TotalOrderPartitioner):
         return None
-    own = partitioner.get_partition is not HashPartitioner.get_partition
-    return partitioner if own else None
+    is_custom = partitioner.get_partition is not HashPartitioner.get_partition
+    return partitioner if is_custom else None
 
 
 def _step(settings: Settings, reducers: int, partitioner: Any) -> Step:
@@ -366,8 +366,8 @@ def _step(settings: Settings, reducers: int, partitioner: Any) -> Step:
 def _partitioning(settings: Settings, partitioner: Any) -> dict[str, Any]:
     """Return the `Step` arguments that partition and sort the job's keys."""
     rank = settings.sort_rank()
-    if (own := settings.partitioner) is not None:
-        stored = named_like(own, functools.partial(stored_partition))
+    if (custom := settings.partitioner) is not None:
+        stored = named_like(custom, functools.partial(stored_partition))
         return {"partitioner": stored, "sort_key": rank and PartitionedKeyRank(rank)}
     if partitioner is not None and issubclass(partitioner, TotalOrderPartitioner):
         return {"sort_key": rank, "total_order": True}

@@ -82,9 +82,9 @@ class WritableComparable(Writable):
         Returns:
             A negative number if this key comes first, a positive number if `other` does, or else 0.
         """
-        own = self.write()
-        others = other.write()
-        return int(own > others) - int(own < others)
+        value = self.write()
+        other_value = other.write()
+        return int(value > other_value) - int(value < other_value)
 
     def hash_code(self) -> int:
         """Return the key's hash. Its partition is this hash modulo the number of partitions.
@@ -126,24 +126,24 @@ class Ranked:
     def __call__(self, written: Any) -> Any:
         return functools.cmp_to_key(self._compared)(self.kind.read_fields(written))
 
-    def _compared(self, one: Any, other: Any) -> int:
+    def _compared(self, key: Any, other: Any) -> int:
         try:
-            return self.compare(one, other)
+            return self.compare(key, other)
         except Exception as error:
-            at = f", for the keys {repr(one)[:60]} and {repr(other)[:60]}"
-            error = raised_by(self.compare, error, at)
+            detail = f", for the keys {repr(key)[:60]} and {repr(other)[:60]}"
+            error = raised_by(self.compare, error, detail)
             raise error
 
 
-def _by_less(one: Any, other: Any) -> int:
-    return int(other < one) - int(one < other)
+def _by_less(key: Any, other: Any) -> int:
+    return int(other < key) - int(key < other)
 
 
 def reader_of(kind: type[Writable]) -> Callable[[Any], Any]:
     """Return the fastest function that deserializes `kind`: its constructor or `read_fields`."""
     is_plain = issubclass(kind, _Box) and kind.__init__ is _Box.__init__
-    own = vars(kind).get("read_fields")
-    return kind if is_plain and own is None else kind.read_fields
+    override = vars(kind).get("read_fields")
+    return kind if is_plain and override is None else kind.read_fields
 
 
 _Fields = tuple[tuple[str, type[Writable] | None], ...]
