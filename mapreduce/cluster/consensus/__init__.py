@@ -1,1 +1,5 @@
-"""Raft between the masters: it elects the leader and makes decisions final."""
+"""Raft consensus among the masters, which elects their leader and makes its decisions final.
+
+Read `election.py` first: it is the interface that a master uses. The other modules adapt the
+library pysyncobj, and replace its log and its network transport.
+"""

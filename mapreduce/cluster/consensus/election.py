@@ -3,11 +3,11 @@
 The masters of a cluster replicate three things: the current **term**, which each new leader
 increases, the name of that leader, and **decisions**. A decision is a key and its value. The first
 value decided for a key is final, and a master can't decide anything once its term has ended. So a
-master that was paused in the middle of something learns that it is too late.
+leader that resumes after a pause can't contradict its successor.
 
-A single master holds an election of one, so that its terms and decisions survive a restart.
-Everything is stored in the master's folder: `raft.journal`, which is a `RaftLog`, and `raft.dump`,
-the state after its first entries.
+A single master also runs Raft, so that its terms and decisions survive a restart. The state is
+stored in the master's folder: `raft.journal` is the `RaftLog`, and `raft.dump` is a snapshot
+that replaces the log's oldest entries.
 
 pysyncobj runs a thread of its own; call the methods here from any other thread. See Ongaro and
 Ousterhout, "In search of an understandable consensus algorithm".
@@ -36,11 +36,11 @@ log = logging.getLogger("mapreduce.master")
 
 DECISION_TIMEOUT_S = 3.0
 RESIGN_S = 10.0
-"""A leader that can't reach the store for this long resigns: another master may reach it."""
+"""A leader resigns if it can't reach the store for this long, as another master may be able to."""
 
 
 class LeaderInfo(NamedTuple):
-    """A master's view of the leadership. `term` is 0 unless it leads itself."""
+    """A master's view of who leads. `term` is 0 unless this master is the leader."""
 
     term: int = 0
     leader: str = ""
@@ -52,13 +52,20 @@ class Undecided(DynamoError):
 
 
 class Election:
-    """Takes part in the election as the master `name`, one of `members` (name -> host:port).
+    """One master's participation in electing the leader and replicating decisions.
 
-    `on_change` is called in another thread whenever `leader_info` or `failure` has changed. With a
-    key, only masters that have it too can take part; without one, the port must be out of reach for
-    everyone else. `read_key` is called in another thread too. Raises `NodeFailed` if the port or
-    the folder can't be used. Masters with another name as `cluster` are ignored. `listen` is where
-    it listens, if not at its own address.
+    Args:
+        name: This master's name.
+        members: The election address (host:port) of each master, by name.
+        folder: Where the Raft log and snapshot are stored.
+        on_change: Called in another thread whenever `leader_info` or `failure` has changed.
+        read_key: Returns the servers' key, and is also called in another thread. With a key, only
+            masters with that key can take part. Without, nobody else must reach the port.
+        cluster: The cluster's name. Masters of other clusters are ignored.
+        listen: The address to listen on, if it differs from this master's address in `members`.
+
+    Raises:
+        NodeFailed: The port or the folder can't be used.
     """
 
     def __init__(
@@ -72,7 +79,7 @@ class Election:
         listen: str = "",
     ) -> None:
         self.failure = ""
-        """Why this master has to exit; "" while it can take part."""
+        """The fatal error that forces this master to exit, or "" if there is none."""
         self._name = name
         self._folder = folder
         self._names = {address: member for member, address in members.items()}
@@ -81,17 +88,18 @@ class Election:
         self._lowest_term = 0
         self._is_raising = False
         self._successor: str | None = None
-        """Set by `resign`, until pysyncobj's thread has acted on it."""
+        """The successor's address while a `resign` is pending ("" for any master), else None."""
         self._leader_info = LeaderInfo()
         self._checked_at = time.monotonic()
         self._decisions = Replicated()
         self._log_trouble = ""
-        """Why the log can't be written; "" if it can."""
+        """The reason why the Raft log can't be written, or "" if it can."""
         self._last_error = ""
-        logging.getLogger("pysyncobj").setLevel(logging.CRITICAL)  # see `_on_error`
+        # Silence pysyncobj, because `_on_error` logs its errors without repeating them.
+        logging.getLogger("pysyncobj").setLevel(logging.CRITICAL)
         try:
             folder.mkdir(parents=True, exist_ok=True)
-            with contextlib.suppress(PermissionError):  # a mounted folder may be another's
+            with contextlib.suppress(PermissionError):  # another user may own a mounted folder
                 folder.chmod(0o700)  # decisions include the secrets of jobs
             self._log = RaftLog(folder, self._on_log_trouble)
             with contextlib.ExitStack() as unless_joined:
@@ -132,20 +140,19 @@ class Election:
         self._raft.addOnTickCallback(self._check)
 
     def close(self) -> None:
-        """Leave the election; the others elect another leader."""
+        """Leave the election. If this master was the leader, the other masters elect a new one."""
         self._log.close()
         self._raft.removeOnTickCallback(self._check)
         self._raft.destroy_synchronous()
 
     @property
     def leader_info(self) -> LeaderInfo:
-        """Which master leads, and the term if it is this one."""
+        """The leader's name and, if this master is the leader, its term."""
         return self._leader_info
 
     @property
     def was_paused(self) -> bool:
-        """True after the process was paused for so long that another master may lead by now, until
-        it has checked."""
+        """Whether the Raft thread has not run for so long that `leader_info` may be out of date."""
         return time.monotonic() - self._checked_at > MAJORITY_LOST_S
 
     @property
@@ -156,32 +163,37 @@ class Election:
 
     @property
     def unheard(self) -> list[str] | None:
-        """The names of the masters that are down or can't reach this one's port. None just after a
-        start or a pause, when that is not known."""
+        """The names of the masters that are down or can't reach this master's election port.
+
+        It is None just after a start or a pause, when that is not yet known.
+        """
         addresses = None if self.was_paused else self._raft.unheard()
         return None if addresses is None else [self._names[address] for address in addresses]
 
     @property
     def is_behind(self) -> bool:
-        """See `Raft.is_behind`."""
+        """Whether this master is a standby that knows no leader yet or lacks committed entries."""
         return self._raft.is_behind()
 
     @property
     def decided(self) -> dict[str, str]:
-        """All decisions. A leader has those of all earlier terms."""
+        """A copy of all decisions, by key. On the leader, it includes those of earlier terms."""
         return dict(self._decisions.decided)
 
     @property
     def written_at(self) -> float:
-        """The latest time of `confirm_write`; 0 for a single master, which has only one clock."""
+        """The latest timestamp that any leader has passed to `confirm_write`.
+
+        A single master records none, because all its writes are timed by the same clock.
+        """
         return self._decisions.written_at
 
     def value_of(self, key: str) -> str:
-        """One of `decided`, or ""."""
+        """Return the value that was decided for `key`, or "" if there is none."""
         return self._decisions.decided.get(key, "")
 
     def decide(self, key: str, value: str, term: int) -> str:
-        """Decide `value` for `key`, unless a value was decided before; returns the final value.
+        """Decide `value` for `key` unless a value was decided before, and return the final value.
 
         Raises `TermOver` if a newer term than `term` has begun, and `Undecided` if no majority of
         the masters has answered in time.
@@ -189,15 +201,15 @@ class Election:
         return str(self._replicate(self._decisions.decide, key, value, term))
 
     def confirm(self, term: int) -> None:
-        """Return if no newer term had begun before this call; raises like `decide`."""
+        """Confirm with a majority that `term` is current, or raise `TermOver` or `Undecided`."""
         self._replicate(self._decisions.is_present, term)
 
     def confirm_write(self, term: int, written_at: float) -> None:
-        """Like `confirm`, for a write to the store. Later leaders find its time in `written_at`."""
+        """Confirm `term` before a write to the store, and record its time for later leaders."""
         if len(self._names) > 1:
             confirm = functools.partial(self._decisions.is_present, written_at=written_at)
             self._replicate(confirm, term)
-        elif term < self._decisions.term:  # no other process can begin a term, so Raft adds nothing
+        elif term < self._decisions.term:  # a single master can check its term locally
             raise TermOver(term)
 
     def forget(self, keys: Iterable[str], term: int) -> None:
@@ -205,19 +217,27 @@ class Election:
         self._replicate(self._decisions.forget, list(keys), term)
 
     def raise_above(self, term: int) -> None:
-        """Begin a new term above `term`, which the store or a worker has seen: the masters' folders
-        are older than that, or were lost."""
+        """Make this master's next term greater than `term`, and end its current term.
+
+        This is needed when the store or a worker has seen a later term than the masters know,
+        because their folders were lost or restored from old copies.
+        """
         self._lowest_term = max(self._lowest_term, term + 1)
         self._term = 0
 
     def resign(self, successor: str = "") -> None:
-        """Hand leadership to another master, if there is one that has all entries. `successor` is
-        its address for the election; "" for any."""
+        """Hand the leadership to another master, if there is one whose log is up to date.
+
+        `successor` is that master's election address, or "" for any master.
+        """
         self._successor = successor
 
     def _replicate(self, call: Callable[..., Any], *args: Any) -> Any:
-        """Make a call at every master. Its last argument is a term, and its result is false if that
-        is over."""
+        """Call a method of `Replicated` through Raft, and wait for its result.
+
+        The last argument must be the caller's term. A false result means that this term has
+        ended, and raises `TermOver`.
+        """
         answered = threading.Event()
         answers: list[tuple[Any, int]] = []
 
@@ -245,7 +265,10 @@ class Election:
     # In pysyncobj's thread -----------------------------------------------------------------------
 
     def _check(self) -> None:
-        """Update `leader_info`. pysyncobj calls this at every step of the protocol."""
+        """Update `leader_info`, and begin a new term if this master has just been elected.
+
+        pysyncobj calls this method on every tick.
+        """
         self._checked_at = time.monotonic()
         if self._lost and not self._log.must_catch_up:
             self._lost = False
@@ -268,7 +291,7 @@ class Election:
             self._on_change()
 
     def _on_error(self, error: Exception) -> None:
-        """A step of the protocol has failed, and will be repeated."""
+        """Log an error of a Raft tick, which pysyncobj will retry. `UnknownFormat` is fatal."""
         if isinstance(error, UnknownFormat):
             if not self.failure:
                 self.failure = self._refusal(error)
@@ -279,8 +302,10 @@ class Election:
             log.warning("master %s repeats a step of the election after %r", self._name, error)
 
     def _on_log_trouble(self, trouble: str) -> None:
-        """Give up the lead while the log can't be written: this thread waits for it, and another
-        master may lead by then."""
+        """Step down when the Raft log can't be written. An empty `trouble` reports recovery.
+
+        The Raft thread blocks until the write succeeds, so another master may be elected.
+        """
         self._log_trouble = trouble
         if trouble:
             log.warning("master %s %s; it can't lead until there is space", self._name, trouble)
@@ -295,7 +320,7 @@ class Election:
             self._term = term
 
     def _leader(self) -> str:
-        """The name of another master that leads; "" if none is known."""
+        """Return the leader's name, or "" if it is unknown or is this master."""
         leader = self._raft._getLeader()
         name = "" if leader is None else self._names.get(leader.id, "")
         return "" if name == self._name else name

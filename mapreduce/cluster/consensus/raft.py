@@ -1,4 +1,4 @@
-"""Raft for the masters, with pysyncobj: the replicated state, a rule for votes, and the timeouts.
+"""Adapts pysyncobj's Raft for the masters: replicated state, voting rules, snapshots, timeouts.
 
 pysyncobj runs a thread of its own. See Ongaro and Ousterhout, "In search of an understandable
 consensus algorithm".
@@ -28,30 +28,37 @@ from mapreduce.cluster.consensus.raftlog import RaftLog
 
 HEARTBEAT_S = 0.1
 TIMEOUT_S = (0.6, 1.2)
-"""The election timeout, chosen at random in this range: a master without a message from a leader
-for this long becomes a candidate."""
+"""The range of the random election timeout.
+
+A master that hears nothing from a leader for this long becomes a candidate.
+"""
 LEADER_FRESH_S = 0.4
-"""A master votes for no other candidate for this long after a message from the leader, while they
-are connected. It is shorter than the election timeout, so it does not delay the election after a
-leader has failed."""
+"""How long after a message from a connected leader a master refuses to vote for other candidates.
+
+This is shorter than the election timeout, so it does not delay the election after a failure.
+"""
 LEADER_GONE_S = 0.2
-"""If the connection to the leader has been closed for this long, its process has ended or can't be
-reached. Then the first of the other masters becomes a candidate, the next one after twice the time,
-so that they don't compete. A slow or paused leader keeps its connections."""
+"""How long the connection to the leader may be closed before a standby becomes a candidate.
+
+The second standby waits twice as long, and so on, so that they don't compete. A closed connection
+means that the leader has exited or is unreachable: a slow or paused leader keeps it open.
+"""
 MAJORITY_LOST_S = 1.0
 """A leader that has had no contact with a majority for this long steps down."""
 BATCH_BYTES = 4 << 20
-"""Entries of the log, or the state, are sent in parts of this size. A message may be lost, so all
-that a master lacks should be in one."""
+"""The size of the messages in which log entries and snapshots are sent.
+
+It is large so that one message usually suffices, because part of a series could be lost.
+"""
 CALL = b"\0"
-"""The first byte of a command that calls a method of `Replicated`; the others are pysyncobj's."""
+"""The first byte of log entries that call `Replicated`. Other entries are internal to pysyncobj."""
 
 
 class Replicated(SyncObjConsumer):  # type: ignore[misc]
     """The replicated state. Its methods run at every master, in the same order.
 
-    Logs store the calls, and name a method by its place in alphabetical order. So a new method or
-    argument needs a new `raftfile.FORMAT`, and a new name must sort last.
+    The log stores each call, and identifies the method by its alphabetical position. So a new
+    method or argument needs a new `raftfile.FORMAT`, and a new method's name must sort last.
     """
 
     def __init__(self) -> None:
@@ -60,7 +67,7 @@ class Replicated(SyncObjConsumer):  # type: ignore[misc]
         self.leader = ""
         self.decided: dict[str, str] = {}
         self.written_at = 0.0
-        """The latest time that a leader has given a write to the store."""
+        """The latest timestamp that any leader has used for a write to the store."""
 
     @replicated  # type: ignore[untyped-decorator]
     def raise_term(self, leader: str, at_least: int) -> int:
@@ -70,6 +77,7 @@ class Replicated(SyncObjConsumer):  # type: ignore[misc]
 
     @replicated  # type: ignore[untyped-decorator]
     def is_present(self, term: int, written_at: float = 0.0) -> bool:
+        """Return whether `term` is still current, and if so record the timestamp of a write."""
         if term < self.term:
             return False
         self.written_at = max(self.written_at, written_at)
@@ -102,7 +110,7 @@ def check_commands(entries: Iterable[RaftEntry]) -> None:
 
 
 def command_names() -> list[str]:
-    """The methods of `Replicated`, in the order of their numbers in a log."""
+    """Return the names of `Replicated`'s methods, in the order in which the log numbers them."""
     return sorted({one.origName for one in vars(Replicated).values() if hasattr(one, "origName")})
 
 
@@ -111,7 +119,7 @@ def _unknown_command(error: Exception) -> UnknownFormat:
 
 
 class _StickyTransport(RaftTransport):
-    """The network of several masters. A master in contact with the leader votes for no other.
+    """A transport that drops vote requests while this master is in contact with the leader.
 
     Suppose two masters can't reach each other, and all others reach both. The one without contact
     to the leader becomes a candidate again and again. If the others voted for it, leadership would
@@ -132,15 +140,20 @@ class _StickyTransport(RaftTransport):
         super().__init__(raft, me, others, read_key, cluster, listen)
         self._log = raft.log
         self._may_vote_without_log = len(others) == 1
-        """With two masters, both have every decision, so the only other candidate lacks none."""
+        """Whether this master may vote although it has lost its log.
+
+        That is safe with exactly two masters, because the other master stores every decision.
+        """
         self._others = others
         self._leader: TCPNode | None = None
         self._leader_term = 0
         self._heard_at = -math.inf
 
     def send(self, node: TCPNode, message: dict[str, Any]) -> bool:
-        """Write the log to disk, then send the message. A candidate that has lost its log can't win
-        votes: its request only makes the others begin a term newer than any it can have voted in.
+        """Sync the Raft log to disk, and then send the message.
+
+        A candidate that has lost its log claims an empty log, so that it can't win. Its request
+        only moves the other masters to a term newer than any in which it may have voted.
         """
         self._log.flush()
         if message["type"] == "request_vote" and self._log.must_catch_up:
@@ -148,7 +161,7 @@ class _StickyTransport(RaftTransport):
         return super().send(node, message)
 
     def _on_tick(self) -> None:
-        """Become a candidate soon if the leader has ended, without waiting for the timeout."""
+        """Start an election before the usual timeout if the leader's connection has closed."""
         super()._on_tick()
         if self._leader and self.disconnected_s(self._leader) > LEADER_GONE_S * self._rank:
             leader = self._leader
@@ -157,7 +170,7 @@ class _StickyTransport(RaftTransport):
 
     @property
     def _rank(self) -> int:
-        """The place of this master among those that are not the leader, from 1."""
+        """This master's position among the standbys, ordered by address and counted from 1."""
         before = [node for node in self._others if node.address < self._me.address]
         return 1 + len(before) - (self._leader in before)
 
@@ -171,9 +184,11 @@ class _StickyTransport(RaftTransport):
             super()._onMessageReceived(node, message)
 
     def _without_known_entries(self, message: dict[str, Any]) -> dict[str, Any]:
-        """The leader repeats entries that were not acknowledged yet. pysyncobj would delete the
-        known ones, and all after them, and warn that the state may be wrong. If the last entry of
-        the log has the leader's term, the leader has the whole log too, so only later ones matter.
+        """Remove the entries that the local log already contains from an append_entries message.
+
+        The leader resends unacknowledged entries. pysyncobj would then truncate the log at the
+        first duplicate, and warn that the state may be wrong. If the last local entry is from
+        the leader's term, the local log is a prefix of the leader's, so only later entries matter.
         """
         _, last, term = self._log[-1]
         if "entries" not in message or term != message["term"]:
@@ -192,7 +207,7 @@ class _StickyTransport(RaftTransport):
 
 
 class Snapshots:
-    """The snapshot at `path`, with the methods of pysyncobj's `Serializer`, which does not sync.
+    """A replacement for pysyncobj's `Serializer` that syncs the snapshot at `path` to disk.
 
     A new snapshot, written here or received from the leader, is synced before it replaces the old
     one, and before the log drops the entries that it includes.
@@ -205,12 +220,13 @@ class Snapshots:
         self._writer = _serializer(self._new_path)
 
     def __getattr__(self, name: str) -> Any:
-        """The methods that load the snapshot, and send it to other masters."""
+        """Delegate loading and sending the snapshot to pysyncobj's own serializer."""
         return getattr(self._reader, name)
 
     def check(self) -> None:
         """Raise `UnknownFormat` if a later release has made the snapshot."""
-        with contextlib.suppress(CorruptData):  # a part was lost, and the leader sends all again
+        # A received snapshot is corrupt if a message was lost. The leader then sends it again.
+        with contextlib.suppress(CorruptData):
             last_two_of(self._path)
 
     def serialize(self, state: object, index: int) -> None:
@@ -226,7 +242,7 @@ class Snapshots:
         return bool(self._writer.setTransmissionData(part)) and self._install()
 
     def _install(self) -> bool:
-        """Replace the snapshot with the new one. False if the disk fails."""
+        """Durably replace the snapshot with the new one, and return False if the disk fails."""
         try:
             with self._new_path.open("rb") as file:
                 os.fsync(file.fileno())
@@ -234,7 +250,7 @@ class Snapshots:
             sync_folder(self._path.parent)
         except OSError:
             return False
-        self._reader = _serializer(self._path)  # transmissions of the old one start again
+        self._reader = _serializer(self._path)  # restarts any transfers of the old snapshot
         return True
 
 
@@ -244,10 +260,10 @@ def _serializer(path: Path) -> Serializer:
 
 
 class Raft(SyncObj):  # type: ignore[misc]
-    """pysyncobj with a `RaftLog` and `Snapshots` instead of its own journal and serializer.
+    """A pysyncobj `SyncObj` whose journal is a `RaftLog` and whose serializer is `Snapshots`.
 
-    pysyncobj repeats a step that fails, for ever. So `on_error` is called with each error, in
-    pysyncobj's thread. After an `UnknownFormat` this master can't continue.
+    pysyncobj retries a failing tick for ever, so each error is also passed to `on_error`, in
+    pysyncobj's thread. After an `UnknownFormat` error this master can't continue.
     """
 
     def __init__(
@@ -264,13 +280,12 @@ class Raft(SyncObj):  # type: ignore[misc]
         super().__init__(*args, **options)
 
     def unheard(self) -> list[str] | None:
-        """See `RaftTransport.unheard`. A single master misses nobody."""
+        """Return the addresses of the silent masters, or None if it is too early to tell."""
         transport = self._SyncObj__transport
         return transport.unheard() if isinstance(transport, RaftTransport) else []
 
     def is_behind(self) -> bool:
-        """True if this master has heard of no leader yet, or lacks entries that the leader had
-        committed when it sent its last message."""
+        """Return whether this is a standby that knows no leader yet or lacks committed entries."""
         committed = self._SyncObj__leaderCommitIndex
         return not self._isLeader() and (committed is None or self.raftCommitIndex < committed)
 
@@ -288,13 +303,16 @@ class Raft(SyncObj):  # type: ignore[misc]
             raise _unknown_command(error) from error
 
     def _SyncObj__loadDumpFile(self, clearJournal: bool) -> None:  # noqa: N802, N803, theirs
-        """pysyncobj would ignore a snapshot that it can't load."""
+        """Load the snapshot, but raise for an unknown format, which pysyncobj would ignore."""
         self._snapshots.check()
         super()._SyncObj__loadDumpFile(clearJournal)
 
     def _SyncObj__applyLogEntries(self) -> bool:  # noqa: N802, theirs
-        """True would announce each commit in a round of its own. Only the leader acts on the state,
-        so the others can learn of it with the next entry or heartbeat."""
+        """Apply the committed entries, without announcing the commit to the standbys at once.
+
+        Returning True would make pysyncobj send an extra round of messages. Only the leader acts
+        on the state, so the standbys can learn of the commit with the next entry or heartbeat.
+        """
         super()._SyncObj__applyLogEntries()
         return False
 
@@ -326,9 +344,12 @@ def join(
     listen: str,
     on_error: Callable[[Exception], None],
 ) -> Raft:
-    """Join the election as the master `name` among `members` (name -> host:port). Raises
-    `TransportNotReadyError` if it can't listen at `listen`, or if that is "" at its address, and
-    `UnknownFormat` if it can't apply its log."""
+    """Start Raft as the master `name`. `members` maps all masters' names to host:port.
+
+    Raises:
+        TransportNotReadyError: The master can't listen on `listen`, or by default its address.
+        UnknownFormat: The log contains a command that this release can't apply.
+    """
     check_commands(log[:])
     address = members[name]
     others = [TCPNode(member) for member in members.values() if member != address]

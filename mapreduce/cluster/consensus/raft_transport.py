@@ -1,17 +1,18 @@
-"""Carries the messages of Raft between masters over ZeroMQ, as a transport of pysyncobj.
+"""A pysyncobj transport that carries Raft messages between masters over ZeroMQ.
 
 A master listens at one address, and has a socket of its own to send to each other master. With a
 key, connections are encrypted (CURVE), and ZeroMQ accepts only those of the cluster's servers:
 nothing that others send is decoded. Without a key, whoever reaches the port can run code in the
 master, because Raft's log contains pickles.
 
-Messages can be lost, as Raft allows: it repeats what a master lacks. None are queued for a master
-that is down. Messages of one master are never handled in another order than it sent them, because
-pysyncobj would delete newer entries of the log. A master that was paused may receive old messages,
-but those of an earlier term change nothing.
+Messages may be lost, because Raft resends whatever a master lacks. Nothing is queued for a master
+that is down. A master's messages are never handled out of order, because pysyncobj would then
+delete newer log entries. A master that was paused may receive old messages, but messages from an
+earlier term change nothing.
 
-A name may lead to the wrong master for a while. That one ignores the messages, or it would count a
-vote for another. The right one says that it hears nothing, and so is connected anew.
+A host name may resolve to the wrong master for a while. That master ignores the messages, or it
+would count votes meant for another. The intended master reports that it hears nothing, so the
+sender looks up the name again and reconnects.
 """
 
 import logging
@@ -42,35 +43,35 @@ from dynamo.net.transport.sockets import secure_client, secure_server, server_ke
 log = logging.getLogger("mapreduce.master")
 
 HELLO_S = 0.5
-"""How often a master tells each other one that it is there."""
+"""The interval between the keepalive messages that a master sends to each other master."""
 SILENCE_S = 2.0
-"""A master that was not heard for this long is considered disconnected, and is connected anew."""
+"""After this long without a message, a master counts as disconnected and is then reconnected."""
 QUEUED = 100
-"""Messages that wait for a master that is connected; further ones are lost."""
+"""The maximum number of messages queued for a connected master. Further messages are dropped."""
 MESSAGE_BYTES = 16 << 20
-"""ZeroMQ closes a connection that sends a larger message."""
+"""The maximum message size. ZeroMQ closes a connection that sends a larger message."""
 
 
 ReadKey = Callable[[], KeyFile | None]
-"""Returns the current key of the servers, or None."""
+"""A function that returns the servers' current CURVE key, or None if the cluster has no keys."""
 
 
 class _Message(msgspec.Struct, array_like=True):
     sender: str
     """The address at which the sender listens."""
     sent_at_ns: int
-    """By the sender's monotonic clock."""
+    """The time of sending, by the sender's monotonic clock, which reveals reordered messages."""
     content: dict[str, Any] | None = None
-    """None if it only says that the sender is there."""
+    """The Raft message, or None for a keepalive."""
     cluster: str = ""
     """The name of the sender's cluster."""
     version: str = release.BEFORE_NUMBERS
     protocols: dict[str, int] = {}
-    """Those of the sender's release; empty before 0.2.0."""
+    """The protocol numbers of the sender's release. Releases before 0.2.0 send none."""
     receiver: str = ""
     """The address that the message is meant for."""
     hears: bool = True
-    """False if no messages of the receiver arrive at the sender."""
+    """Whether the sender has recently received a message from this message's receiver."""
 
 
 _decoder = msgspec.msgpack.Decoder(_Message)
@@ -83,22 +84,24 @@ class _Peer:
         self.node = node
         self._cluster = cluster
         self._objection = ""
-        """Why its last message was ignored, if it was."""
+        """The reason why the peer's last message was rejected, or "" if it was not."""
         self.heard_at = self.greeted_at = self.connected_at = -math.inf
         self.was_connected = False
-        """What pysyncobj was told."""
+        """The connection state that was last reported to pysyncobj."""
         self._newest_ns = 0
-        """When the newest message of this master was sent."""
+        """The `sent_at_ns` of the newest message accepted from this peer."""
         self.reached_at = -math.inf
-        """When it last said that it hears this master, or was connected anew."""
+        """When the peer last confirmed that it receives our messages, or was last reconnected."""
         self._socket: Any = None
         self._ip: Future[str] | None = None
-        """Set while the socket waits for it."""
+        """The pending DNS lookup of the peer's host, after which the socket connects."""
         self._had_ip = True
 
     def connect(self, context: Context, key: KeyFile | None) -> None:
-        """Connect, or replace the connection. ZeroMQ also reconnects by itself, but not after each
-        error."""
+        """Connect to the peer with a new socket, closing any old one.
+
+        ZeroMQ also reconnects by itself, but not after every kind of error.
+        """
         if self._socket is not None:
             self._socket.close(linger=0)
         self._socket = context.socket(PUSH)
@@ -121,8 +124,8 @@ class _Peer:
         if not ip:
             return
         self.connected_at = self.reached_at = time.monotonic()
-        # While the servers' key is changed, one of several is right. A socket with a key can't
-        # return to none, so "" comes first.
+        # During a key rotation the peer may use any of several keys, so connect with each.
+        # "" (no encryption) sorts first, because a socket can't turn CURVE off again.
         for server in sorted(server_keys(key)):
             if key and server:
                 secure_client(self._socket, key, server)
@@ -138,8 +141,10 @@ class _Peer:
         return not self.is_silent and bool(self._socket.events & POLLOUT)
 
     def is_ours(self, message: _Message) -> bool:
-        """False if the master at this address belongs to another cluster, or might misread the
-        log; logs that once."""
+        """Return whether a message is from this cluster and from a compatible release.
+
+        The reason for a rejection is logged once.
+        """
         theirs = message.protocols or {"worker": 0}
         objection = release.mismatch("that master", message.version, theirs, "this one")
         if not Identity(self._cluster).matches(Identity(message.cluster)):
@@ -150,8 +155,11 @@ class _Peer:
         return not objection
 
     def hear(self, message: _Message) -> bool:
-        """Return False if a newer message has overtaken this one on another connection. After a
-        silence the sender may have another clock, as it may have been restarted elsewhere."""
+        """Record the arrival of a message, or return False if a newer message has overtaken it.
+
+        That can happen when the peer reconnects. After a silence any timestamp is accepted,
+        because the peer may have restarted on a machine with another clock.
+        """
         if message.sent_at_ns < self._newest_ns and not self.is_silent:
             return False
         self._newest_ns = message.sent_at_ns
@@ -161,7 +169,7 @@ class _Peer:
         return True
 
     def send(self, sender: str, content: dict[str, Any] | None = None) -> bool:
-        """Return False if there is no connection, or if too many messages wait."""
+        """Send a Raft message or keepalive. Return False if disconnected or the queue is full."""
         ours = release.VERSION, release.numbers(release.SERVER_TO_MASTER)
         message = _Message(
             sender,
@@ -205,7 +213,7 @@ class RaftTransport(Transport):  # type: ignore[misc]
         self._read_key = read_key
         self._key = read_key()
         self._sockets: dict[Any, Callable[..., None]] = {}
-        """The sockets that are read, and what handles their messages."""
+        """The message handler of each socket that this transport reads."""
         try:
             self._open()
         except ZMQError as error:
@@ -218,13 +226,15 @@ class RaftTransport(Transport):  # type: ignore[misc]
         return not peer.is_silent and peer.send(self._me.address, message)
 
     def disconnected_s(self, node: TCPNode) -> float:
-        """For how many seconds there has been no connection to another master; 0.0 if there is."""
+        """Return how long the current attempt to connect to `node` has lasted; 0.0 if connected."""
         peer = self._peers[node.address]
         return 0.0 if peer.is_connected else time.monotonic() - peer.connected_at
 
     def unheard(self) -> list[str] | None:
-        """The addresses of the masters whose messages don't arrive here; None if it is too early to
-        tell. For any thread."""
+        """Return the addresses of the silent masters, or None if it is too early to tell.
+
+        This method may be called from any thread.
+        """
         if time.monotonic() - self._began_at < SILENCE_S:
             return None
         return [address for address, peer in self._peers.items() if peer.is_silent]
@@ -253,14 +263,16 @@ class RaftTransport(Transport):  # type: ignore[misc]
             self._poller.subscribe(socket.fd, self._read, POLL_EVENT_TYPE.READ)
 
     def _on_tick(self) -> None:
-        """Keep the connections, and tell pysyncobj which there are. It calls this at least every
-        50 ms."""
+        """Send keepalives, reconnect where needed, and report connection changes to pysyncobj.
+
+        pysyncobj calls this method at least every 50 ms.
+        """
         if self._key != (key := self._read_key()) or not self._sockets:
             self.destroy()
             self._key = key
             self._open()
-        if self._read():  # an error in pysyncobj may have ended the last reading too early
-            # It would sleep next, and count these acknowledgements only afterwards.
+        if self._read():  # an exception in pysyncobj may have left messages unread
+            # Wake pysyncobj, or it would sleep before it acts on the messages just read.
             self._raft._SyncObj__pipeNotifier.notify()
         now = time.monotonic()
         for peer in self._peers.values():
@@ -278,8 +290,10 @@ class RaftTransport(Transport):  # type: ignore[misc]
                 peer.connect(self._context, self._key)
 
     def _read(self, *_: int) -> bool:
-        """Read the sockets until they are empty: only then ZeroMQ signals new messages. Returns
-        True if there were any."""
+        """Handle all waiting messages, and return whether there were any.
+
+        ZeroMQ signals new messages only after a socket has been drained.
+        """
         has_read = False
         for socket, handle in self._sockets.items():
             with suppress(Again):
@@ -289,7 +303,7 @@ class RaftTransport(Transport):  # type: ignore[misc]
         return has_read
 
     def _answer(self, version: bytes, request: bytes, *about: bytes) -> None:
-        """Answer ZeroMQ's question whether a connection is accepted (ZAP, ZeroMQ RFC 27)."""
+        """Answer a ZAP authentication request (ZeroMQ RFC 27), accepting only the servers' keys."""
         _domain, _address, _identity, mechanism, *credentials = about
         servers = self._key.servers if self._key else ()
         is_server = mechanism == b"CURVE" and z85.encode(credentials[0]).decode() in servers
@@ -297,7 +311,7 @@ class RaftTransport(Transport):  # type: ignore[misc]
         self._questions.send_multipart([version, request, status, b"", b"", b""])
 
     def _receive(self, data: bytes, *_: bytes) -> None:
-        """Pass on a message of another master; ignore others."""
+        """Pass a peer's message to pysyncobj, unless it is invalid, misaddressed or stale."""
         try:
             message = _decoder.decode(data)
         except UNDECODABLE:

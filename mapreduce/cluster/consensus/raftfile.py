@@ -7,8 +7,9 @@
 
 pysyncobj writes a snapshot next to it, `raft.dump`: the state after the log's first entries.
 
-Data that fails its checksum is corrupt: it is moved aside, and the other masters replace it. Data
-that is intact but can't be decoded is from a later release: `UnknownFormat`, and nothing changes.
+Data that fails its checksum is corrupt. It is moved aside, and the other masters replace it.
+Intact data that can't be decoded is from a later release. It raises `UnknownFormat`, and the
+files are left unchanged.
 """
 
 import gzip
@@ -24,15 +25,18 @@ import msgspec
 from dynamo.errors import CorruptData
 
 MAGIC = b"RAFTLOG1"
-"""It never changes: every release takes a file with another beginning for a corrupt one."""
+"""The first bytes of a log file. They must never change, or other releases see it as corrupt."""
 FORMAT = 5
-"""The format of a master's folder. Raise it when the previous release would misread a record, a
-command of `Replicated`, the snapshot or a decision. It began with the number of nodes' folders."""
+"""The format version of a master's folder.
+
+Raise it when the previous release would misread a record, a command of `Replicated`, the
+snapshot or a decision. The numbering started from the format version of nodes' folders.
+"""
 _HEAD = struct.Struct(">III")
 HEAD_BYTES = _HEAD.size
 
 RaftEntry = tuple[bytes, int, int]
-"""Command, index and term, as in pysyncobj."""
+"""A log entry in pysyncobj's representation: (command, index, term)."""
 
 
 class UnknownFormat(Exception):
@@ -45,14 +49,17 @@ class Format(
     array_like=True,
     tag="this folder needs a newer release of dynamo-mapreduce than 0.1.0",
 ):
-    """The format of the folder; it precedes all that a release writes. Release 0.1.0 does not know
-    this record, and exits with an error that quotes the tag."""
+    """A record with the folder's format version, which precedes all records in that format.
+
+    Release 0.1.0 does not know this record, and exits with an error that quotes the tag. That
+    is why the tag is a message for the user.
+    """
 
     number: int
 
 
 class Appended(msgspec.Struct, frozen=True, array_like=True, tag="entry"):
-    """Append an entry."""
+    """A record that appends one entry to the Raft log."""
 
     index: int
     term: int
@@ -60,32 +67,32 @@ class Appended(msgspec.Struct, frozen=True, array_like=True, tag="entry"):
 
 
 class Kept(msgspec.Struct, frozen=True, array_like=True, tag="kept"):
-    """Keep only the entries at positions `first` to `stop` - 1."""
+    """A record that truncates the Raft log to `entries[first:stop]`."""
 
     first: int
     stop: int
 
 
 class Vote(msgspec.Struct, frozen=True, array_like=True, tag="vote"):
-    """The current term, and this master's vote in it."""
+    """A record of the current Raft term, and of the candidate that this master voted for in it."""
 
     term: int = 0
     candidate: str | None = None
     joined: int = 0
-    """The term with which it joined after it had lost its log; 0 if that never happened."""
+    """The term with which this master rejoined after losing its log, or 0 if it never lost it."""
 
 
 class Contents(NamedTuple):
-    """The readable part of a log."""
+    """The result of reading a log file, up to the first damaged record."""
 
     entries: list[RaftEntry]
     vote: Vote = Vote()
     end: int = 0
-    """The offset of the next record; 0 if there is no file to continue."""
+    """The file offset at which to append the next record, or 0 if a new file must be written."""
     damage: str = ""
-    """What is wrong with the rest of the file; "" if the log is complete."""
+    """A description of the file's corruption, or "" if the log is intact."""
     format: int = 0
-    """0 for a log of release 0.1.0."""
+    """The log's format version, or 0 if it was written by release 0.1.0."""
 
 
 Change = Format | Appended | Kept | Vote
@@ -99,9 +106,10 @@ def record(change: Change) -> bytes:
 
 
 def read(data: bytes) -> Contents:
-    """Read a file up to the first corrupt record.
+    """Replay the records of a log file, up to the first corrupt record.
 
-    An incomplete last record is not an error: it was never acknowledged. Raises `UnknownFormat`.
+    An incomplete last record is not damage, because it was never acknowledged. Raise
+    `UnknownFormat` if a later release wrote the file.
     """
     if not data.startswith(MAGIC):
         return Contents([], damage="it is not a Raft log" if data else "it is empty")
@@ -131,6 +139,7 @@ def read(data: bytes) -> Contents:
             case Vote() as vote:
                 pass
         place = end
+    # An interrupted write leaves only zeros, from the record's final newline onwards.
     is_corrupt = data[end - 1 :].strip(b"\0")
     damage = f"wrong data at byte {place:,}" if is_corrupt else ""
     return Contents(entries, vote, place, damage, number)
@@ -145,9 +154,12 @@ def _decoded(body: bytes) -> Change:
 
 
 def read_old(data: bytes, meta: dict[str, Any] | None) -> Contents:
-    """Read a journal in pysyncobj's own format: a head of 40 bytes, whose last 4 are the end of the
-    entries; each entry has its length before and after it. `meta` is the content of its second
-    file; None if that is corrupt."""
+    """Read a legacy journal in pysyncobj's own format.
+
+    The journal has a 40-byte header, whose last 4 bytes give the end offset of the entries. Each
+    entry is preceded and followed by its length. `meta` is the content of `raft.journal.meta`,
+    or None if that file is corrupt.
+    """
     entries: list[RaftEntry] = []
     place = 40
     end = int.from_bytes(data[36:40], "little")
@@ -167,8 +179,12 @@ def read_old(data: bytes, meta: dict[str, Any] | None) -> Contents:
 
 
 def load(folder: Path) -> Contents:
-    """Read the log in a folder. Corrupt files are renamed, never deleted. Raises
-    `UnknownFormat`, and `OSError` if a file can't be read."""
+    """Read the Raft log in a master's folder. Corrupt files are renamed, never deleted.
+
+    Raises:
+        UnknownFormat: A later release wrote the log or the snapshot.
+        OSError: A file can't be read.
+    """
     path = folder / "raft.journal"
     dump = folder / "raft.dump"
     if path.exists():
@@ -183,7 +199,7 @@ def load(folder: Path) -> Contents:
         _check_dump(dump, contents.entries)
     except CorruptData as error:
         damage = f"{dump} is corrupt: {error}"
-        contents = contents._replace(entries=[])  # useless without the dump
+        contents = contents._replace(entries=[])  # the entries build on the lost snapshot
         _move_aside(dump)
     if damage:
         _move_aside(path)
@@ -192,8 +208,11 @@ def load(folder: Path) -> Contents:
 
 
 def first_needed(folder: Path, entries: list[RaftEntry]) -> int:
-    """The position of the first of the two entries that the dump names. The log must begin there:
-    pysyncobj drops a log that has earlier entries."""
+    """Return how many leading entries must be deleted to make the log fit the snapshot.
+
+    The log must begin with the snapshot's last two entries, because pysyncobj discards a log
+    that begins earlier.
+    """
     dump = folder / "raft.dump"
     if not entries or not dump.exists():
         return 0
@@ -210,8 +229,10 @@ def _check_dump(dump: Path, entries: list[RaftEntry]) -> None:
 
 
 def last_two_of(dump: Path) -> tuple[RaftEntry, RaftEntry]:
-    """The last entry that a dump includes, and the one before it. Raises `CorruptData` or
-    `UnknownFormat`."""
+    """Return the last and the second-to-last log entry that a snapshot includes.
+
+    Raise `CorruptData` if the snapshot is damaged, or `UnknownFormat` if it can't be decoded.
+    """
     try:
         pickled = gzip.decompress(dump.read_bytes())  # this verifies the checksum
     except (gzip.BadGzipFile, EOFError, zlib.error) as error:
@@ -219,7 +240,8 @@ def last_two_of(dump: Path) -> tuple[RaftEntry, RaftEntry]:
     if not pickled:
         raise CorruptData("it is empty")
     try:
-        (_, _), last, before, _ = pickle.loads(pickled)  # pysyncobj's own state, and `Replicated`
+        # The first item must hold two states: pysyncobj's own, and that of `Replicated`.
+        (_, _), last, before, _ = pickle.loads(pickled)
     except Exception as error:  # unpickling can raise anything
         raise UnknownFormat(f"its snapshot has an unknown layout ({error!r})") from error
     return last, before

@@ -1,16 +1,15 @@
 """The persistent state of a master in Raft: its log, term and vote.
 
-It replaces pysyncobj's own journal, a sparse memory-mapped file: on a full disk, writing to that
-kills the process, and it has no checksums. This one has the same methods, and the file format of
-`raftfile`.
+`RaftLog` replaces pysyncobj's own journal, a sparse memory-mapped file that has no checksums and
+kills the process when the disk is full. It has the same methods, and uses `raftfile`'s format.
 
-Everything is synced to the disk before it is sent or committed (`flush`): a master that forgot its
-vote in a power failure could vote twice in a term. If the disk is full or fails, `flush` waits; to
-the other masters this one then looks paused.
+Every change is synced to disk before it is sent or committed (`flush`), because a master that
+forgot its vote in a power failure could vote twice in one term. If the disk is full or fails,
+`flush` blocks, so the master looks paused to the other masters.
 
-A master whose log is corrupt or lost has forgotten votes and entries. It must not vote until it has
-caught up (`must_catch_up`). So it joins with a term above any in which it can have voted; once it
-has an entry of a later term, it has all decisions.
+A master whose log is corrupt or lost has forgotten votes and entries, so it must not vote until
+it has caught up (`must_catch_up`). It rejoins with a term above any in which it may have voted.
+Once it has received an entry from that term or a later one, it knows all decisions.
 """
 
 import os
@@ -36,14 +35,14 @@ from mapreduce.cluster.consensus.raftfile import (
 )
 
 RESERVED_BYTES = 1 << 20
-"""Space allocated in advance: enough for thousands of decisions on a full disk."""
+"""The space preallocated in the log file, so that thousands of decisions fit on a full disk."""
 REWRITTEN_BYTES = 4 << 20
-"""The file is rewritten when it has doubled and grown by this much."""
+"""The log file is compacted when it reaches twice its last compacted size plus this many bytes."""
 RETRY_S = 0.5
 
 
 class RaftLog:
-    """The log in `folder`. Used in pysyncobj's thread.
+    """A master's durable Raft log, stored in `folder` and used from pysyncobj's thread.
 
     `on_trouble` is called in that thread with the reason when the log can't be written, and with ""
     when it can be written again. Raises `OSError` if the folder can't be used at all, and
@@ -63,6 +62,7 @@ class RaftLog:
         self._vote = contents.vote
         self.damage = contents.damage
         if self.damage:
+            # The time in milliseconds exceeds any term that this master may have forgotten.
             joined = max(self._vote.term + 1, time.time_ns() // 1_000_000)
             self._vote = Vote(joined, None, joined)
         if contents.end:
@@ -84,7 +84,7 @@ class RaftLog:
         return self._entries[-1][2] if self._entries else 0
 
     def flush(self) -> None:
-        """Return when all changes are on the disk. Raises `OSError` only if closed meanwhile."""
+        """Sync all changes to disk, retrying until that succeeds or the log is closed."""
         while self._unwritten or self._trouble:
             try:
                 self._write()
@@ -98,10 +98,10 @@ class RaftLog:
                     self._on_trouble("")
 
     def close(self) -> None:
-        """Stop waiting for disk space. May be called from any thread."""
+        """Make a `flush` that is retrying raise its error. This may be called from any thread."""
         self._closing.set()
 
-    # What pysyncobj calls ------------------------------------------------------------------------
+    # The journal interface that pysyncobj calls --------------------------------------------------
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -133,8 +133,10 @@ class RaftLog:
         return self._vote.candidate
 
     def setRaftCommitIndex(self, index: int) -> None:  # noqa: N802, theirs
-        """Called before entries are applied. The index itself is not stored: after a restart it
-        comes from the leader."""
+        """Sync the log, because pysyncobj calls this method just before it applies entries.
+
+        The commit index is not stored. After a restart, the leader supplies it.
+        """
         self.flush()
 
     def getRaftCommitIndex(self) -> int:  # noqa: N802, theirs
@@ -148,16 +150,16 @@ class RaftLog:
         try:
             self.flush()
         except OSError:
-            pass  # it was never acknowledged
+            pass  # unwritten changes were never acknowledged, so they may be lost
         finally:
             if self._file >= 0:
                 os.close(self._file)
                 self._file = -1
 
-    # The file ------------------------------------------------------------------------------------
+    # Writing the log file ------------------------------------------------------------------------
 
     def _continue_at(self, end: int) -> None:
-        """Continue an existing file at offset `end`, in its reserved space."""
+        """Open the existing log file for appending at offset `end`."""
         self._file = os.open(self._path, os.O_RDWR | os.O_CLOEXEC)
         self._end, self._reserved = end, os.fstat(self._file).st_size
         self._rewrite_at = REWRITTEN_BYTES
@@ -173,7 +175,8 @@ class RaftLog:
             self._rewrite()
             sync_folder(self._path.parent)
             sync_folder(self._path.parent.parent)  # the folder itself may be new
-            self._path.with_name("raft.journal.meta").unlink(missing_ok=True)  # pysyncobj's format
+            # Delete any vote file that is left from pysyncobj's own journal format.
+            self._path.with_name("raft.journal.meta").unlink(missing_ok=True)
         except OSError as error:
             if is_first:
                 raise
@@ -187,7 +190,7 @@ class RaftLog:
         self._unwritten += record(change)
 
     def _fail(self, error: OSError) -> None:
-        """After a failed write the file may be corrupt: the next write replaces all of it."""
+        """Report a failed write, and make the next write replace the possibly corrupt file."""
         self._rewrite_at = 0
         if not self._trouble:
             self._trouble = f"can't write {self._path}: {error.strerror}"
@@ -221,7 +224,7 @@ class RaftLog:
                     raise
 
     def _rewrite(self) -> None:
-        """Replace the file with a shorter one of the same meaning. The caller syncs the folder."""
+        """Atomically replace the log file with a compacted one. The caller must sync the folder."""
         entries = [record(Appended(index, term, command)) for command, index, term in self._entries]
         contents = b"".join([MAGIC, record(Format(FORMAT)), record(self._vote), *entries])
         path = self._path.with_suffix(".new")
@@ -244,7 +247,7 @@ class RaftLog:
 
 
 def _allocate(file: int, size_bytes: int) -> None:
-    """Extend a file with zeros that have their space on the disk."""
+    """Extend a file to `size_bytes` with zeros, allocating real disk space instead of a hole."""
     if hasattr(os, "posix_fallocate"):
         os.posix_fallocate(file, 0, size_bytes)
     else:  # macOS
