@@ -295,7 +295,8 @@ class Election:
         if isinstance(error, UnknownFormat):
             if not self.failure:
                 self.failure = self._refusal(error)
-                self._term, self._leader_info = 0, LeaderInfo()
+                self._term = 0
+                self._leader_info = LeaderInfo()
                 self._on_change()
         elif repr(error) != self._last_error:
             self._last_error = repr(error)
@@ -309,7 +310,8 @@ class Election:
         self._log_trouble = trouble
         if trouble:
             log.warning("master %s %s; it can't lead until there is space", self._name, trouble)
-            self._term, self._leader_info = 0, LeaderInfo()
+            self._term = 0
+            self._leader_info = LeaderInfo()
             self._on_change()
         else:
             log.warning("master %s can write its log again", self._name)

@@ -111,7 +111,9 @@ def check_commands(entries: Iterable[RaftEntry]) -> None:
 
 def command_names() -> list[str]:
     """Return the names of `Replicated`'s methods, in the order in which the log numbers them."""
-    return sorted({one.origName for one in vars(Replicated).values() if hasattr(one, "origName")})
+    return sorted(
+        {method.origName for method in vars(Replicated).values() if hasattr(method, "origName")}
+    )
 
 
 def _unknown_command(error: Exception) -> UnknownFormat:
@@ -177,7 +179,8 @@ class _StickyTransport(RaftTransport):
     def _onMessageReceived(self, node: TCPNode, message: dict[str, Any]) -> None:  # noqa: N802, theirs
         kind = message.get("type")
         if kind == "append_entries":
-            self._leader, self._heard_at = node, time.monotonic()
+            self._leader = node
+            self._heard_at = time.monotonic()
             self._leader_term = message["term"]
             message = self._without_known_entries(message)
         if kind != "request_vote" or self._may_vote_for(node):
@@ -321,7 +324,7 @@ class Raft(SyncObj):  # type: ignore[misc]
         return self.log
 
     @_SyncObj__raftLog.setter
-    def _SyncObj__raftLog(self, own: object) -> None:  # noqa: N802, theirs
+    def _SyncObj__raftLog(self, value: object) -> None:  # noqa: N802, theirs
         """Ignore the journal in memory that pysyncobj creates if there is no `journalFile`."""
 
     @property
@@ -329,7 +332,7 @@ class Raft(SyncObj):  # type: ignore[misc]
         return self._snapshots
 
     @_SyncObj__serializer.setter
-    def _SyncObj__serializer(self, own: object) -> None:  # noqa: N802, theirs
+    def _SyncObj__serializer(self, value: object) -> None:  # noqa: N802, theirs
         """Ignore the serializer that pysyncobj creates."""
 
 

@@ -282,8 +282,8 @@ class RaftTransport(Transport):  # type: ignore[misc]
             is_connected = peer.is_connected
             if is_connected != peer.was_connected:
                 peer.was_connected = is_connected
-                tell = self._onNodeConnected if is_connected else self._onNodeDisconnected
-                tell(peer.node)
+                notify = self._onNodeConnected if is_connected else self._onNodeDisconnected
+                notify(peer.node)
             if is_connected:
                 peer.connected_at = now
             if now - peer.connected_at > SILENCE_S or now - peer.reached_at > 2 * SILENCE_S:

@@ -116,10 +116,10 @@ def read(data: bytes) -> Contents:
     entries: list[RaftEntry] = []
     vote = Vote()
     number = 0
-    place = len(MAGIC)
+    offset = len(MAGIC)
     while True:
-        head = data[place : place + HEAD_BYTES]
-        end = place + HEAD_BYTES
+        head = data[offset : offset + HEAD_BYTES]
+        end = offset + HEAD_BYTES
         if len(head) < HEAD_BYTES or zlib.crc32(head[:8]) != _HEAD.unpack(head)[2]:
             break
         length, checksum, _ = _HEAD.unpack(head)
@@ -138,11 +138,11 @@ def read(data: bytes) -> Contents:
                 entries = entries[first:stop]
             case Vote() as vote:
                 pass
-        place = end
+        offset = end
     # An interrupted write leaves only zeros, from the record's final newline onwards.
     is_corrupt = data[end - 1 :].strip(b"\0")
-    damage = f"wrong data at byte {place:,}" if is_corrupt else ""
-    return Contents(entries, vote, place, damage, number)
+    damage = f"wrong data at byte {offset:,}" if is_corrupt else ""
+    return Contents(entries, vote, offset, damage, number)
 
 
 def _decoded(body: bytes) -> Change:
@@ -161,21 +161,21 @@ def read_old(data: bytes, meta: dict[str, Any] | None) -> Contents:
     or None if that file is corrupt.
     """
     entries: list[RaftEntry] = []
-    place = 40
+    offset = 40
     end = int.from_bytes(data[36:40], "little")
-    while place < end:
-        length = int.from_bytes(data[place : place + 4], "little")
-        entry_end = place + 4 + length
-        if length < 16 or data[entry_end : entry_end + 4] != data[place : place + 4]:
+    while offset < end:
+        length = int.from_bytes(data[offset : offset + 4], "little")
+        entry_end = offset + 4 + length
+        if length < 16 or data[entry_end : entry_end + 4] != data[offset : offset + 4]:
             break
-        index, term = struct.unpack_from("<QQ", data, place + 4)
-        entries.append((data[place + 20 : entry_end], index, term))
-        place = entry_end + 4
+        index, term = struct.unpack_from("<QQ", data, offset + 4)
+        entries.append((data[offset + 20 : entry_end], index, term))
+        offset = entry_end + 4
     if meta is None:
         return Contents(entries, damage="its vote in raft.journal.meta can't be read")
     vote = Vote(meta.get("currentTerm", 0), meta.get("votedForNodeId"))
-    is_complete = place == end and entries
-    return Contents(entries, vote, damage="" if is_complete else f"wrong data at byte {place:,}")
+    is_complete = offset == end and entries
+    return Contents(entries, vote, damage="" if is_complete else f"wrong data at byte {offset:,}")
 
 
 def load(folder: Path) -> Contents:
@@ -217,8 +217,8 @@ def first_needed(folder: Path, entries: list[RaftEntry]) -> int:
     if not entries or not dump.exists():
         return 0
     last, before = last_two_of(dump)
-    place = before[1] - entries[0][1]
-    return place if place > 0 and entries[place : place + 2] == [before, last] else 0
+    position = before[1] - entries[0][1]
+    return position if position > 0 and entries[position : position + 2] == [before, last] else 0
 
 
 def _check_dump(dump: Path, entries: list[RaftEntry]) -> None:

@@ -71,8 +71,8 @@ class RaftLog:
                 self._append(Format(FORMAT))
         else:
             self._begin_file()
-        if place := first_needed(folder, self._entries):
-            self.deleteEntriesTo(place)
+        if position := first_needed(folder, self._entries):
+            self.deleteEntriesTo(position)
 
     @property
     def must_catch_up(self) -> bool:
@@ -106,8 +106,8 @@ class RaftLog:
     def __len__(self) -> int:
         return len(self._entries)
 
-    def __getitem__(self, place: Any) -> Any:
-        return self._entries[place]
+    def __getitem__(self, position: Any) -> Any:
+        return self._entries[position]
 
     def add(self, command: bytes, index: int, term: int) -> None:
         self._entries.append((command, index, term))
@@ -116,11 +116,11 @@ class RaftLog:
     def clear(self) -> None:
         self._keep(0, 0)
 
-    def deleteEntriesFrom(self, place: int) -> None:  # noqa: N802, theirs
-        self._keep(0, place)
+    def deleteEntriesFrom(self, position: int) -> None:  # noqa: N802, theirs
+        self._keep(0, position)
 
-    def deleteEntriesTo(self, place: int) -> None:  # noqa: N802, theirs
-        self._keep(place, len(self._entries))
+    def deleteEntriesTo(self, position: int) -> None:  # noqa: N802, theirs
+        self._keep(position, len(self._entries))
 
     def setCurrentTerm(self, term: int, candidate: str | None) -> None:  # noqa: N802, theirs
         self._vote = Vote(term, candidate, self._vote.joined)
@@ -161,7 +161,8 @@ class RaftLog:
     def _continue_at(self, end: int) -> None:
         """Open the existing log file for appending at offset `end`."""
         self._file = os.open(self._path, os.O_RDWR | os.O_CLOEXEC)
-        self._end, self._reserved = end, os.fstat(self._file).st_size
+        self._end = end
+        self._reserved = os.fstat(self._file).st_size
         self._rewrite_at = REWRITTEN_BYTES
         if os.pread(self._file, HEAD_BYTES, end).strip(b"\0"):  # an incomplete record
             os.ftruncate(self._file, end)
@@ -240,7 +241,8 @@ class RaftLog:
             raise
         if self._file >= 0:
             os.close(self._file)
-        self._file, self._end = file, len(contents)
+        self._file = file
+        self._end = len(contents)
         self._reserved = self._end + RESERVED_BYTES
         self._rewrite_at = 2 * self._end + REWRITTEN_BYTES
         self._unwritten.clear()
