@@ -176,7 +176,7 @@ class _StickyTransport(RaftTransport):
         before = [node for node in self._others if node.address < self._me.address]
         return 1 + len(before) - (self._leader in before)
 
-    def _onMessageReceived(self, node: TCPNode, message: dict[str, Any]) -> None:  # noqa: N802, theirs
+    def _onMessageReceived(self, node: TCPNode, message: dict[str, Any]) -> None:  # noqa: N802
         kind = message.get("type")
         if kind == "append_entries":
             self._leader = node
@@ -235,13 +235,13 @@ class Snapshots:
     def serialize(self, state: object, index: int) -> None:
         self._writer.serialize(state, index)
 
-    def checkSerializing(self) -> tuple[int, int | None]:  # noqa: N802, theirs
+    def checkSerializing(self) -> tuple[int, int | None]:  # noqa: N802
         outcome, index = self._writer.checkSerializing()
         if outcome == SERIALIZER_STATE.SUCCESS and not self._install():
             outcome = SERIALIZER_STATE.FAILED
         return outcome, index
 
-    def setTransmissionData(self, part: object) -> bool:  # noqa: N802, theirs
+    def setTransmissionData(self, part: object) -> bool:  # noqa: N802
         return bool(self._writer.setTransmissionData(part)) and self._install()
 
     def _install(self) -> bool:
@@ -292,25 +292,25 @@ class Raft(SyncObj):  # type: ignore[misc]
         committed = self._SyncObj__leaderCommitIndex
         return not self._isLeader() and (committed is None or self.raftCommitIndex < committed)
 
-    def _onTick(self, wait_s: float = 0.0) -> None:  # noqa: N802, theirs
+    def _onTick(self, wait_s: float = 0.0) -> None:  # noqa: N802
         try:
             super()._onTick(wait_s)
         except Exception as error:
             self._on_error(error)
             raise
 
-    def _SyncObj__doApplyCommand(self, command: bytes) -> Any:  # noqa: N802, theirs
+    def _SyncObj__doApplyCommand(self, command: bytes) -> Any:  # noqa: N802
         try:
             return super()._SyncObj__doApplyCommand(command)
         except Exception as error:
             raise _unknown_command(error) from error
 
-    def _SyncObj__loadDumpFile(self, clearJournal: bool) -> None:  # noqa: N802, N803, theirs
+    def _SyncObj__loadDumpFile(self, clearJournal: bool) -> None:  # noqa: N802, N803
         """Load the snapshot, but raise for an unknown format, which pysyncobj would ignore."""
         self._snapshots.check()
         super()._SyncObj__loadDumpFile(clearJournal)
 
-    def _SyncObj__applyLogEntries(self) -> bool:  # noqa: N802, theirs
+    def _SyncObj__applyLogEntries(self) -> bool:  # noqa: N802
         """Apply the committed entries, without announcing the commit to the standbys at once.
 
         Returning True would make pysyncobj send an extra round of messages. Only the leader acts
@@ -320,19 +320,19 @@ class Raft(SyncObj):  # type: ignore[misc]
         return False
 
     @property
-    def _SyncObj__raftLog(self) -> RaftLog:  # noqa: N802, theirs
+    def _SyncObj__raftLog(self) -> RaftLog:  # noqa: N802
         return self.log
 
     @_SyncObj__raftLog.setter
-    def _SyncObj__raftLog(self, value: object) -> None:  # noqa: N802, theirs
+    def _SyncObj__raftLog(self, value: object) -> None:  # noqa: N802
         """Ignore the journal in memory that pysyncobj creates if there is no `journalFile`."""
 
     @property
-    def _SyncObj__serializer(self) -> Snapshots:  # noqa: N802, theirs
+    def _SyncObj__serializer(self) -> Snapshots:  # noqa: N802
         return self._snapshots
 
     @_SyncObj__serializer.setter
-    def _SyncObj__serializer(self, value: object) -> None:  # noqa: N802, theirs
+    def _SyncObj__serializer(self, value: object) -> None:  # noqa: N802
         """Ignore the serializer that pysyncobj creates."""
 
 

@@ -116,33 +116,33 @@ class RaftLog:
     def clear(self) -> None:
         self._keep(0, 0)
 
-    def deleteEntriesFrom(self, position: int) -> None:  # noqa: N802, theirs
+    def deleteEntriesFrom(self, position: int) -> None:  # noqa: N802
         self._keep(0, position)
 
-    def deleteEntriesTo(self, position: int) -> None:  # noqa: N802, theirs
+    def deleteEntriesTo(self, position: int) -> None:  # noqa: N802
         self._keep(position, len(self._entries))
 
-    def setCurrentTerm(self, term: int, candidate: str | None) -> None:  # noqa: N802, theirs
+    def setCurrentTerm(self, term: int, candidate: str | None) -> None:  # noqa: N802
         self._vote = Vote(term, candidate, self._vote.joined)
         self._append(self._vote)
 
-    def getCurrentTerm(self) -> int:  # noqa: N802, theirs
+    def getCurrentTerm(self) -> int:  # noqa: N802
         return self._vote.term
 
-    def getVotedForNodeId(self) -> str | None:  # noqa: N802, theirs
+    def getVotedForNodeId(self) -> str | None:  # noqa: N802
         return self._vote.candidate
 
-    def setRaftCommitIndex(self, index: int) -> None:  # noqa: N802, theirs
+    def setRaftCommitIndex(self, index: int) -> None:  # noqa: N802
         """Sync the log, because pysyncobj calls this method just before it applies entries.
 
         The commit index is not stored. After a restart, the leader supplies it.
         """
         self.flush()
 
-    def getRaftCommitIndex(self) -> int:  # noqa: N802, theirs
+    def getRaftCommitIndex(self) -> int:  # noqa: N802
         return self._entries[0][1] if self._entries else 1
 
-    def onOneSecondTimer(self) -> None:  # noqa: N802, theirs
+    def onOneSecondTimer(self) -> None:  # noqa: N802
         pass
 
     def _destroy(self) -> None:
