@@ -1,7 +1,9 @@
-"""`mapreduce cluster`: a cluster for the length of one command, on the hosts of a Slurm job.
+"""`mapreduce cluster`, which runs one command with a temporary cluster on a Slurm job's hosts.
 
-srun starts the same program for each of its tasks. We call these *members*, as jobs have tasks too.
-They talk through a folder on the shared disk (`meeting`), agree on a cluster.ini (`layout`), and
-run their `servers`. The first member also runs the command. Begin to read in `member`;
-`mapreduce.runners.cluster.allocation` is the side of the command's jobs.
+srun starts the same program once for each Slurm task. These processes are called *members*, to
+distinguish them from MapReduce tasks, and are numbered by *rank*. They communicate through a
+rendezvous folder on the shared disk (`meeting`), agree on a cluster.ini (`layout`), and run their
+`servers`. Rank 0 also runs the user's command.
+
+Read `member.py` first. The command's jobs use `mapreduce.runners.cluster.allocation`.
 """

@@ -1,4 +1,4 @@
-"""The first member's further duties: it waits for the cluster, and runs the user's command."""
+"""Waits until the temporary cluster is ready, and runs the user's command. Rank 0 does this."""
 
 import contextlib
 import os
@@ -30,7 +30,10 @@ class Command:
         self._master.close()
 
     def await_store(self) -> None:
-        """Also kill the jobs of an earlier allocation, before there is a worker to run them."""
+        """Wait until the master can list jobs, and kill any left by an earlier allocation.
+
+        This happens before the workers start, so that those jobs don't resume.
+        """
 
         def is_idle() -> bool:
             running = [job["name"] for job in self._master.jobs() if job["state"] == "running"]
@@ -56,14 +59,14 @@ class Command:
         self._watch.until(holds, what)
 
     def run(self, words: Sequence[str], *, is_kept: bool) -> int:
-        """Returns the exit code."""
+        """Run the user's command line `words`, forward signals to it, and return its exit code."""
         variables = os.environ | inheritance.allocation_variables(self._meeting.folder)
         start = {"variables": inheritance.digests(variables), "is_kept": is_kept}
         self._meeting.post("stages", "command", start)
         process = subprocess.Popen(words, env=variables, preexec_fn=servers.end_with_parent)
 
         def forward(number: int, _: object) -> None:
-            """By default Slurm signals only the process that srun has started."""
+            """Pass a signal to the command, because by default Slurm signals only this process."""
             if number != signal.SIGINT or not _is_in_foreground():
                 process.send_signal(number)
 
@@ -79,18 +82,20 @@ class Command:
         return servers.exit_code(process)
 
     def _kill_orphans(self) -> None:
-        """A job ends with its program, as a local run does: the command may be a shell script that
-        starts the program again."""
+        """Kill the jobs whose submitting program has exited, as would happen in a local run.
+
+        The user's command may be a shell script that goes on and starts that program again.
+        """
         for job in self._meeting.names("programs"):
             if (program := self._meeting.read("programs", job)) and not Process(*program).alive:
-                with contextlib.suppress(DynamoError):  # we try again
-                    with contextlib.suppress(RequestError):  # it is not running
+                with contextlib.suppress(DynamoError):  # the next poll tries again
+                    with contextlib.suppress(RequestError):  # the job is not running
                         self._master.kill_job(job)
                     self._meeting.remove("programs", job)
 
 
 def _is_in_foreground() -> bool:
-    """True if a terminal sends Ctrl-C to our process group, and so to the command too."""
+    """Return whether a terminal sends Ctrl-C to this process group, which includes the command."""
     try:
         with Path("/dev/tty").open("rb", buffering=0) as terminal:
             return os.tcgetpgrp(terminal.fileno()) == os.getpgrp()

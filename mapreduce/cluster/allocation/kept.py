@@ -1,9 +1,9 @@
-"""The folder of `--keep`, in which the store and the master outlast an allocation.
+"""The `--keep` folder, which preserves the nodes' and master's data between Slurm allocations.
 
-cluster.lock   locked by the first member
-servers/       their data
-nodes          the number of nodes; it exists once they have formed a cluster
-moving.ini     the cluster.ini to whose addresses the nodes are being moved
+cluster.lock   locked by rank 0 while a cluster uses the folder
+servers/       the data folders of the nodes and the master
+nodes          the number of nodes, written once they have first formed a cluster
+moving.ini     the new cluster.ini, while the nodes are being moved to its addresses
 """
 
 import contextlib
@@ -29,7 +29,10 @@ class Kept:
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        """Raises `RequestError` unless the folder is ours, and no other cluster uses it."""
+        """Lock the `--keep` folder for the duration of the `with` block.
+
+        Raise `RequestError` if it is not private, contains unrelated files, or is in use.
+        """
         make_private(self._folder)
         if any(self._folder.iterdir()) and not self.lock.exists():
             raise RequestError(f"{self._folder} has other files: give --keep a new folder")
@@ -47,20 +50,25 @@ class Kept:
             yield
 
     def node_count(self) -> int:
-        """0 before the first start."""
+        """Return the number of nodes in the preserved store, or 0 before its first start."""
         return int(self._nodes.read_text()) if self._nodes.exists() else 0
 
     def cache_mb(self) -> int:
-        """Half of the room that the folder could take. Outputs need the disk too."""
+        """Return the size limit of the reuse cache: half of the space available to this folder.
+
+        The other half is left for job outputs, which need the disk too.
+        """
         used_bytes = sum(path.lstat().st_size for path in self.data.rglob("*"))
         return max(1, (shutil.disk_usage(self._folder).free + used_bytes) // 2 >> 20)
 
     def move_to(self, config: str) -> None:
-        """Let the nodes start at the addresses in this text of a cluster.ini."""
-        if not self.node_count():  # a first start that was cut off has run no job
+        """Prepare the preserved nodes to start at the addresses in the cluster.ini `config`."""
+        if not self.node_count():  # an interrupted first start has left no data worth keeping
             shutil.rmtree(self.data, ignore_errors=True)
             return
-        if self._moving.exists():  # all nodes must make the same moves, to get the same id
+        # Finish an interrupted move first, because the nodes derive the same new cluster id
+        # only if they all go through the same moves.
+        if self._moving.exists():
             self._finish_move()
         atomic.write(self._moving, config.encode())
         self._finish_move()

@@ -1,6 +1,6 @@
-"""Which member runs which server: nodes on each host, a worker for each member, one master.
+"""Assigns servers to Slurm tasks (members): nodes on each host, a worker each, and one master.
 
-There is one replica, because by default Slurm ends a job that loses a host.
+The store has only one replica, because by default Slurm ends a job that loses a host.
 """
 
 import itertools
@@ -10,17 +10,20 @@ from typing import NamedTuple
 
 MASTER = "m1"
 SERVER_BYTES = 256 << 20
-"""Memory that is left to each server, and to the command."""
+"""The memory set aside for each server process, and for the user's command."""
 CPUS_PER_NODE = 8
-"""A node has one thread, which limits a shuffle: see the benchmark `cores`."""
+"""A host runs one store node for every this many CPUs.
+
+A node is single-threaded, so too few nodes would limit the shuffle (see the benchmark `cores`).
+"""
 MEMORY_PER_NODE_BYTES = 8 * SERVER_BYTES
-"""So further nodes take at most an eighth of their host's memory."""
+"""The host memory required per node, so that several nodes use at most an eighth of it."""
 MOST_NODES = 32
-"""Unless there are more hosts. Each task connects to each node."""
+"""The maximum number of nodes, unless there are more hosts, as every task connects to each node."""
 
 
 class Share(NamedTuple):
-    """What a member has of its host."""
+    """The host, CPUs and memory that Slurm has given to one member (Slurm task)."""
 
     host: str
     cpus: int
@@ -28,16 +31,19 @@ class Share(NamedTuple):
 
 
 class Card(NamedTuple):
-    """Where a member's servers are."""
+    """The addresses and the data folder of one member's servers, which it announces to rank 0."""
 
     addresses: Mapping[str, str]
-    """Of its nodes, and of the master, by name."""
+    """The address of each node or master that the member runs, by server name."""
     data: str
-    """The folder for their data."""
+    """The folder in which the member's servers store their data."""
 
 
 class Layout:
-    """`shares` are those of all members. A kept store has its `node_count` from its first start.
+    """The assignment of a temporary cluster's servers to its members (Slurm tasks).
+
+    `shares` lists each member's resources, by rank. A nonzero `node_count` fixes the number of
+    nodes, because a store preserved with `--keep` must keep the number that it started with.
 
     >>> shares = [Share(host, cpus=8, memory_bytes=16 << 30) for host in "aab"]
     >>> Layout(shares).ranks, Layout(shares, 2).ranks
@@ -46,7 +52,7 @@ class Layout:
 
     def __init__(self, shares: Sequence[Share], node_count: int = 0) -> None:
         self.hosts = [share.host for share in shares]
-        """The host of each member."""
+        """The host name of each member, by rank."""
         members: dict[str, list[int]] = {}
         for rank, host in enumerate(self.hosts):
             members.setdefault(host, []).append(rank)
@@ -55,46 +61,57 @@ class Layout:
         turns = {host: itertools.cycle(own) for host, own in members.items()}
         hosts = itertools.islice(_in_proportion(wanted), node_count)
         self.ranks = {f"n{number}": next(turns[host]) for number, host in enumerate(hosts)}
-        """The member that runs each node."""
+        """The rank of the member that runs each node, by node name."""
 
     def servers_of(self, rank: int) -> list[str]:
-        """A member's nodes, and the master."""
+        """Return the names of the nodes that a member runs, plus the master for rank 0."""
         return [name for name, own in {**self.ranks, MASTER: 0}.items() if own == rank]
 
     def worker_of(self, rank: int) -> str:
         return f"{self.hosts[rank].partition('.')[0][:40]}-{rank}"
 
     def config(self, cards: Sequence[Card], cache_mb: int | None) -> str:
-        """cluster.ini without workers. With `cache_mb` the data must outlast the allocation."""
+        """Return the text of cluster.ini, without the workers.
+
+        `cache_mb` is None if the data ends with the allocation, in which case fsync is disabled.
+        """
         partitions = max(64, 4 << len(self.ranks).bit_length())
         text = f"[cluster]\nkeys = keys\ndata = {cards[0].data}\n"
         text += f"replicas = 1\npartitions = {partitions}\n"
         text += "fsync = no\n" if cache_mb is None else f"cache_mb = {cache_mb}\n"
         text += f"[master {MASTER}]\naddress = {cards[0].addresses[MASTER]}\nhost = n0\n"
-        for name, rank in self.ranks.items():  # a node stores its `host`, so that must not change
+        # A node stores its `host` setting, which therefore must not change between allocations.
+        # So the setting is the node's name, not the real host.
+        for name, rank in self.ranks.items():
             text += f"[node {name}]\naddress = {cards[rank].addresses[name]}\nhost = {name}\n"
             text += f"data = {Path(cards[rank].data, name)}\n"
         return text
 
     def worker_section(self, rank: int, ip: str) -> str:
-        """Each worker sees only its own section, and so takes all that its member offers. With its
-        `ip` as its host it belongs to no node, and all nodes at that address are equally near."""
+        """Return the cluster.ini section of a member's worker.
+
+        Each worker sees only its own section, so it uses all of its member's resources. Because
+        its `host` is an IP address, it treats all nodes at that address as equally near.
+        """
         return f"[worker {self.worker_of(rank)}]\nnode = n0\nhost = {ip}\n"
 
     def reserved_bytes(self, rank: int) -> int:
-        """For a member's servers, its worker and the command."""
+        """Return the memory set aside for a member's servers and worker.
+
+        Rank 0 also reserves memory for the user's command.
+        """
         return (len(self.servers_of(rank)) + 1 + (rank == 0)) * SERVER_BYTES
 
 
 def _wanted(shares: Sequence[Share]) -> int:
-    """The number of nodes for a host with these members."""
+    """Return the ideal number of nodes for a host whose members have these resources."""
     cpus = sum(one.cpus for one in shares)
     memory_bytes = sum(one.memory_bytes for one in shares)
     return max(1, min(cpus // CPUS_PER_NODE, memory_bytes // MEMORY_PER_NODE_BYTES))
 
 
 def _in_proportion(wanted: Mapping[str, int]) -> Iterator[str]:
-    """The host of each next node: the one that has the smallest part of the nodes that it wants."""
+    """Yield a host for each further node, in proportion to the node counts in `wanted`."""
     given = dict.fromkeys(wanted, 0)
     while True:
         host = min(wanted, key=lambda one: given[one] / wanted[one])

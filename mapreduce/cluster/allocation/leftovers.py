@@ -1,4 +1,4 @@
-"""Temporary files in outputs that their programs could not delete."""
+"""Deletes the temporary files that failed jobs and dead programs leave in output folders."""
 
 from pathlib import Path
 
@@ -9,8 +9,11 @@ from mapreduce.data.outputs.folder import FolderOutput
 
 
 def note(meeting: Meeting, job: str, output: str, update: str) -> None:
-    """Attempts of a failed job may create files after its program has dropped its claim. The master
-    deletes them only later, and the next job or the cluster's end may come first."""
+    """Record the output of a failed job, so that `remove` can delete its temporary files later.
+
+    Running attempts may still create files after the job's program has released the output. The
+    master deletes them eventually, but the next job or the cluster's end may come first.
+    """
     meeting.post("leftovers", job, (output, update))
 
 
@@ -21,7 +24,10 @@ def remove(meeting: Meeting) -> None:
 
 
 def remove_of_dead_programs(meeting: Meeting) -> None:
-    """Only this host can tell that they are dead, and a requeued job may continue on others."""
+    """Delete the temporary files that programs which have died left in their output folders.
+
+    Only this host can tell that they are dead, and a requeued Slurm job may run on other hosts.
+    """
     for job in meeting.names("outputs"):
         if folder := meeting.read("outputs", job):
             FolderOutput(Path(folder)).remove_dead_runs()

@@ -1,10 +1,12 @@
-"""The private folder on the shared disk through which members and the command's programs talk.
+"""The rendezvous folder, through which Slurm tasks (members) and user programs exchange messages.
 
-    TOPIC/NAME      a message, as JSON; it appears complete. A member's NAME is its rank
+It is a private folder on the shared disk, and contains:
+
+    TOPIC/NAME      a JSON message, written atomically. A member uses its rank as NAME
     cluster.ini, keys/, worker-RANK.ini, logs/
-    mapreduce-*/    what a local run would keep in TMPDIR, and tasks on all hosts need
+    mapreduce-*/    temporary files that tasks on all hosts need; a local run would use TMPDIR
 
-NFS remembers for a while that a name is absent, so readers find messages by listing.
+NFS caches failed name lookups for a while, so readers find new messages by listing the folder.
 """
 
 import contextlib
@@ -22,22 +24,24 @@ Topic = Literal[
     "hosts",  # each member's host name
     "shares",  # each member's `Share`
     "cards",  # each member's `Card`
-    "stages",  # from the first member: "layout", "servers", "workers", "command"; from any: "end"
+    "stages",  # rank 0 posts "layout", "servers", "workers" and "command"; any rank posts "end"
     "heartbeats",
-    "failures",  # the members that have given up
-    "left",  # the members whose servers have ended
-    "questions",  # from a program: paths that all hosts must see
-    "answers",  # QUESTION-RANK: the `version_of` each path on a member's host
-    "programs",  # JOB: the process that waits for it
-    "outputs",  # JOB: the local folder that its program has claimed
-    "leftovers",  # JOB: the output of a job that has failed
+    "failures",  # posted by each member that has failed
+    "left",  # posted by each member once its servers have stopped
+    "questions",  # paths that a user's program asks all members to check
+    "answers",  # named QUESTION-RANK: the `version_of` each such path on that member's host
+    "programs",  # by job name: the process that waits for the job
+    "outputs",  # by job name: the local output folder that the job's program has claimed
+    "leftovers",  # by job name: the output of a failed job, which needs cleaning up
     "inheritances",
 ]
 SILENCE_S = 120.0
-"""How long anyone waits for a member. Shared disks stall, and Python starts slowly from them."""
+"""How long to wait for another Slurm task. Shared disks can stall, and slow Python's startup."""
 
 
 class Meeting:
+    """A rendezvous folder, in which processes post and read small messages by topic."""
+
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.config = folder / "cluster.ini"
@@ -56,7 +60,7 @@ class Meeting:
         return sorted(name for name in listed if not name.startswith("."))
 
     def read(self, topic: Topic, name: object) -> Any:
-        """None if the message is missing, or is just being replaced on NFS."""
+        """Return a message, or None if it is missing or is just being replaced on NFS."""
         try:
             return json.loads((self.folder / topic / str(name)).read_text())
         except OSError:
@@ -67,13 +71,15 @@ class Meeting:
 
 
 def is_visible(path: Path) -> bool:
-    """True if this host has a path, which another may just have made."""
+    """Return whether this host can see `path`, even if another host has only just created it."""
     return os.path.lexists(path) or path.name in _listed(path.parent)
 
 
 def version_of(path: Path) -> str | None:
-    """The size and time of a file, by which tasks know their input. "" for a folder or a broken
-    link, and None unless the path `is_visible`."""
+    """Return a file's size and modification time, by which tasks recognize their input.
+
+    Return "" for a folder or a broken link, and None if this host can't see the path.
+    """
     if not is_visible(path):
         return None
     with contextlib.suppress(OSError):
@@ -90,8 +96,10 @@ def _listed(folder: Path) -> list[str]:
 
 
 def make_private(folder: Path) -> None:
-    """Create a folder, or accept one that nobody else can have written: its files are keys and
-    code. Raises `RequestError`."""
+    """Create a folder that only this user can access, or check that an existing folder is so.
+
+    Raise `RequestError` otherwise, because the cluster reads keys and code from the folder.
+    """
     try:
         with contextlib.suppress(FileExistsError):
             folder.mkdir(0o700, parents=True)

@@ -1,4 +1,7 @@
-"""The life of one member: meet the others, start servers, wait for the command's end, clean up."""
+"""The program that each Slurm task (member) of `mapreduce cluster` runs.
+
+It finds the other members, starts its servers, waits for the user's command, and cleans up.
+"""
 
 import contextlib
 import re
@@ -29,7 +32,10 @@ LEAVE_S = 12.0
 
 
 def run(command: Sequence[str], keep: Path | None, interface: str | None) -> int:
-    """Be one member. The first returns the command's exit code, and srun the highest of all."""
+    """Run this process as one member of the temporary cluster, and return its exit code.
+
+    Rank 0 returns the command's exit code and the others return 0, as srun reports the highest.
+    """
     step = slurm.own_step()
     slurm.complete_variables()
     meeting = Meeting(Path(f".mapreduce-{step.name}").absolute())
@@ -49,7 +55,11 @@ def run(command: Sequence[str], keep: Path | None, interface: str | None) -> int
 
 
 class Member:
-    """What it enters into `stack` lasts until its servers and those of the others have ended."""
+    """One Slurm task of a temporary cluster. Rank 0 calls `lead`, and the others call `follow`.
+
+    Its ports, locks and scratch folder are registered with `stack`, so that they are held until
+    the servers of all members have stopped.
+    """
 
     def __init__(
         self, meeting: Meeting, step: slurm.Step, kept: Kept | None, stack: contextlib.ExitStack
@@ -104,7 +114,8 @@ class Member:
         self._start_servers(layout)
         self._stage("workers")
         self._start_worker(layout, ip)
-        with ending.handled(lambda *_: None, [signal.SIGINT]):  # the command decides whether to end
+        # Ignore Ctrl-C, because the user's command decides whether that ends the cluster.
+        with ending.handled(lambda *_: None, [signal.SIGINT]):
             self._stage("end")
         return 0
 
@@ -114,7 +125,7 @@ class Member:
         return [Share(*share) for share in self._gather("shares", own)]
 
     def _gather(self, topic: Topic, own: object) -> list[Any]:
-        """Post a message, and return those of all members."""
+        """Post a message, wait for the messages of all members, and return them in rank order."""
         meeting = self._meeting
         size = self._step.size
         meeting.post(topic, self._step.rank, own)
@@ -125,10 +136,12 @@ class Member:
         return [meeting.read(topic, rank) for rank in range(size)]
 
     def _stage(self, name: str) -> Any:
+        """Wait until the startup or shutdown stage `name` is announced, and return its message."""
         self._watch.until(lambda: name in self._meeting.names("stages"))
         return self._meeting.read("stages", name)
 
     def _card(self, layout: Layout, ip: str) -> Card:
+        """Reserve ports for this member's servers, and return their addresses and data folder."""
         hold = self._stack.enter_context
         data = str(self._kept.data if self._kept else self._scratch)
         if re.search(r"\s[#;]|[\r\n]", data):
@@ -156,7 +169,7 @@ class Member:
 
     @contextlib.contextmanager
     def attending(self) -> Iterator[None]:
-        """The meeting folder exists during the block. When one member leaves it, all do."""
+        """Create the rendezvous folder, and shut down the whole cluster when the block ends."""
         meeting = self._meeting
         rank = self._step.rank
         make_private(meeting.folder)
@@ -180,12 +193,13 @@ class Member:
         servers.stop(*(server.process for server in self._watch.servers))
         with contextlib.suppress(OSError):
             meeting.post("left", rank)
-        # A further cluster in this step has the same folder, so nobody returns before it is gone.
+        # Wait until rank 0 has removed the rendezvous folder, because a later cluster in the same
+        # Slurm step would use the same folder.
         if rank and wait_for(lambda: str(rank) not in meeting.names("hosts"), 2 * LEAVE_S, POLL_S):
             return
         if not rank:
             wait_for(lambda: len(meeting.names("left")) == self._step.size, LEAVE_S, POLL_S / 4)
-        with contextlib.suppress(OSError):  # without a first member, all others come here
+        with contextlib.suppress(OSError):  # if rank 0 has died, the others race to clean up
             leftovers.remove(meeting)
             leftovers.remove_of_dead_programs(meeting)
             if meeting.names("failures") and any(meeting.logs.iterdir()):

@@ -1,4 +1,7 @@
-"""The servers of one member. Slurm does not see when one dies, and jobs would wait for it."""
+"""Starts, restarts and stops the server processes of one Slurm task.
+
+Slurm does not notice when one of these servers dies, and jobs would keep waiting for it.
+"""
 
 import ctypes
 import os
@@ -15,7 +18,7 @@ from mapreduce.cluster.launch.processes import wait_for
 
 RESTARTS = 3
 STOP_S = 8.0
-"""From SIGTERM to SIGKILL. The command and the servers must end within Slurm's own 30 s."""
+"""The time between SIGTERM and SIGKILL. The whole shutdown must fit into Slurm's own 30 s."""
 _COMMANDS = {
     "node": ("dynamo.cli.dynamo", "serve"),
     "master": ("dynamo.cli.mapreduce", "master"),
@@ -26,7 +29,7 @@ _prctl = getattr(ctypes.CDLL(None), "prctl", None)
 
 
 class Server:
-    """A child process, with further `variables`, and a log in the folder `logs`."""
+    """A server child process, with extra environment `variables` and a log file in `logs`."""
 
     def __init__(
         self, kind: str, name: str, config: Path, logs: Path, variables: Mapping[str, str] = {}
@@ -48,13 +51,16 @@ class Server:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                start_new_session=True,  # Ctrl-C is for the command
+                start_new_session=True,  # so that Ctrl-C reaches only the user's command
                 preexec_fn=lambda: _prepare_server(self._kind),
             )
 
     def revive(self) -> None:
-        """Start it again if it had ended at the last call already: Slurm's SIGTERM reaches children
-        before their parents. Raises `NodeFailed` after `RESTARTS`."""
+        """Restart the server if it has exited, or raise `NodeFailed` after `RESTARTS` restarts.
+
+        The restart is delayed by one call, because Slurm's SIGTERM reaches children before their
+        parents, so this process may be about to stop too.
+        """
         if not self._is_missed:
             self._is_missed = self.process.poll() is not None
             return
@@ -69,8 +75,12 @@ class Server:
 
 
 def _prepare_server(kind: str) -> None:
-    """Some sites send the command's signals to all processes. The command then needs the master and
-    the nodes to end its job. A worker stops on SIGINT, as its tasks would inherit a mask."""
+    """Shield a newly forked server from the signals that are meant for the user's command.
+
+    Some Slurm sites send those signals to all processes, but the command still needs the master
+    and the nodes to end its job. SIGINT is not blocked in a worker, because its tasks would
+    inherit the signal mask.
+    """
     end_with_parent()
     for number in WARNINGS:
         signal.signal(number, signal.SIG_IGN)
@@ -79,7 +89,7 @@ def _prepare_server(kind: str) -> None:
 
 
 def end_with_parent() -> None:
-    """For a new child: get SIGTERM even if the member is killed."""
+    """Ask Linux to send SIGTERM to this child process when its parent dies."""
     if _prctl:
         _prctl(_PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
 
@@ -94,12 +104,12 @@ def stop(*processes: "subprocess.Popen[bytes]") -> None:
 
 
 def exit_code(process: "subprocess.Popen[bytes]") -> int:
-    """As a shell reports it."""
+    """Return an exited process's status as a shell reports it: 128 + N after signal N."""
     return process.returncode if process.returncode >= 0 else 128 - process.returncode
 
 
 def reserved_port(ip: str) -> socket.socket:
-    """While this is open the kernel gives its port to nobody, but a server can listen there."""
+    """Return a socket that reserves a free port, on which a server can nevertheless listen."""
     holder = socket.socket()
     holder.bind((ip, 0))
     holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -1,7 +1,7 @@
-"""The signals that are meant for the command.
+"""The signals that `mapreduce cluster` forwards to the user's command.
 
-The first member forwards them. A site whose Slurm signals all processes of a step then delivers
-them twice. Source: SignalChildrenProcesses in cgroup.conf(5).
+If Slurm is configured to signal all processes of a step, the command receives each signal twice.
+See SignalChildrenProcesses in cgroup.conf(5).
 """
 
 import contextlib
@@ -13,14 +13,16 @@ from types import FrameType
 from dynamo.ending import Handler
 
 WARNINGS = signal.SIGUSR1, signal.SIGUSR2
-"""What `sbatch --signal` usually sends before the time limit."""
+"""The signals that `sbatch --signal` is usually told to send before a Slurm job's time limit."""
 FORWARDED = signal.SIGINT, *WARNINGS
 
 
 @contextlib.contextmanager
 def sparing_cleanup() -> Iterator[None]:
-    """For a job of the command: when a signal's handler raises an exception, as for Ctrl-C, the
-    next such signal in the block is dropped. It would interrupt the job's cleanup."""
+    """Keep a duplicate signal from interrupting a job's cleanup within the `with` block.
+
+    After a signal handler has raised an exception, as for Ctrl-C, the next such signal is dropped.
+    """
     is_main = threading.current_thread() is threading.main_thread()
     with contextlib.ExitStack() as stack:
         for number in FORWARDED if is_main else ():
@@ -36,7 +38,7 @@ def _dropping_repetition(number: int, handler: Handler) -> Iterator[None]:
     def handle(_: int, frame: FrameType | None) -> None:
         nonlocal drops_next
         if not drops_next:
-            drops_next = True  # and stays so if the handler raises
+            drops_next = True  # stays True if the handler raises
             handler(number, frame)
         drops_next = False
 
@@ -44,5 +46,5 @@ def _dropping_repetition(number: int, handler: Handler) -> Iterator[None]:
     try:
         yield
     finally:
-        if signal.getsignal(number) is handle:  # the program may have set another meanwhile
+        if signal.getsignal(number) is handle:  # keep any handler that the user has set since
             signal.signal(number, handler)

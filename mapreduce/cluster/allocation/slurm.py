@@ -1,4 +1,7 @@
-"""This process's place in its Slurm step. Source: the output variables in srun(1)."""
+"""Finds this process's rank, resources and IP address in its Slurm step.
+
+The environment variables that it reads are documented in srun(1).
+"""
 
 import contextlib
 import os
@@ -17,18 +20,23 @@ from mapreduce.engine.processes import machine
 
 LOOPBACK = "127.0.0.1"
 _SPECIAL_STEPS = 0xFFFFFFF0
-"""From here on, the ids of steps stand for batch scripts and for the shell of salloc."""
+"""Slurm step ids from this value up denote a batch script or an salloc shell, not an srun step."""
 
 
 class Step(NamedTuple):
+    """A Slurm step (one call of srun), with this process's `rank` among its `size` tasks."""
+
     name: str
-    """The same for all its members, and for no other step."""
+    """A name that all tasks of this Slurm step share, and that no other step has."""
     rank: int = 0
     size: int = 1
 
 
 def own_step() -> Step:
-    """Without Slurm, a step of one member. Raises `RequestError` if srun is needed and missing."""
+    """Return the Slurm step of this process, or a step with one task if there is no srun.
+
+    Raise `RequestError` if the Slurm job has other hosts, which can't be used without srun.
+    """
     size = slurm_number("STEP_NUM_TASKS") if slurm_number("STEP_ID") < _SPECIAL_STEPS else 0
     hosts = slurm_number("JOB_NUM_NODES")
     if not size and hosts > (1 if slurm_cpus() else 0):
@@ -38,13 +46,13 @@ def own_step() -> Step:
         )
     if size <= 1:
         return Step(secrets.token_hex(4))
-    # A requeued job has the same id, and counts its steps anew.
+    # The restart count is needed because a requeued Slurm job repeats its job and step ids.
     name = "-".join(str(slurm_number(part)) for part in ("JOB_ID", "RESTART_COUNT", "STEP_ID"))
     return Step(name, slurm_number("PROCID"), size)
 
 
 def complete_variables() -> None:
-    """Set the variable for the job's memory, as sbatch does and `srun --mem` alone does not."""
+    """Set SLURM_MEM_PER_NODE or SLURM_MEM_PER_CPU, which sbatch sets but `srun --mem` does not."""
     if not slurm_cpus() or any(f"SLURM_MEM_PER_{unit}" in os.environ for unit in ("NODE", "CPU")):
         return
     with contextlib.suppress(OSError, subprocess.SubprocessError):
@@ -56,14 +64,20 @@ def complete_variables() -> None:
 
 
 def memory_variables(reserved_bytes: int) -> dict[str, str]:
-    """Gives a worker this member's memory without `reserved_bytes`, but at least half of it."""
+    """Return the environment variables that set the memory of this Slurm task's worker.
+
+    The worker receives the Slurm task's memory minus `reserved_bytes`, but at least half of it.
+    """
     own_bytes = usable_memory_bytes()
     on_host_bytes = max(own_bytes // 2, own_bytes - reserved_bytes) * slurm_tasks_here()
     return {"SLURM_MEM_PER_NODE": str(on_host_bytes >> 20)} if slurm_cpus() else {}
 
 
 def gpu_variables() -> dict[str, str]:
-    """Gives a worker its part of the GPUs, if Slurm shows all members of a host the same ones."""
+    """Return the environment variables that restrict a worker to its share of the host's GPUs.
+
+    They are needed only if Slurm shows the same GPUs to several Slurm tasks on this host.
+    """
     devices = machine.gpu_devices()
     members = slurm_tasks_here()
     if members == 1 or not devices or len(devices) < slurm_number("GPUS_ON_NODE"):
@@ -72,8 +86,11 @@ def gpu_variables() -> dict[str, str]:
 
 
 def own_ip(hosts: Iterable[str], interface: str | None) -> str:
-    """The IPv4 address at which the `hosts` reach this one. Its own name often stands for
-    127.0.1.1, so we ask for the route to another host, or else to srun."""
+    """Return the IPv4 address at which the other `hosts` can reach this host.
+
+    A host's own name often resolves to 127.0.1.1. So unless `interface` is given, use the source
+    address of the route to another host, or else to the host where srun runs.
+    """
     here = socket.gethostname()
     if interface:
         found = psutil.net_if_addrs().items()

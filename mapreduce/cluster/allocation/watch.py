@@ -1,4 +1,4 @@
-"""What a member does whenever it waits: it looks after its servers and the other members."""
+"""The wait loop of a Slurm task (member), which supervises its servers and the other members."""
 
 import math
 import socket
@@ -31,11 +31,20 @@ class Watch:
         self._beat_at = -math.inf
         self._heartbeats: dict[int, object] = {}
         self._missed = Counter[int]()
-        """Silence is counted in own heartbeats, as Slurm may suspend all members together."""
+        """The number of consecutive heartbeats that each rank has missed.
+
+        Elapsed time would be misleading, because Slurm may suspend all members together.
+        """
 
     def until(self, condition: Callable[[], object], what: str = "") -> None:
-        """Wait for a condition; if `what` describes it, only for `SILENCE_S`. Raises `NodeFailed`
-        and `Ended`."""
+        """Wait until `condition` holds, while supervising the servers and the other members.
+
+        If `what` names the awaited event, the wait times out after `SILENCE_S`.
+
+        Raises:
+            NodeFailed: The wait has timed out, or a server or another member has failed.
+            Ended: Another member has shut down the cluster.
+        """
         began_at = time.monotonic()
         has_told = False
         while not condition():
@@ -58,6 +67,7 @@ class Watch:
             self._beat()
 
     def _answer(self) -> None:
+        """Answer new questions from the user's programs about which files this host sees."""
         questions = self._meeting.names("questions")
         for name in set(questions).difference(self._answered):
             paths = self._meeting.read("questions", name) or []
@@ -66,8 +76,11 @@ class Watch:
         self._answered = questions
 
     def _beat(self) -> None:
-        """The first member listens to all, the others to the first. By default srun would wait for
-        the survivors until the time limit."""
+        """Post this member's heartbeat, and raise `NodeFailed` if a watched member is silent.
+
+        Rank 0 watches all other members, and they watch rank 0. Without this check, srun would by
+        default wait for the surviving members until the Slurm job's time limit.
+        """
         self._beat_at = time.monotonic()
         self._meeting.post("heartbeats", self._step.rank, self._beat_at)
         for rank in [0] if self._step.rank else range(1, self._step.size):

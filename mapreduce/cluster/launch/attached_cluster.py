@@ -1,11 +1,11 @@
-"""Runs a cluster on this machine for as long as another program wants it: `mapreduce.LocalCluster`.
+"""The child process of `mapreduce.LocalCluster`, which runs a cluster while its parent lives.
 
     python -m mapreduce.cluster.launch.attached_cluster NODES WORKERS [FOLDER]
 
-When all servers answer, it prints the path of cluster.ini, and in the next line that of the key
-file, or nothing if an existing cluster.ini has no keys. It stops them on SIGTERM, or when its
-stdin ends, as it does when the other program is killed. Without FOLDER the files are in a temporary
-one, which it deletes.
+When all servers are ready, it prints two lines: the path of cluster.ini, and the path of the key
+file (empty if the cluster has no keys). It stops the servers on SIGTERM or when its stdin is
+closed, which also happens when the parent is killed. Without FOLDER, it uses a temporary folder
+and deletes it at the end.
 """
 
 import sys
@@ -21,7 +21,7 @@ from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 
 
 def main(nodes: int, workers: int, folder: str = "") -> None:
-    """Run the cluster. Raises `DynamoError` or OSError if it can't start."""
+    """Run the cluster until stdin is closed. Raise `DynamoError` or OSError if it can't start."""
     with ExitStack() as stack:
         place = folder or stack.enter_context(
             tempfile.TemporaryDirectory(prefix="mapreduce-cluster-")
@@ -44,7 +44,7 @@ def main(nodes: int, workers: int, folder: str = "") -> None:
 
 
 def _config(folder: Path, nodes: int, workers: int) -> ClusterConfig:
-    """The folder's cluster.ini, which is written if there is none."""
+    """Load the folder's cluster.ini, or create it, and check its numbers of nodes and workers."""
     path = folder.resolve() / "cluster.ini"
     config = load(path) if path.exists() else new_config.write(path, nodes, workers)
     if (found := (len(config.nodes), len(config.workers))) != (nodes, workers):
@@ -56,7 +56,7 @@ def _config(folder: Path, nodes: int, workers: int) -> ClusterConfig:
 
 
 def _ignore(_line: str) -> None:
-    """Servers are reported only if they fail."""
+    """Discard a progress message. Server failures are raised as exceptions instead."""
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
-"""Gives a cluster its keys: a folder with `server.key`, and the line in cluster.ini that names it.
+"""Creates a cluster's key folder with `server.key`, and the cluster.ini setting that names it.
 
-Whoever has `server.key` can do everything. So only its owner may read it, and git leaves it out.
+`server.key` grants full access, so only its owner may read it, and git is told to ignore it.
 """
 
 import codecs
@@ -19,12 +19,15 @@ from dynamo.errors import ConfigError
 FOLDER = "keys"
 SETTING = f"keys = {FOLDER}"
 ROLLING_S = 30 * 86400.0
-"""How long a running cluster may take to get keys everywhere."""
+"""How long servers still accept unencrypted connections while a running cluster adopts keys."""
 
 
 def create(folder: Path, cluster: str, rolling: bool = False) -> None:
-    """Create `folder` with a key for the servers of `cluster`. With `rolling` they also serve
-    clients without keys. A key that is there is kept: an earlier call may have been interrupted."""
+    """Create `folder` with a key for the servers of `cluster`.
+
+    With `rolling`, the servers also accept clients without keys for a while. An existing key
+    is kept, so that an interrupted call can be repeated.
+    """
     from dynamo.net.transport.sockets import new_key  # slow to import
 
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -52,8 +55,7 @@ def check(config: ClusterConfig) -> None:
 
 
 def add_setting(path: Path) -> None:
-    """Write `SETTING` into [cluster] of a cluster.ini that lacks it, and leave every other byte as
-    it is."""
+    """Add `SETTING` to the [cluster] section of a cluster.ini, preserving all other bytes."""
     path = path.resolve()
     data = path.read_bytes()
     encoding = {codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}.get(

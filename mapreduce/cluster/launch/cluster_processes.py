@@ -1,12 +1,12 @@
 """Starts and stops the servers of cluster.ini on this machine, as background processes.
 
-    <data>/run/KIND-NAME.json     process id, start time and host, so that `down` ends only our own
+    <data>/run/KIND-NAME.json     a *record* of the pid, start time and host, for `down`
     <data>/log/KIND-NAME.log      output of the process
     <data>/run/lock               locked while a command starts or stops servers
 
-Nodes start first, then masters, workers, gateways and the dashboard. Each process reports on a pipe
-that it answers. If it ends, the pipe is closed, so a failure is detected immediately. With several
-hosts, a server may have to wait for servers on other hosts; `up` does not wait for that.
+Nodes start first, then masters, workers, gateways and the dashboard. Each server reports on a pipe
+that it is ready. The pipe closes if the server exits, so a failure is detected immediately. A
+server may have to wait for servers on other hosts, in which case `up` waits only briefly.
 """
 
 import contextlib
@@ -27,37 +27,37 @@ from mapreduce.cluster.launch import processes
 from mapreduce.cluster.launch.processes import Process
 
 START_S = 30.0
-"""How long a server may take until it answers."""
+"""How long a starting server may take to become ready."""
 OTHERS_S = 5.0
 """How long `up` waits for a server that may depend on other hosts."""
 STOP_S = 10.0
-"""How long a server may take to end before it is killed."""
+"""How long a server may take to exit after SIGTERM before it is killed."""
 LOG_LINES = 8
-"""Lines of the log that are shown when a server fails."""
+"""The number of log lines that are shown when a server fails to start."""
 
 Say = Callable[[str], None]
 
 
 class ServerFailed(DynamoError):
-    """A server that `up` has started does not answer."""
+    """A starting server has exited, or has not become ready in time."""
 
 
 class Server(msgspec.Struct, frozen=True):
-    """One process. Its kind is "node", "master", "worker" or "s3", or "ui" for the dashboard."""
+    """A configured server. `kind` is "node", "master", "worker", "s3" or "ui" (the dashboard)."""
 
     kind: str
     name: str
     host: str
     address: str = ""
     listen: str = ""
-    """Where it listens, if not at `address`."""
+    """The address that the server binds, if it differs from `address`."""
 
     def __str__(self) -> str:
         return f"{self.kind} {self.name}"
 
     @property
     def label(self) -> str:
-        """The name of its files, and its argument for `mapreduce down`."""
+        """KIND-NAME, which names the server's log and record, and selects it in `down`."""
         return f"{self.kind}-{self.name}"
 
 
@@ -66,11 +66,11 @@ class Record(Process, frozen=True):
 
     host: str = ""
     path: str = ""
-    """Where the record was written. A copy of the data folder has the original's records."""
+    """The path at which this record was written, used to detect a copied data folder."""
 
 
 def servers(config: ClusterConfig) -> list[Server]:
-    """Everything in cluster.ini, in the order in which it has to start."""
+    """Return all servers in cluster.ini, in the order in which they must start."""
     return [
         *(Server("node", node.name, node.host, node.address, node.listen) for node in config.nodes),
         *(Server("master", m.name, m.host, m.address, m.listen) for m in config.masters),
@@ -81,29 +81,31 @@ def servers(config: ClusterConfig) -> list[Server]:
 
 
 def _dashboard(config: ClusterConfig, address: str) -> Server:
-    """The dashboard, on the host of its address, or on the first one."""
+    """Return the dashboard server. It runs on the host in its address, or else the first host."""
     hosts = [host.name for host in config.hosts]
     host = addresses.host_of(address)
     return Server("ui", address, host if host in hosts else hosts[0])
 
 
 class ClusterProcesses:
-    """The server processes of one cluster.ini. Later commands find them by their records."""
+    """Starts, finds and stops the server processes of one cluster.ini on this machine."""
 
     def __init__(self, config: ClusterConfig, caller: int | None = None) -> None:
-        """`caller` is a file descriptor that the caller keeps open; `up` stops if it is closed."""
+        """Manage the servers of `config`.
+
+        `caller` is the descriptor of a pipe from the calling process. `up` aborts if it closes.
+        """
         self._config = config
         self._caller = [] if caller is None else [caller]
         self._run = config.data / "run"
         self._log = config.data / "log"
 
     def up(self, say: Say, host: str | None = None) -> None:
-        """Start the servers that are not running, all or those of `host`, and wait until they
-        answer.
+        """Start the servers that are not running, and wait until they are ready.
 
-        If one fails, the servers that this call started are stopped again, and `DynamoError` names
-        the failed one and shows the end of its log. If only the dashboard fails, the others run on:
-        they don't need it.
+        `host` limits this to the servers of one host. If a server fails, all servers that this
+        call started are stopped again, and `ServerFailed` shows the end of that server's log.
+        If only the dashboard fails, the other servers keep running.
         """
         with self._locked():
             started: list[Server] = []
@@ -114,7 +116,7 @@ class ClusterProcesses:
                 raise
 
     def down(self, say: Say, host: str | None = None, only: Collection[str] = ()) -> None:
-        """Stop the servers that `up` started, workers first.
+        """Stop the servers that `up` started, in the reverse order of their start.
 
         `host` limits this to servers of one host, `only` to servers with these labels.
         """
@@ -124,22 +126,27 @@ class ClusterProcesses:
             self._stop_recorded(host, only, say)
 
     def restart(self, say: Say, host: str, only: Collection[str]) -> None:
-        """`down` for the servers of `host` with the labels `only`, then `up`. If one fails to
-        start, those that have started before it keep running: the cluster needs them."""
+        """Stop the servers of `host` with the labels `only`, then start all its stopped servers.
+
+        Unlike in `up`, a failure does not stop the servers that have already started, because
+        the running cluster needs them.
+        """
         with self._locked():
             self._stop_recorded(host, only, say)
             self._start_missing(host, [], say)
 
     def settled(self) -> list[Server]:
-        """The running servers. Raises `DynamoError` while another command starts or stops some."""
+        """Return the running servers, or raise if another command is starting or stopping any."""
         if not self._run.is_dir():
             return []
         with self._locked():
             return list(self.running())
 
     def retire(self, say: Say, host: str, drain: Callable[[list[str]], None]) -> None:
-        """Stop the workers of `host` that the configuration does not have. Calls `drain` with their
-        names first."""
+        """Stop the workers of `host` that are no longer in the configuration.
+
+        `drain` is called with their names first.
+        """
         with self._locked():
             wanted = servers(self._config)
             surplus = [
@@ -152,14 +159,14 @@ class ClusterProcesses:
                 self._stop_and_say(surplus, say)
 
     def process(self, server: Server) -> Process | None:
-        """The process of a server, or None if it is not running."""
+        """Return the process of a server, or None if it is not running."""
         if record := _read_record(self._record(server)):
             process = Process(record.pid, record.started)
             return process if process.alive else None
         return None
 
     def running(self) -> dict[Server, Process]:
-        """The running servers and their processes."""
+        """Return the process of each running server."""
         found = ((server, self.process(server)) for server in self._recorded())
         return {server: process for server, process in found if process}
 
@@ -167,7 +174,7 @@ class ClusterProcesses:
         return self._log / f"{server.label}.log"
 
     def command(self, server: Server) -> list[str]:
-        """The command that runs a server, without --ready-fd."""
+        """Return the command line that runs a server, without `--ready-fd`."""
         config = str(self._config.path.resolve())
         python = [sys.executable, "-P"]  # -P: import no modules from the current folder
         module = "dynamo" if server.kind in ("node", "s3") else "mapreduce"
@@ -178,7 +185,7 @@ class ClusterProcesses:
         return self._run / f"{server.label}.json"
 
     def _recorded(self) -> list[Server]:
-        """All servers with a record, including those no longer in cluster.ini."""
+        """Return all servers that have a record file, even those no longer in cluster.ini."""
         known = {self._record(server): server for server in servers(self._config)}
         return [
             known.get(path) or Server(kind, name, record.host if record else "")
@@ -218,7 +225,8 @@ class ClusterProcesses:
                 log = self.log(server)
                 log_starts[server] = log.stat().st_size if log.exists() else 0
                 started.append(server)
-                with ending.held_back():  # a process without a record would never be stopped
+                # Defer signals, because `down` could not find a process without a record file.
+                with ending.held_back():
                     pipes[server] = self._launch(server)
             waiting = dict(pipes)
             for server in self._as_they_answer(pipes, deadline, log_starts, wait_s < START_S):
@@ -241,7 +249,7 @@ class ClusterProcesses:
             )
 
     def _launch(self, server: Server) -> int:
-        """Start a server and record it. Returns the pipe on which it reports that it answers."""
+        """Start a server, write its record, and return the pipe on which it reports readiness."""
         reading, writing = os.pipe()
         command = [*self.command(server), "--ready-fd", str(writing)]
         try:
@@ -262,8 +270,11 @@ class ClusterProcesses:
         log_starts: Mapping[Server, int],
         may_wait: bool,
     ) -> Iterator[Server]:
-        """Yields each server as soon as it answers. Raises `ServerFailed` if one ends, or if it
-        does not answer in time and `may_wait` is false."""
+        """Yield each server as soon as it reports that it is ready.
+
+        Raise `ServerFailed` if a server exits. At the deadline, return if `may_wait` is true,
+        and otherwise raise too.
+        """
         waiting = {pipe: server for server, pipe in pipes.items()}
         while waiting:
             wait_s = max(0.0, deadline - time.monotonic())
@@ -287,7 +298,7 @@ class ClusterProcesses:
             say(f"{server} stopped" + (" by force (SIGKILL)" if server in stubborn else ""))
 
     def _stop(self, running: Sequence[Server]) -> list[Server]:
-        """End the processes of servers and delete their records. Returns those that were killed."""
+        """Stop servers and delete their records. Return the servers that needed SIGKILL."""
         found = {server: process for server in running if (process := self.process(server))}
         with ending.held_back():
             killed = processes.stop(found.values(), STOP_S)
@@ -312,7 +323,10 @@ class ClusterProcesses:
 
 
 def _read_record(path: Path) -> Record | None:
-    """None if there is none, or if it is a copy: that process belongs to another cluster."""
+    """Read a server's record file, or return None if it is missing, invalid or a copy.
+
+    A record in a copied data folder names a process that belongs to the original cluster.
+    """
     try:
         data = path.read_bytes()
         record = msgspec.json.decode(data, type=Record)
@@ -326,7 +340,8 @@ def _read_record(path: Path) -> Record | None:
 
 
 def _readable(pipes: Sequence[int], wait_s: float) -> list[int]:
-    """`select` would refuse the descriptors of a program with more than 1,023 open files."""
+    """Wait up to `wait_s` for any of `pipes` to become readable, and return those that are."""
+    # This uses poll because select refuses descriptors above 1,023.
     with selectors.PollSelector() as selector:
         for pipe in pipes:
             selector.register(pipe, selectors.EVENT_READ)
@@ -334,6 +349,6 @@ def _readable(pipes: Sequence[int], wait_s: float) -> list[int]:
 
 
 def _end_of(log: Path, start: int) -> str:
-    """The last lines of a log after byte `start`."""
+    """Return the last lines of a log after the offset `start`, indented for an error message."""
     lines = log.read_bytes()[start:].decode(errors="replace").rstrip().splitlines()
     return "\n".join(f"    {line}" for line in lines[-LOG_LINES:]) or "    (nothing)"

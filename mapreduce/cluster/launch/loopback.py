@@ -19,9 +19,9 @@ def write_config(
 ) -> ClusterConfig:
     """Write a cluster.ini into `folder` and load it.
 
-    Nodes are n1, n2, ..., masters m1, m2, ..., and worker w1 is beside n1 and so on. `settings` are
-    further lines of its section [cluster], `worker_settings` of those of the workers. With
-    the setting `keys = keys` it makes the servers' key.
+    Nodes are named n1, n2, ..., and masters m1, m2, ...; worker w1 belongs to n1, and so on.
+    `settings` are extra lines for the [cluster] section, and `worker_settings` for each worker's
+    section. If the settings include `keys = keys`, the servers' key is created too.
     """
     ports = iter(free_ports(nodes + 2 * masters))
     lines = ["[cluster]", settings]

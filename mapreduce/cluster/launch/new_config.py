@@ -1,7 +1,8 @@
 """Writes a new cluster.ini, for this machine or for several hosts.
 
-Nodes and workers are distributed over the hosts in turn. With three hosts or more there are three
-masters, each on its own host: they survive the loss of one. Two would be worse than one.
+Nodes and workers are assigned to the hosts round-robin. With three or more hosts there are three
+masters, each on its own host, so one may fail. Otherwise there is one master, because two masters
+would lose their majority when either failed.
 """
 
 import ipaddress
@@ -20,9 +21,12 @@ from mapreduce.cluster.launch.ports import free_ports
 
 MASTERS = 3
 MOST_NODES = 64
-"""The default of `partitions`, of which each node needs one."""
+"""The maximum number of nodes in a new cluster, as each needs one of the 64 default partitions."""
 FIRST_PORT = 7400
-"""On several hosts, where it is not known which ports are free, and firewalls need to know them."""
+"""The first port of a cluster on several hosts.
+
+The ports are fixed because firewalls must know them, and free remote ports can't be found.
+"""
 
 HEADER = """\
 # `mapreduce up` starts these servers, `mapreduce down` stops them.
@@ -40,7 +44,7 @@ TRUSTED = """
 trusted_network = yes
 """
 OPEN = ""
-"""Without keys, and on loopback addresses only."""
+"""The `access` setting of a cluster without keys, which may use only loopback addresses."""
 NODES = "\n# Store nodes keep the data: up to three copies of each key.\n"
 MASTER = "\n# The master plans jobs and assigns their tasks to the workers.\n"
 SEVERAL_MASTERS = """
@@ -62,7 +66,7 @@ THIS_MACHINE = Host("127.0.0.1", "127.0.0.1")
 def write(
     path: Path, nodes: int, workers: int, hosts: Sequence[Host] = (), access: str = KEYS
 ) -> ClusterConfig:
-    """Write a new cluster.ini, and with `KEYS` the key of its servers."""
+    """Write and load a new cluster.ini. If `access` is `KEYS`, also create the servers' key."""
     if path.exists():
         raise RequestError(
             f"{path} exists already, and is not changed; start its servers with `mapreduce up`, or "
@@ -79,8 +83,11 @@ def write(
 
 
 def text(nodes: int, workers: int, hosts: Sequence[Host] = (), access: str = KEYS) -> str:
-    """A cluster.ini; `access` is `KEYS`, `TRUSTED` or `OPEN`. Without `hosts`, all servers are on
-    this machine, on free ports."""
+    """Return the text of a new cluster.ini.
+
+    `access` is `KEYS`, `TRUSTED` or `OPEN`. Without `hosts`, all servers use free ports of this
+    machine.
+    """
     if nodes > MOST_NODES:
         raise RequestError(
             f"{nodes} nodes need more than the default of {MOST_NODES} partitions; begin with "
@@ -114,7 +121,7 @@ def _server(title: str, host: Host, ports: Iterator[int], has_election: bool = F
 
 
 def find_hosts(names: Iterable[str]) -> list[Host]:
-    """The hosts with these names or IP addresses. Raises `RequestError` if one can't be used."""
+    """Resolve host names or IP addresses, and raise `RequestError` if a host can't be used."""
     hosts = [Host(name, _ip_of(name)) for name in names]
     for number, host in enumerate(hosts):
         if same := [other.name for other in hosts[:number] if other.ip == host.ip]:

@@ -1,9 +1,9 @@
-"""Finds free ports of this machine, and keeps other users of this module from getting them too.
+"""Finds free local ports, and reserves them against other processes that use this module.
 
-A server binds its port some time after it was found free, and again after each restart. In between,
-connections can't take it, because the system gives them higher ports. Other processes that call
-`free_ports` can't either: ports come in blocks, and a process locks its blocks until it ends. The
-lock is a bound UDP socket, which needs no file and ends with its process.
+A server binds its port some time after it was found free, and again after each restart. Outgoing
+connections can't take the port in between, because the system assigns them higher ports. Other
+callers of `free_ports` can't either, because each process locks blocks of ports until it exits.
+The lock is a bound UDP socket, which needs no file and is released when its process exits.
 """
 
 import atexit
@@ -17,7 +17,7 @@ from dynamo.errors import RequestError
 HOST = "127.0.0.1"
 PORTS = range(10_000, 32_000)
 BLOCK = 50
-"""Ports in a block. The lock of block n is the UDP port `PORTS.stop + n`."""
+"""The number of ports that are locked together. Block n's lock is the UDP port `PORTS.stop + n`."""
 TRIES = 1000
 
 _mutex = threading.Lock()
@@ -26,8 +26,11 @@ _unused = range(0)
 
 
 def free_ports(count: int) -> list[int]:
-    """Consecutive ports of 127.0.0.1, free for TCP and UDP. No other call returns them while this
-    process lives. Raises `RequestError` if there are none."""
+    """Return `count` consecutive ports of 127.0.0.1 that are free for both TCP and UDP.
+
+    No other call returns the same ports while this process lives. Raise `RequestError` if no
+    such ports can be found.
+    """
     global _unused
     with _mutex:
         for _ in range(TRIES):
@@ -44,8 +47,8 @@ def free_ports(count: int) -> list[int]:
 
 
 def _lock_blocks(count: int) -> range:
-    """Lock at least `count` ports, at a random place: a stopped cluster may have the first ones.
-    Raises OSError if one of their blocks is locked already."""
+    """Lock and return at least `count` ports, or raise OSError if their blocks are taken."""
+    # Start at a random port, because a fixed start would hand out the ports of stopped clusters.
     first = secrets.randbelow(len(PORTS) - count + 1)
     blocks = range(first // BLOCK, (first + count - 1) // BLOCK + 1)
     with contextlib.ExitStack() as locks:

@@ -1,4 +1,4 @@
-"""Background processes that outlive the command that started them, and how to end them.
+"""Starts and stops background processes, which outlive the command that started them.
 
 A process is identified by its id *and* its start time, because the system reuses ids.
 """
@@ -20,7 +20,7 @@ POLL_S = 0.02
 
 
 class Process(msgspec.Struct, frozen=True, order=True):
-    """A process, running or ended. `started` is the system's text for its start time."""
+    """The identity of a process, which may have exited. `started` comes from `start_time`."""
 
     pid: int
     started: str
@@ -31,7 +31,8 @@ class Process(msgspec.Struct, frozen=True, order=True):
         child = _children.get(self)
         if child is None:
             return start_time(self.pid) == self.started
-        # Its first thread may have ended before the others: /proc then calls it a zombie too soon.
+        # Poll our own children, because /proc shows a zombie as soon as the main thread has
+        # exited, even if other threads still run.
         if child.poll() is None:
             return True
         _children.pop(self, None)
@@ -45,19 +46,19 @@ class Process(msgspec.Struct, frozen=True, order=True):
 
 
 _children: dict[Process, subprocess.Popen[bytes]] = {}
-"""What this process has started itself and must await, or it would stay as a zombie."""
+"""The children that this process has started and must reap, or they would remain as zombies."""
 
 
 @atexit.register
 def _await_ended() -> None:
-    """Await the children that have ended unnoticed: another command may have stopped them."""
+    """Reap the children that have exited, for example because another command stopped them."""
     for process, child in list(_children.items()):
         if child.poll() is not None:
             _children.pop(process, None)
 
 
 def start(command: list[str], log: Path, pass_fds: Iterable[int] = ()) -> Process:
-    """Start a process in a session of its own, so that Ctrl-C and a closed terminal spare it."""
+    """Start a process in its own session, so that it survives Ctrl-C and a closed terminal."""
     _await_ended()
     with log.open("ab") as output:
         child = subprocess.Popen(
@@ -91,13 +92,13 @@ def stop(processes: Iterable[Process], grace_s: float) -> list[Process]:
 
 
 def descendants(processes: Iterable[Process]) -> list[Process]:
-    """All descendants of the processes that are alive."""
+    """Return all running descendants of `processes`."""
     pids = (pid for one in processes if one.alive for pid in sorted(killing.descendants(one.pid)))
     return [Process(pid, started) for pid in pids if (started := start_time(pid))]
 
 
 def wait_for(condition: Callable[[], bool], timeout_s: float, poll_s: float = POLL_S) -> bool:
-    """Check every `poll_s` until `condition` holds; False if it does not within `timeout_s`."""
+    """Poll `condition` every `poll_s`, and return whether it became true within `timeout_s`."""
     deadline = time.monotonic() + timeout_s
     while not condition():
         if time.monotonic() > deadline:
@@ -107,8 +108,8 @@ def wait_for(condition: Callable[[], bool], timeout_s: float, poll_s: float = PO
 
 
 def start_time(pid: int) -> str | None:
-    """The start time of the process `pid`, as a text that never changes; None if it has ended."""
-    import psutil  # late, as most commands look at no process
+    """Return a stable string for the start time of process `pid`, or None if it has exited."""
+    import psutil  # imported lazily, because most commands don't need it
 
     try:
         process = psutil.Process(pid)
@@ -117,6 +118,7 @@ def start_time(pid: int) -> str | None:
         started_s = process.create_time()
     except psutil.Error:
         return None
-    if psutil.LINUX:  # it counts ticks since the boot, whose time changes when the clock is set
+    # On Linux, use the ticks since boot, because the absolute time shifts when the clock is set.
+    if psutil.LINUX:
         return str(round((started_s - psutil.boot_time()) * os.sysconf("SC_CLK_TCK")))
     return str(started_s)

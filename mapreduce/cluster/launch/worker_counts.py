@@ -15,14 +15,17 @@ from dynamo.errors import UNDECODABLE, RequestError
 
 
 def applied(config: ClusterConfig) -> ClusterConfig:
-    """`config` with the workers that were set with `mapreduce up --workers`."""
+    """Return `config` with the worker counts that `mapreduce up --workers` has stored, if any."""
     counts = _read(config)
     return load(config.path, counts) if counts else config
 
 
 @contextlib.contextmanager
 def chosen(config: ClusterConfig, host: str, count: int) -> Iterator[ClusterConfig]:
-    """`config` with `count` workers on `host`; the count is stored unless the block fails."""
+    """Store `count` as the number of workers on `host`, and yield the resulting configuration.
+
+    The previous count is restored if the `with` block raises.
+    """
     if not config.masters:
         raise RequestError(f"{config.path}: workers need a master; add a section [master NAME]")
     if not any(node.host == host for node in config.nodes):
@@ -38,7 +41,7 @@ def chosen(config: ClusterConfig, host: str, count: int) -> Iterator[ClusterConf
 
 
 def forget(config: ClusterConfig, host: str | None) -> None:
-    """Return to the workers of cluster.ini, on `host` or on all hosts."""
+    """Delete the stored worker count of `host`, or of all hosts, so that cluster.ini applies."""
     counts = _read(config)
     _write(config, {name: count for name, count in counts.items() if host not in (None, name)})
 

@@ -1,5 +1,7 @@
-"""The CPUs, memory and GPUs of a worker: those that cluster.ini declares, or else an equal share of
-what the other workers of its machine leave."""
+"""Divides a machine's CPUs, memory and GPUs among its workers.
+
+A worker receives what cluster.ini declares for it. The other workers share the rest equally.
+"""
 
 from collections.abc import Sequence
 from typing import Any
@@ -17,9 +19,17 @@ def declared(
     *,
     gpu_restriction: str,
 ) -> dict[str, Any]:
-    """The fields of `WorkerLimits` for one of the cluster's `workers`. `gpu_restriction` names
-    what has chosen the machine's devices, if anything; the workers must not exceed such a choice.
-    Raises `ConfigError`."""
+    """Return the CPU, memory and GPU fields of `WorkerLimits` for the worker `me`.
+
+    Args:
+        me: The worker.
+        workers: All workers of the cluster.
+        machine: The resources of the whole machine.
+        gpu_restriction: The name of whatever limits the usable GPUs, or "" if nothing does.
+
+    Raises:
+        ConfigError: The workers declare more GPUs than `gpu_restriction` allows.
+    """
     here = [worker for worker in workers if worker.host == me.host]
     index = here.index(me)
     own = _part(me, here, machine.cpus, machine.memory_bytes)
@@ -44,7 +54,7 @@ def declared(
 
 
 def _part(me: WorkerConfig, here: list[WorkerConfig], cpus: int, memory_bytes: int) -> Resources:
-    """What a worker gets if those `here` have so much together."""
+    """Return the share of `me` when the `local` workers divide these CPUs and this memory."""
     index = here.index(me)
     cpus = _shares(cpus, [worker.cpus for worker in here])[index]
     memory = _shares(memory_bytes, [_memory_bytes(worker) for worker in here])[index]
@@ -61,7 +71,7 @@ def _gpus(worker: WorkerConfig) -> int | None:
 
 
 def _shares(total: int, declared: Sequence[int | None]) -> list[int]:
-    """The declared amounts, and in place of None equal shares of the rest.
+    """Return `declared` with each None replaced by an equal share of the rest of `total`.
 
     >>> _shares(8, [None, 3, None])
     [3, 3, 2]

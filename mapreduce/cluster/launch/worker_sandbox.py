@@ -1,5 +1,4 @@
-"""The limits that cluster.ini sets for a worker's tasks, and how tasks in a sandbox reach the
-store."""
+"""Sets up the limits of a worker's tasks, and the store access of tasks in a sandbox."""
 
 import dataclasses
 import os
@@ -26,9 +25,17 @@ from mapreduce.executor.process import OpenEndpoint
 def tasks_of(
     worker: WorkerConfig, open_store: "partial[Any]", workers: Sequence[WorkerConfig] = ()
 ) -> Iterator[tuple[WorkerLimits, Callable[[], Store], OpenEndpoint | None]]:
-    """The limits of a worker's tasks, how they open the store, and what opens a gate to it, for one
-    task process. `workers` are all of its cluster. Raises `SandboxFailed` if this machine can't
-    enforce the limits."""
+    """Prepare the limits and the store access for the tasks of `worker`.
+
+    `workers` are all workers of the cluster, some of which may share this machine.
+
+    Yields:
+        The worker's limits, the function with which tasks open the store, and a function that
+        opens a store proxy endpoint for one sandboxed process (None without a sandbox).
+
+    Raises:
+        SandboxFailed: This machine can't enforce the limits.
+    """
     limits = dataclasses.asdict(worker.limits)
     restriction = machine.gpu_restriction()
     resources = declared(worker, workers or [worker], machine.whole(), gpu_restriction=restriction)
@@ -36,7 +43,8 @@ def tasks_of(
     allowance = msgspec.convert(given, WorkerLimits)
     sandbox.check(allowance)
     if not allowance.is_sandboxed:
-        key = os.environ.get(keyfiles.ENVIRONMENT, "")  # in a task it may be another cluster's
+        # Read the variable now, because in a task it may name the key of another cluster.
+        key = os.environ.get(keyfiles.ENVIRONMENT, "")
         yield allowance, partial(open_store, key=key), None
         return
     from dynamo.net.server.proxy import Proxy, ProxyEndpoint  # slow to import
