@@ -56,16 +56,18 @@ class Layout:
         members: dict[str, list[int]] = {}
         for rank, host in enumerate(self.hosts):
             members.setdefault(host, []).append(rank)
-        wanted = {host: _wanted([shares[rank] for rank in own]) for host, own in members.items()}
+        wanted = {
+            host: _wanted([shares[rank] for rank in ranks]) for host, ranks in members.items()
+        }
         node_count = node_count or min(sum(wanted.values()), max(len(wanted), MOST_NODES))
-        turns = {host: itertools.cycle(own) for host, own in members.items()}
+        turns = {host: itertools.cycle(ranks) for host, ranks in members.items()}
         hosts = itertools.islice(_in_proportion(wanted), node_count)
         self.ranks = {f"n{number}": next(turns[host]) for number, host in enumerate(hosts)}
         """The rank of the member that runs each node, by node name."""
 
     def servers_of(self, rank: int) -> list[str]:
         """Return the names of the nodes that a member runs, plus the master for rank 0."""
-        return [name for name, own in {**self.ranks, MASTER: 0}.items() if own == rank]
+        return [name for name, owner in {**self.ranks, MASTER: 0}.items() if owner == rank]
 
     def worker_of(self, rank: int) -> str:
         return f"{self.hosts[rank].partition('.')[0][:40]}-{rank}"
@@ -105,15 +107,15 @@ class Layout:
 
 def _wanted(shares: Sequence[Share]) -> int:
     """Return the ideal number of nodes for a host whose members have these resources."""
-    cpus = sum(one.cpus for one in shares)
-    memory_bytes = sum(one.memory_bytes for one in shares)
+    cpus = sum(share.cpus for share in shares)
+    memory_bytes = sum(share.memory_bytes for share in shares)
     return max(1, min(cpus // CPUS_PER_NODE, memory_bytes // MEMORY_PER_NODE_BYTES))
 
 
 def _in_proportion(wanted: Mapping[str, int]) -> Iterator[str]:
     """Yield a host for each further node, in proportion to the node counts in `wanted`."""
-    given = dict.fromkeys(wanted, 0)
+    assigned = dict.fromkeys(wanted, 0)
     while True:
-        host = min(wanted, key=lambda one: given[one] / wanted[one])
-        given[host] += 1
+        host = min(wanted, key=lambda name: assigned[name] / wanted[name])
+        assigned[host] += 1
         yield host

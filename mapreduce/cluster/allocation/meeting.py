@@ -83,7 +83,8 @@ def version_of(path: Path) -> str | None:
     if not is_visible(path):
         return None
     with contextlib.suppress(OSError):
-        if stat.S_ISREG((status := path.stat()).st_mode):
+        status = path.stat()
+        if stat.S_ISREG(status.st_mode):
             return f"{status.st_size}:{status.st_mtime_ns}"
     return ""
 

@@ -47,8 +47,8 @@ def run(command: Sequence[str], keep: Path | None, interface: str | None) -> int
     except Ended:
         return 0 if step.rank else 1
     except KeyboardInterrupt as interrupt:
-        rest = f"; jobs with reuse continue from {keep}" if keep and not step.rank else ""
-        interrupt.add_note(f"the cluster has ended on {socket.gethostname()}{rest}")
+        hint = f"; jobs with reuse continue from {keep}" if keep and not step.rank else ""
+        interrupt.add_note(f"the cluster has ended on {socket.gethostname()}{hint}")
         raise
     except OSError as error:
         raise NodeFailed(f"the cluster ends on {socket.gethostname()}: {error}") from error
@@ -120,15 +120,15 @@ class Member:
         return 0
 
     def _shares(self) -> list[Share]:
-        own = Share(socket.gethostname(), usable_cpus(), usable_memory_bytes())
-        self._meeting.post("hosts", self._step.rank, own.host)
-        return [Share(*share) for share in self._gather("shares", own)]
+        own_share = Share(socket.gethostname(), usable_cpus(), usable_memory_bytes())
+        self._meeting.post("hosts", self._step.rank, own_share.host)
+        return [Share(*share) for share in self._gather("shares", own_share)]
 
-    def _gather(self, topic: Topic, own: object) -> list[Any]:
+    def _gather(self, topic: Topic, message: object) -> list[Any]:
         """Post a message, wait for the messages of all members, and return them in rank order."""
         meeting = self._meeting
         size = self._step.size
-        meeting.post(topic, self._step.rank, own)
+        meeting.post(topic, self._step.rank, message)
         self._watch.until(
             lambda: len(meeting.names(topic)) == size,
             f"all {size} tasks of srun: do all run this, and share {meeting.folder.parent}?",

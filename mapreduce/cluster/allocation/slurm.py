@@ -58,9 +58,9 @@ def complete_variables() -> None:
     with contextlib.suppress(OSError, subprocess.SubprocessError):
         command = ["scontrol", "show", "job", str(slurm_number("JOB_ID"))]
         job = subprocess.check_output(command, errors="replace", timeout=30)
-        if found := re.search(r" MinMemory(Node|CPU)=([\d.]+)([MGT])", job):
-            size_mib = float(found[2]) * 1024 ** "MGT".index(found[3])
-            os.environ[f"SLURM_MEM_PER_{found[1].upper()}"] = str(int(size_mib))
+        if match := re.search(r" MinMemory(Node|CPU)=([\d.]+)([MGT])", job):
+            size_mib = float(match[2]) * 1024 ** "MGT".index(match[3])
+            os.environ[f"SLURM_MEM_PER_{match[1].upper()}"] = str(int(size_mib))
 
 
 def memory_variables(reserved_bytes: int) -> dict[str, str]:
@@ -93,9 +93,12 @@ def own_ip(hosts: Iterable[str], interface: str | None) -> str:
     """
     here = socket.gethostname()
     if interface:
-        found = psutil.net_if_addrs().items()
+        interfaces = psutil.net_if_addrs().items()
         ips = {
-            name: one.address for name, own in found for one in own if one.family == socket.AF_INET
+            name: entry.address
+            for name, entries in interfaces
+            for entry in entries
+            if entry.family == socket.AF_INET
         }
         if interface not in ips:
             raise RequestError(
@@ -107,6 +110,7 @@ def own_ip(hosts: Iterable[str], interface: str | None) -> str:
     for target in (others[0], os.environ.get("SLURM_LAUNCH_NODE_IPADDR", LOOPBACK)):
         with contextlib.suppress(OSError), socket.socket(type=socket.SOCK_DGRAM) as probe:
             probe.connect((target, 9))  # chooses a route, and sends nothing
-            if not (ip := str(probe.getsockname()[0])).startswith("127."):
+            ip = str(probe.getsockname()[0])
+            if not ip.startswith("127."):
                 return ip
     raise RequestError(f"{here} finds no IPv4 route to {others[0]}: give --interface")

@@ -23,10 +23,10 @@ from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 def main(nodes: int, workers: int, folder: str = "") -> None:
     """Run the cluster until stdin is closed. Raise `DynamoError` or OSError if it can't start."""
     with ExitStack() as stack:
-        place = folder or stack.enter_context(
+        root = folder or stack.enter_context(
             tempfile.TemporaryDirectory(prefix="mapreduce-cluster-")
         )
-        config = _config(Path(place), nodes, workers)
+        config = _config(Path(root), nodes, workers)
         cluster = ClusterProcesses(config, caller=sys.stdin.fileno())
         if running := cluster.running():
             raise RequestError(
@@ -47,10 +47,13 @@ def _config(folder: Path, nodes: int, workers: int) -> ClusterConfig:
     """Load the folder's cluster.ini, or create it, and check its numbers of nodes and workers."""
     path = folder.resolve() / "cluster.ini"
     config = load(path) if path.exists() else new_config.write(path, nodes, workers)
-    if (found := (len(config.nodes), len(config.workers))) != (nodes, workers):
+    node_count = len(config.nodes)
+    worker_count = len(config.workers)
+    if (node_count, worker_count) != (nodes, workers):
         raise RequestError(
-            f"{path} has {found[0]} nodes and {found[1]} workers, not {nodes} and {workers}; "
-            f"write LocalCluster(nodes={found[0]}, workers={found[1]}, ...), or name another folder"
+            f"{path} has {node_count} nodes and {worker_count} workers, not {nodes} and {workers}; "
+            f"write LocalCluster(nodes={node_count}, workers={worker_count}, ...), or name another "
+            "folder"
         )
     return config
 

@@ -75,7 +75,7 @@ def servers(config: ClusterConfig) -> list[Server]:
         *(Server("node", node.name, node.host, node.address, node.listen) for node in config.nodes),
         *(Server("master", m.name, m.host, m.address, m.listen) for m in config.masters),
         *(Server("worker", worker.name, worker.host) for worker in config.workers),
-        *(Server("s3", one.name, one.host, one.address, one.listen) for one in config.gateways),
+        *(Server("s3", s3.name, s3.host, s3.address, s3.listen) for s3 in config.gateways),
         *([_dashboard(config, config.ui)] if config.ui else ()),
     ]
 
@@ -167,8 +167,8 @@ class ClusterProcesses:
 
     def running(self) -> dict[Server, Process]:
         """Return the process of each running server."""
-        found = ((server, self.process(server)) for server in self._recorded())
-        return {server: process for server, process in found if process}
+        pairs = ((server, self.process(server)) for server in self._recorded())
+        return {server: process for server, process in pairs if process}
 
     def log(self, server: Server) -> Path:
         return self._log / f"{server.label}.log"
@@ -178,8 +178,8 @@ class ClusterProcesses:
         config = str(self._config.path.resolve())
         python = [sys.executable, "-P"]  # -P: import no modules from the current folder
         module = "dynamo" if server.kind in ("node", "s3") else "mapreduce"
-        verb = "serve" if server.kind == "node" else server.kind
-        return [*python, "-m", f"dynamo.cli.{module}", verb, server.name, "--config", config]
+        subcommand = "serve" if server.kind == "node" else server.kind
+        return [*python, "-m", f"dynamo.cli.{module}", subcommand, server.name, "--config", config]
 
     def _record(self, server: Server) -> Path:
         return self._run / f"{server.label}.json"
@@ -187,11 +187,12 @@ class ClusterProcesses:
     def _recorded(self) -> list[Server]:
         """Return all servers that have a record file, even those no longer in cluster.ini."""
         known = {self._record(server): server for server in servers(self._config)}
-        return [
-            known.get(path) or Server(kind, name, record.host if record else "")
-            for path in sorted(self._run.glob("*-*.json"))
-            for (kind, _, name), record in [(path.stem.partition("-"), _read_record(path))]
-        ]
+        recorded = []
+        for path in sorted(self._run.glob("*-*.json")):
+            kind, _, name = path.stem.partition("-")
+            record = _read_record(path)
+            recorded.append(known.get(path) or Server(kind, name, record.host if record else ""))
+        return recorded
 
     def _stop_recorded(self, host: str | None, only: Collection[str], say: Say) -> None:
         recorded = [
@@ -214,8 +215,8 @@ class ClusterProcesses:
         wanted = [s for s in servers(self._config) if s.kind == kind and host in (None, s.host)]
         pipes: dict[Server, int] = {}
         log_starts: dict[Server, int] = {}
-        alone = {server.host for server in servers(self._config)} <= {host}
-        wait_s = START_S if host is None or alone else OTHERS_S
+        is_only_host = {server.host for server in servers(self._config)} <= {host}
+        wait_s = START_S if host is None or is_only_host else OTHERS_S
         deadline = time.monotonic() + wait_s
         try:
             for server in wanted:
@@ -293,18 +294,18 @@ class ClusterProcesses:
                 yield waiting.pop(pipe)
 
     def _stop_and_say(self, running: Sequence[Server], say: Say) -> None:
-        stubborn = self._stop(running)
+        killed = self._stop(running)
         for server in running:
-            say(f"{server} stopped" + (" by force (SIGKILL)" if server in stubborn else ""))
+            say(f"{server} stopped" + (" by force (SIGKILL)" if server in killed else ""))
 
     def _stop(self, running: Sequence[Server]) -> list[Server]:
         """Stop servers and delete their records. Return the servers that needed SIGKILL."""
-        found = {server: process for server in running if (process := self.process(server))}
+        live = {server: process for server in running if (process := self.process(server))}
         with ending.held_back():
-            killed = processes.stop(found.values(), STOP_S)
+            killed = processes.stop(live.values(), STOP_S)
         for server in running:
             self._record(server).unlink(missing_ok=True)
-        return [server for server, process in found.items() if process in killed]
+        return [server for server, process in live.items() if process in killed]
 
     @contextlib.contextmanager
     def _locked(self) -> Iterator[None]:
@@ -330,9 +331,11 @@ def _read_record(path: Path) -> Record | None:
     try:
         data = path.read_bytes()
         record = msgspec.json.decode(data, type=Record)
-        first = Path(record.path or path)
+        original = Path(record.path or path)
         is_copy = (
-            first.exists() and not first.parent.samefile(path.parent) and first.read_bytes() == data
+            original.exists()
+            and not original.parent.samefile(path.parent)
+            and original.read_bytes() == data
         )
         return None if is_copy else record
     except (OSError, *UNDECODABLE):

@@ -95,17 +95,17 @@ def text(nodes: int, workers: int, hosts: Sequence[Host] = (), access: str = KEY
         )
     masters = MASTERS if len(hosts) >= MASTERS else 1
     ports = itertools.count(FIRST_PORT) if hosts else iter(free_ports(nodes + masters))
-    places = list(itertools.islice(itertools.cycle(hosts or [THIS_MACHINE]), nodes))
+    node_hosts = list(itertools.islice(itertools.cycle(hosts or [THIS_MACHINE]), nodes))
     return "".join(
         [
             HEADER,
             access,
             NODES,
-            *(_server(f"node n{n}", host, ports) for n, host in enumerate(places, 1)),
+            *(_server(f"node n{n}", host, ports) for n, host in enumerate(node_hosts, 1)),
             SEVERAL_MASTERS if masters > 1 else MASTER,
             *(
                 _server(f"master m{n}", host, ports, has_election=masters > 1)
-                for n, host in enumerate(places[:masters], 1)
+                for n, host in enumerate(node_hosts[:masters], 1)
             ),
             WORKERS,
             *(f"[worker w{n + 1}]\nnode = n{n % nodes + 1}\n" for n in range(workers)),

@@ -37,7 +37,8 @@ def free_ports(count: int) -> list[int]:
             with contextlib.suppress(OSError):
                 if len(_unused) < count:
                     _unused = _lock_blocks(count)
-                ports, _unused = _unused[:count], _unused[count:]
+                ports = _unused[:count]
+                _unused = _unused[count:]
                 _check_free(ports)
                 return list(ports)
     raise RequestError(

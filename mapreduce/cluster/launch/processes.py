@@ -84,16 +84,17 @@ def stop(processes: Iterable[Process], grace_s: float) -> list[Process]:
     for process in processes:
         process.signal(signal.SIGTERM)
     wait_for(lambda: not any(process.alive for process in processes), grace_s)
-    stubborn = [process for process in processes if process.alive]
-    for process in [*stubborn, *descendants(stubborn), *children]:
+    survivors = [process for process in processes if process.alive]
+    for process in [*survivors, *descendants(survivors), *children]:
         process.signal(signal.SIGKILL)
     wait_for(lambda: not any(process.alive for process in [*processes, *children]), 5.0)
-    return stubborn
+    return survivors
 
 
 def descendants(processes: Iterable[Process]) -> list[Process]:
     """Return all running descendants of `processes`."""
-    pids = (pid for one in processes if one.alive for pid in sorted(killing.descendants(one.pid)))
+    parents = (process for process in processes if process.alive)
+    pids = (pid for parent in parents for pid in sorted(killing.descendants(parent.pid)))
     return [Process(pid, started) for pid in pids if (started := start_time(pid))]
 
 

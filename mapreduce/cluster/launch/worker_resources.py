@@ -30,12 +30,14 @@ def declared(
     Raises:
         ConfigError: The workers declare more GPUs than `gpu_restriction` allows.
     """
-    here = [worker for worker in workers if worker.host == me.host]
-    index = here.index(me)
-    own = _part(me, here, machine.cpus, machine.memory_bytes)
+    local = [worker for worker in workers if worker.host == me.host]
+    index = local.index(me)
+    share = _part(me, local, machine.cpus, machine.memory_bytes)
     beyond = machine.beyond
-    most = _part(me, here, machine.cpus + beyond.cpus, machine.memory_bytes + beyond.memory_bytes)
-    gpus = _shares(len(machine.gpu_devices), [_gpus(worker) for worker in here])
+    maximum = _part(
+        me, local, machine.cpus + beyond.cpus, machine.memory_bytes + beyond.memory_bytes
+    )
+    gpus = _shares(len(machine.gpu_devices), [_gpus(worker) for worker in local])
     first = sum(gpus[:index])
     last = sum(gpus[: index + 1])
     if gpu_restriction and gpus[index] and last > len(machine.gpu_devices):
@@ -46,18 +48,18 @@ def declared(
         )
     devices = machine.gpu_devices if gpu_restriction else tuple(map(str, range(last)))
     return {
-        "cpus": own.cpus,
-        "memory_bytes": own.memory_bytes,
-        "beyond": Resources(most.cpus - own.cpus, most.memory_bytes - own.memory_bytes),
+        "cpus": share.cpus,
+        "memory_bytes": share.memory_bytes,
+        "beyond": Resources(maximum.cpus - share.cpus, maximum.memory_bytes - share.memory_bytes),
         "gpu_devices": devices[first:last],
     }
 
 
-def _part(me: WorkerConfig, here: list[WorkerConfig], cpus: int, memory_bytes: int) -> Resources:
+def _part(me: WorkerConfig, local: list[WorkerConfig], cpus: int, memory_bytes: int) -> Resources:
     """Return the share of `me` when the `local` workers divide these CPUs and this memory."""
-    index = here.index(me)
-    cpus = _shares(cpus, [worker.cpus for worker in here])[index]
-    memory = _shares(memory_bytes, [_memory_bytes(worker) for worker in here])[index]
+    index = local.index(me)
+    cpus = _shares(cpus, [worker.cpus for worker in local])[index]
+    memory = _shares(memory_bytes, [_memory_bytes(worker) for worker in local])[index]
     rounded = memory // MIB * MIB if _memory_bytes(me) is None else memory
     return Resources(me.cpus or max(me.slots, cpus), rounded)
 

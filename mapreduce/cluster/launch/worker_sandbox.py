@@ -39,19 +39,19 @@ def tasks_of(
     limits = dataclasses.asdict(worker.limits)
     restriction = machine.gpu_restriction()
     resources = declared(worker, workers or [worker], machine.whole(), gpu_restriction=restriction)
-    given = {"worker": worker.name, "slots": worker.slots, **limits, **resources}
-    allowance = msgspec.convert(given, WorkerLimits)
-    sandbox.check(allowance)
-    if not allowance.is_sandboxed:
+    fields = {"worker": worker.name, "slots": worker.slots, **limits, **resources}
+    worker_limits = msgspec.convert(fields, WorkerLimits)
+    sandbox.check(worker_limits)
+    if not worker_limits.is_sandboxed:
         # Read the variable now, because in a task it may name the key of another cluster.
         key = os.environ.get(keyfiles.ENVIRONMENT, "")
-        yield allowance, partial(open_store, key=key), None
+        yield worker_limits, partial(open_store, key=key), None
         return
     from dynamo.net.server.proxy import Proxy, ProxyEndpoint  # slow to import
 
     (addresses,) = open_store.args
     with sandbox.home() as home, Proxy(addresses, open_store.keywords.get("cluster", "")) as relay:
-        allowance = msgspec.structs.replace(allowance, scratch_root=home)
+        worker_limits = msgspec.structs.replace(worker_limits, scratch_root=home)
 
         def open_gate() -> ProxyEndpoint:
             return relay.endpoint(Path(home, f"store-{secrets.token_hex(4)}"))
@@ -60,5 +60,5 @@ def tasks_of(
             open_gate().close()
         except OSError as error:
             reason = f"{error.strerror}; set TMPDIR to a folder with a short name"
-            raise SandboxFailed(sandbox.refused(allowance, reason)) from error
-        yield allowance, partial(open_store, relay=sandbox.STORE), open_gate
+            raise SandboxFailed(sandbox.refused(worker_limits, reason)) from error
+        yield worker_limits, partial(open_store, relay=sandbox.STORE), open_gate
