@@ -10,7 +10,7 @@ from mapreduce.runners.jsonwire.messages import AnyMessage, Task
 
 
 class Action(msgspec.Struct, frozen=True):
-    """Something that a driver has to do."""
+    """The base class of the side effects that the master or worker asks its driver to perform."""
 
 
 class Send(Action, frozen=True):
@@ -40,7 +40,7 @@ class Stop(Action, frozen=True):
     """End the process."""
 
     flush_s: float = 0.0
-    """How long to wait until all messages are sent."""
+    """The maximum time to wait for queued messages to be sent before exiting."""
 
 
 # Actions of the master ----------------------------------------------------------------------------
@@ -56,11 +56,14 @@ class ListInput(Action, frozen=True):
     job: int
     folder: str
     executables: tuple[str, ...] = ()
-    """Check whether these executables exist, too."""
+    """The job's executables. `InputListed.lacking` reports those that can't be found."""
 
 
 class Group(Action, frozen=True):
-    """Merge sorted files and distribute their keys. The result is `FilesDone` or `FilesFailed`."""
+    """Merge `sorted_files`, and distribute their lines by key to the reducers' files, `groups`.
+
+    The result is `FilesDone` or `FilesFailed`.
+    """
 
     job: int
     sorted_files: list[str]
@@ -102,11 +105,11 @@ class Event(msgspec.Struct, frozen=True):
 
 
 AnyEvent = AnyMessage | Event
-"""What the master and the worker handle."""
+"""Any input of the master's or worker's state machine: a received message or a local event."""
 
 
 class Tick(Event, frozen=True):
-    """Time has passed."""
+    """A timer event, which lets the master notice missed heartbeats while nothing else happens."""
 
 
 class Undelivered(Event, frozen=True):
@@ -120,7 +123,7 @@ class Undelivered(Event, frozen=True):
 class InputListed(Event, frozen=True):
     job: int
     files: list[str]
-    """Sorted paths, which begin with the folder's name."""
+    """The sorted paths of the input files, including their folder."""
     lacking: tuple[str, ...] = ()
     """Executables that the master can't find."""
 

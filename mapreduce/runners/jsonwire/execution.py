@@ -1,8 +1,8 @@
-"""Runs the tasks of a worker: executables on files, and sorting.
+"""Runs the JSON worker's tasks, which either pipe files through an executable or sort them.
 
 An output file is written to a hidden folder next to the output folder, and renamed when it is
-complete. So partial files of a killed worker are never taken for output. Nor does a worker damage
-anything that was considered dead and continues later.
+complete. So the partial files of a killed worker are never taken for output, and a worker that
+was wrongly considered dead can't damage the output when it continues.
 
 A task is always reported as finished, even if something in it has failed: see `Executor._run`.
 """
@@ -30,7 +30,7 @@ from mapreduce.runners.jsonwire.messages import NewSortJob, Task
 from mapreduce.runners.jsonwire.sorting import names_for_sort, sort_command, sort_environment
 
 TRIES = 3
-"""How often a program is started if a signal kills it."""
+"""The maximum number of times that a program is started if signals keep killing it."""
 BLOCK_BYTES = 1 << 18
 
 
@@ -50,13 +50,13 @@ else:
 
 
 class Guard:
-    """Kills the programs of this worker when it exits, even if it was killed itself.
+    """A watchdog process that kills this worker's programs when the worker exits or is killed.
 
-    It is a process that reads a pipe from the worker, and starts with the first program. The worker
-    writes the id of each program that it starts, one in a line, and 0 when none runs. The pipe
-    closes when the worker exits. Then the process kills the session of the last program, and all
-    processes with the worker's mark (`mapreduce.engine.processes.killing`). It imports almost
-    nothing before that.
+    The watchdog starts with the first program, and reads a pipe from the worker. The worker writes
+    a line with the pid of each program that it starts, and 0 when none runs. When the worker exits,
+    the pipe closes. The watchdog then kills the last program's session, and all processes with the
+    worker's marker in their environment (`mapreduce.engine.processes.killing`). Until then it
+    imports almost nothing.
     """
 
     def __init__(self) -> None:
@@ -65,16 +65,16 @@ class Guard:
 
     @property
     def environment(self) -> dict[str, str]:
-        """Variables that all programs must have in their environment."""
+        """The environment variables by which the watchdog recognizes this worker's programs."""
         return {killing.MARK: self._mark}
 
     def watch(self, leader: int) -> None:
-        """Kill this session leader when the worker exits, instead of an earlier one; 0: none."""
-        with contextlib.suppress(OSError):  # without a guard, programs run all the same
+        """Tell the watchdog the pid of the running program, or 0 if no program is running."""
+        with contextlib.suppress(OSError):  # programs can still run if the watchdog has failed
             self._started().write(b"%d\n" % leader)
 
     def close(self) -> None:
-        """Kill what programs have left running, and end the guard until the next program."""
+        """Kill any processes that programs have left running, and stop the watchdog."""
         if self._process and self._process.stdin:
             killing.kill_marked(self._mark)
             self._process.kill()
@@ -83,14 +83,14 @@ class Guard:
             self._process = None
 
     def _started(self) -> IO[bytes]:
-        """Start the process if needed. Returns its standard input."""
+        """Start the watchdog process if necessary, and return its standard input."""
         if self._process is None:
             path = json.dumps([*map(str, sys.path)])
             self._process = subprocess.Popen(
                 [sys.executable, "-I", "-S", "-c", _BOOT, path, self._mark],
                 stdin=subprocess.PIPE,
                 bufsize=0,
-                start_new_session=True,  # so that Ctrl-C does not end it
+                start_new_session=True,  # so that the watchdog survives Ctrl-C
             )
         assert self._process.stdin
         return self._process.stdin
@@ -118,8 +118,7 @@ class Executor:
             self._log(f"{what} failed: {error}")
 
     async def _run(self, executable: str, source: Path, target: Path) -> None:
-        """Run a program with the file `source` as its standard input, and write its output to the
-        file `target`.
+        """Run a program with the file `source` as its stdin, and write its stdout to `target`.
 
         As in a shell pipeline, the exit status changes nothing: `grep` returns 1 if it finds
         nothing. It is only logged. A program that was killed by a signal is started again, at most
@@ -149,14 +148,16 @@ class Executor:
                 self._process(program(executable), stdin=stdin, stdout=stdout) as child,
             ):
                 stdout.close()
-                # As in a pipeline, processes that it has started may write after it has exited.
+                # Read to the end first, because the program's children may write after it exits.
                 while block := await reader.read(BLOCK_BYTES):
                     file.write(block)
                 return await child.wait()
 
     async def _sort(self, task: NewSortJob) -> None:
-        """Sort the lines of all files by their bytes into one file, with `sort`. Its memory is
-        limited; it writes temporary files next to the output. Raises OSError."""
+        """Sort the lines of a task's input files bytewise into its output file, or raise OSError.
+
+        The `sort` command uses bounded memory, and spills to temporary files near the output.
+        """
         present = [file for file in task.input_files if Path(file).is_file()]
         for missing in sorted(set(task.input_files) - set(present)):
             self._log(f"{missing} does not exist; it is sorted as an empty file")
@@ -177,8 +178,7 @@ class Executor:
     async def _process(
         self, *command: str, **options: Any
     ) -> AsyncIterator[asyncio.subprocess.Process]:
-        """Start a child in its own session. The session is killed at the end of the `with`
-        block."""
+        """Start a child in its own session, and kill that session when the `with` block ends."""
         environment = {**os.environ, **options.pop("env", {}), **self._guard.environment}
         self._guard.watch(0)  # starts the guard before the first program
         child = await started(*command, env=environment, **options)
@@ -191,8 +191,7 @@ class Executor:
 
 
 async def started(*command: str, **options: Any) -> asyncio.subprocess.Process:
-    """Start a child in its own session. If this is cancelled, the child is killed. Raises
-    `ProgramFailed`."""
+    """Start a child in its own session, or raise `ProgramFailed`. Cancellation kills the child."""
     starting = asyncio.ensure_future(
         asyncio.create_subprocess_exec(*command, start_new_session=True, **options)
     )
@@ -223,7 +222,7 @@ def opened(source: Path) -> BinaryIO:
 
 @asynccontextmanager
 async def pipe() -> AsyncIterator[tuple[BinaryIO, asyncio.StreamReader]]:
-    """A pipe: the end that a child writes to, and a reader for the other end."""
+    """Open a pipe, and yield its write end, for a child, and an asyncio reader of its other end."""
     reading_end, writing_end = os.pipe()
     reader = asyncio.StreamReader(limit=BLOCK_BYTES)
     transport, _ = await asyncio.get_running_loop().connect_read_pipe(
@@ -238,8 +237,7 @@ async def pipe() -> AsyncIterator[tuple[BinaryIO, asyncio.StreamReader]]:
 
 @contextmanager
 def scratch(target: Path) -> Iterator[Path]:
-    """A temporary path for a file. At the end of the `with` block the file is renamed to `target`;
-    after an error it is deleted."""
+    """Yield a temporary path, whose file is renamed to `target` on success or deleted on error."""
     target.parent.mkdir(parents=True, exist_ok=True)
     outer = target.parent.parent
     same_disk = outer.stat().st_dev == target.parent.stat().st_dev

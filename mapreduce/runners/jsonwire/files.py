@@ -1,5 +1,4 @@
-"""The master's work on files: it creates the folder `var`, lists input, groups keys and copies the
-output."""
+"""The JSON master's file operations: creating `var`, listing input, grouping, copying output."""
 
 import os
 import shutil
@@ -52,9 +51,12 @@ def work_on(
 
 
 def input_files(folder: str) -> list[str]:
-    """The sorted paths of the files in a folder, without subfolders and hidden files, like the
-    shell's `folder/*`. Raises OSError, and `JobError` for a name that is not UTF-8, as JSON can't
-    contain it."""
+    """Return the sorted paths of the files in a folder, without subfolders and hidden files.
+
+    Raises:
+        OSError: The folder can't be read.
+        JobError: A name is not valid UTF-8, so it can't be sent as JSON.
+    """
     names = [name for name in sorted(os.listdir(folder)) if not name.startswith(".")]  # noqa: PTH208
     files = [file for name in names if Path(file := os.path.join(folder, name)).is_file()]  # noqa: PTH118
     for file in files:
@@ -66,8 +68,7 @@ def input_files(folder: str) -> list[str]:
 
 
 def program(executable: str) -> str:
-    """The absolute path of an executable in the current folder. Other names are searched in
-    PATH."""
+    """Return the absolute path of `executable` if it is a file, else its name for a PATH search."""
     return os.path.abspath(executable) if Path(executable).is_file() else executable  # noqa: PTH100
 
 
@@ -80,7 +81,7 @@ def copy(files: list[str], folder: Path) -> None:
 
 
 def older(files: list[str], folder: Path) -> tuple[str, ...]:
-    """The output files of an earlier job, with more reducers, in the same output folder."""
+    """Return the names of the outputs that an earlier job with more reducers left in `folder`."""
     own = {Path(file).name for file in files}
     return tuple(sorted(path.name for path in folder.glob("input_*") if path.name not in own))
 
@@ -92,16 +93,18 @@ def _split_missing(files: list[str]) -> tuple[list[str], tuple[str, ...]]:
 
 # The group phase ---------------------------------------------------------------------------------
 BUFFER_BYTES = 4 * 1024 * 1024
-"""How much is buffered for all reducers together. The files are opened only to write a full buffer,
-as there may be more reducers than a process may have open files."""
+"""The total size of the lines that are buffered for all reducers' input files.
+
+The files are opened only to flush the buffers, as reducers may exceed the limit of open files.
+"""
 
 
 def group(sorted_files: list[str], groups: list[str], scratch: str) -> None:
     """Merge sorted files and distribute their lines to the files `groups`, the reducers' input.
 
-    The key of a line is the part before its first TAB, or the whole line. Keys are distributed in
-    turn, in the order of their bytes. So all reducers get the same number of keys, give or take
-    one, and each run of a job gives the same groups. `sort` needs limited memory.
+    The key of a line is the part before its first TAB, or the whole line. Keys are assigned
+    round-robin in byte order, so the reducers' numbers of keys differ by at most one, and each
+    run of a job gives the same groups. Memory use is bounded.
 
     If a worker has not sorted a file by its bytes, but by a locale for example, the lines are
     sorted again. Raises OSError.
@@ -123,13 +126,12 @@ def group(sorted_files: list[str], groups: list[str], scratch: str) -> None:
 
 
 def is_sorted(path: str) -> bool:
-    """True if the lines of a file are sorted by their bytes."""
+    """Return whether the lines of a file are sorted bytewise."""
     return not subprocess.run(["sort", "-C", path], env=sort_environment()).returncode
 
 
 def distribute_keys(lines: Iterable[bytes], count: int) -> Iterator[tuple[int, bytes]]:
-    """Assign each line of a sorted file to one of `count` groups, all lines of a key to the same
-    one. Yields pairs of group and line.
+    """Yield (group, line) for sorted lines, assigning the keys round-robin to `count` groups.
 
     >>> list(distribute_keys([b"a\\t1\\n", b"a\\t2\\n", b"b\\t1\\n", b"c\\t1\\n"], 2))
     [(0, b'a\\t1\\n'), (0, b'a\\t2\\n'), (1, b'b\\t1\\n'), (0, b'c\\t1\\n')]

@@ -1,17 +1,17 @@
 """The JSON master as a state machine: `Master.handle(event, now) -> list[Action]`.
 
 An event is a received message or a local event (`mapreduce.runners.jsonwire.actions`). The
-scheduler of the cluster (`mapreduce.engine.scheduling`) assigns tasks and tracks live workers. For
-it, each phase of a job (map, group, reduce) is a separate job, whose tasks may run anywhere. This
-module has the rest: it runs one job at a time, starts the next phase, and implements the protocol.
+cluster's scheduler (`mapreduce.engine.scheduling`) assigns tasks and tracks live workers. It sees
+each phase of a job (map, group, reduce) as a separate job, whose tasks may run anywhere. This
+module runs one job at a time, starts each next phase, and implements the protocol.
 
 - All tasks of a phase are assigned immediately and evenly, so a worker has an unlimited number of
   slots. There are no backups: no task is assigned to two live workers.
 - A worker is dead if it misses more than `missed` heartbeats in a row, or accepts no connection for
   this time. It stays in the table, and its tasks go to other workers. Its later reports are
-  ignored, as the tasks are no longer its own. If it sends heartbeats again, it gets new tasks. But
-  one that accepted no connection has to register again. A worker that registers at the port of
-  another replaces that: two can't listen there.
+  ignored, as the tasks are no longer its own. If it sends heartbeats again, it receives new tasks,
+  but a worker that refused connections must register again. A worker that registers with another
+  worker's port replaces that worker, because both can't listen there.
 - A status message does not name its task. It belongs to the worker's task with the same output
   files.
 """
@@ -30,13 +30,13 @@ from mapreduce.runners.jsonwire.tables import Job, KnownWorker, Phase
 HEARTBEAT_S = 2.0
 MISSED = 5
 SLOTS = 1_000_000_000
-"""A worker accepts any number of tasks, and runs them in order."""
+"""The slots reported for each worker: unlimited in effect, because workers queue their tasks."""
 SHUTDOWN_S = 1.0
 """How long the shutdown message to a worker is retried."""
 
 
 class Master:
-    """All workers and jobs of one master.
+    """The state machine of the JSON master, which tracks all workers and jobs.
 
     >>> master = Master()
     >>> register = messages.Register(worker_host="127.0.0.1", worker_port=6001, worker_pid=7)
@@ -60,7 +60,7 @@ class Master:
         self._actions: list[actions.Action] = []
 
     def handle(self, event: actions.AnyEvent, now: float) -> list[actions.Action]:
-        """The actions that follow from an event. `now` is in seconds, and must never decrease."""
+        """Handle an event, and return the actions to perform. `now` must never decrease."""
         self._now = now
         self._actions = []
         match event:
@@ -95,7 +95,7 @@ class Master:
         for other in self._at(host, port):
             if other.pid != pid:
                 self._lose_worker(other, "is gone: another worker listens at its port")
-        if pid in self.workers:  # it has started over, and runs none of its earlier tasks
+        if pid in self.workers:  # a worker that registers again has dropped its earlier tasks
             self._schedule(events.WorkerLost(str(pid)))
         worker = self.workers.setdefault(pid, KnownWorker(pid, host, port))
         worker.host = host
@@ -130,7 +130,7 @@ class Master:
         return [w for w in self.workers.values() if not w.dead and (w.host, w.port) == address]
 
     def _mark_dead(self) -> None:
-        """Mark the workers as dead that the scheduler considers lost."""
+        """Mark each worker that the scheduler considers lost as dead."""
         live = {status.name for status in self._scheduler.workers()}
         for worker in self.workers.values():
             if not worker.dead and str(worker.pid) not in live:
@@ -164,7 +164,7 @@ class Master:
             self._actions.append(actions.ListInput(job.id, request.input_directory, executables))
 
     def _files(self, event: actions.InputListed | actions.FilesDone | actions.FilesFailed) -> None:
-        """The master's own work on files has ended."""
+        """Advance or fail the running job after the master has listed, grouped or copied files."""
         job = self._running
         if not job or event.job != job.id:
             return
@@ -182,7 +182,7 @@ class Master:
                 self._done(job, older)
 
     def _warn(self, job: Job, lacking: tuple[str, ...]) -> None:
-        """Warn about missing executables. The job runs all the same, as workers may have them."""
+        """Warn about missing executables. The job still runs, because workers may find them."""
         for name in lacking:
             warning = f"{name!r} is neither an executable file here nor a program in PATH"
             self._report(f"{job.name}: {warning}; where it can't be run, its output is empty")
@@ -231,7 +231,7 @@ class Master:
                 case events.RunAttempt(worker=name, attempt=attempt):
                     self._assign(self.workers[int(name)], attempt)
                 case events.KillAttempt(worker=name, attempt=attempt):
-                    # The protocol has no such message.
+                    # The protocol has no message that kills a task, so just forget the attempt.
                     self.workers[int(name)].tasks.pop(attempt, None)
                 case events.CommitJob(job=phase):
                     self._schedule(events.JobCommitted(phase))
@@ -264,7 +264,7 @@ class Master:
     # Messages -------------------------------------------------------------------------------------
 
     def _shut_down(self) -> None:
-        """Send one shutdown message to each address, instead of all undelivered messages."""
+        """Discard all undelivered messages, tell each worker to shut down, and stop the master."""
         for host, port in dict.fromkeys((w.host, w.port) for w in self.workers.values()):
             timeout_s = SHUTDOWN_S if self._at(host, port) else 0.0
             self._actions.append(actions.Drop(host, port))

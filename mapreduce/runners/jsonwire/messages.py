@@ -43,7 +43,7 @@ class Message(msgspec.Struct, frozen=True, tag_field="message_type"):
 
 
 class Register(Message, frozen=True, tag="register"):
-    """A worker listens at this address, and is ready for tasks."""
+    """A worker's announcement that it listens at this address and is ready for tasks."""
 
     worker_host: Path
     worker_port: Port
@@ -59,7 +59,7 @@ class RegisterAck(Message, frozen=True, tag="register_ack"):
 
 
 class NewMasterJob(Message, frozen=True, tag="new_master_job"):
-    """A job for the master."""
+    """A client's request that the master run a MapReduce job."""
 
     input_directory: Path
     output_directory: Path
@@ -105,8 +105,11 @@ Task = NewWorkerJob | NewSortJob
 
 
 class Status(Message, frozen=True, kw_only=True, tag="status"):
-    """A worker has finished a task. Map and reduce tasks have `output_files`, sort tasks
-    `output_file`. Received messages may use either form for any task."""
+    """A worker's report that it has finished a task.
+
+    Map and reduce tasks report `output_files`, and sort tasks report `output_file`. The master
+    accepts either field for any task.
+    """
 
     output_files: list[str] | UnsetType = msgspec.field(default=UNSET)
     output_file: str | UnsetType = msgspec.field(default=UNSET)
@@ -119,7 +122,7 @@ class Status(Message, frozen=True, kw_only=True, tag="status"):
 
     @property
     def outputs(self) -> list[str]:
-        """The written files, from either form.
+        """The task's output files, taken from `output_files` or `output_file`.
 
         >>> Status(output_file="a", status="finished", worker_pid=7).outputs
         ['a']
@@ -130,7 +133,7 @@ class Status(Message, frozen=True, kw_only=True, tag="status"):
 
 
 class Heartbeat(Message, frozen=True, tag="heartbeat"):
-    """A worker is alive."""
+    """A worker's periodic signal that it is alive."""
 
     worker_pid: Pid
 
@@ -164,8 +167,8 @@ def encode(message: Message) -> bytes:
 def decode(data: bytes | bytearray) -> AnyMessage:
     """Decode a message.
 
-    Raises `Incomplete` if `data` is not a complete JSON value, and `NotAMessage` if it is another
-    value.
+    Raise `Incomplete` if `data` is not complete JSON, and `NotAMessage` if it is JSON but not a
+    valid message.
 
     >>> decode(b'{"message_type": "heartbeat", "worker_pid": 7}')
     Heartbeat(worker_pid=7)

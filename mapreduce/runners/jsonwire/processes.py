@@ -1,7 +1,6 @@
-"""The processes of the JSON master and worker. They have the sockets, files, programs and clock for
-`mapreduce.runners.jsonwire.master` and `mapreduce.runners.jsonwire.worker`.
+"""The drivers that connect the JSON master and worker to sockets, files, programs and a clock.
 
-Each has a queue of events, which are handled one at a time, until Ctrl-C or SIGTERM.
+Each driver has a queue of events, which it handles one at a time until it is told to stop.
 """
 
 import asyncio
@@ -22,12 +21,14 @@ from mapreduce.runners.jsonwire.wire import Heartbeats, Inbox, Outbox, bind
 from mapreduce.runners.jsonwire.worker import HOST, Worker
 
 TIMEOUT_BEATS = MISSED + 1
-"""How many heartbeats long a message to the master is retried."""
+"""The number of heartbeat intervals for which a worker retries a message to the master."""
 
 
 class Driver:
-    """Passes events to a state machine, whose `handle` returns actions, and carries these out.
-    Subclasses define `perform` for the actions that only they have."""
+    """Passes events to a state machine's `handle`, and performs the actions that it returns.
+
+    Subclasses define `perform` for the actions that are specific to the master or the worker.
+    """
 
     def __init__(
         self,
@@ -73,7 +74,7 @@ class Driver:
             return actions.Tick()
 
     def _perform_all(self, wanted: list[actions.Action]) -> actions.Stop | None:
-        """Carry out actions up to the first `Stop`, and return that."""
+        """Perform actions up to the first `Stop`, and return that `Stop` if there is one."""
         for action in wanted:
             if isinstance(action, actions.Report):
                 self._log(action.text)
@@ -89,8 +90,9 @@ class Driver:
 
 
 class Clock:
-    """The running time of this process, in seconds. It does not advance while the process is
-    stopped or the machine sleeps, as heartbeats can't be received then.
+    """A clock in seconds that skips the time in which this process is stopped or suspended.
+
+    Heartbeats can't be received during that time, so it must not count against the workers.
 
     >>> clock = Clock(longest_s=1.0, monotonic=iter([0.0, 0.5, 100.0]).__next__)
     >>> clock.now(), clock.now()
@@ -98,7 +100,7 @@ class Clock:
     """
 
     def __init__(self, longest_s: float, monotonic: Callable[[], float] = time.monotonic) -> None:
-        """Between two calls of `now`, the clock advances by at most `longest_s`."""
+        """Create a clock that advances by at most `longest_s` between two calls of `now`."""
         self._longest_s = longest_s
         self._monotonic = monotonic
         self._last = monotonic()
@@ -117,8 +119,9 @@ class Clock:
 async def serve_master(
     port: int, heartbeat_s: float, missed: int, log: Callable[[str], None]
 ) -> None:
-    """Run a master that listens at `port`, and at `port` - 1 for heartbeats, until the message
-    `shutdown`, Ctrl-C or SIGTERM.
+    """Run a master until it receives a `shutdown` message, Ctrl-C or SIGTERM.
+
+    The master listens for messages on TCP `port`, and for heartbeats on UDP `port` - 1.
 
     The folder `var` is deleted and created again. This happens after the ports are bound, so that a
     second master started by mistake changes nothing. Raises OSError if a port is taken or the
@@ -139,8 +142,10 @@ async def serve_master(
 
 
 class MasterDriver(Driver):
-    """Carries out the master's actions. Work on files runs in a thread, so that workers can
-    register during a large job. It is interrupted when the master ends."""
+    """Performs the master's actions.
+
+    File operations run in a daemon thread, so that workers can register during a large job.
+    """
 
     def __init__(self, master: Master, heartbeat_s: float, log: Callable[[str], None]) -> None:
         clock = Clock(longest_s=heartbeat_s)
@@ -157,7 +162,7 @@ class MasterDriver(Driver):
         try:
             for folder in folders:
                 Path(folder).mkdir(parents=True, exist_ok=True)
-        except OSError as error:  # this job will fail, but others may not
+        except OSError as error:  # this job will fail, but the master can still run others
             self._log(f"could not create the folders of a job: {error}")
 
 
@@ -167,10 +172,10 @@ class MasterDriver(Driver):
 async def serve_worker(
     master_port: int, port: int, heartbeat_s: float, log: Callable[[str], None]
 ) -> None:
-    """Run a worker that listens at `port` and works for the master at `master_port`, until the
-    message `shutdown`, Ctrl-C or SIGTERM. Its running programs are killed at the end.
+    """Run a worker until it receives a `shutdown` message, Ctrl-C or SIGTERM.
 
-    Raises OSError if the port is taken.
+    The worker listens on `port`, and registers with the master on `master_port`. Its running
+    programs are killed at the end. Raise OSError if the port is taken.
     """
     with bind(socket.SOCK_STREAM, HOST, port) as tcp:
         worker = Worker(os.getpid(), port, master_port, heartbeat_s * TIMEOUT_BEATS)
@@ -238,20 +243,18 @@ class WorkerDriver(Driver):
 
 _LISTS = {socket.SOCK_STREAM: ("tcp", "tcp6"), socket.SOCK_DGRAM: ("udp", "udp6")}
 _LISTENING = {socket.SOCK_STREAM: "0A", socket.SOCK_DGRAM: "07"}
-"""The state of a listening socket."""
+"""The state code by which the tables in /proc/net mark a listening TCP or UDP socket."""
 
 
 class MasterLiveness:
-    """Checks whether the master still runs that listened at `port`, and at `port` - 1 for
-    heartbeats, when the worker registered with it.
+    """Detects the exit of the master that listened on `port` when this worker registered.
 
-    The protocol has no message for this question, and an unknown message could crash another
-    implementation of the master. So the worker reads the system's list of listening sockets, each
-    with a unique number (proc(5), net/tcp and net/udp), which psutil leaves out. Other systems than
-    Linux have no such list: there the end of a master is not noticed.
+    The protocol has no ping, and an unknown message could crash another implementation of the
+    master. So the worker looks up the inode numbers of the master's TCP and UDP sockets in
+    /proc/net (psutil omits those numbers). On systems other than Linux, an exit is not detected.
 
-    The master is gone when both sockets are. So it is not taken for gone if it never listened for
-    heartbeats, or if it opens one of the sockets again for each message.
+    The master counts as gone only when both sockets have closed. That avoids false alarms with a
+    master that never listens for heartbeats, or that reopens one socket for each message.
     """
 
     def __init__(self, port: int) -> None:
@@ -260,10 +263,10 @@ class MasterLiveness:
         self._beats: set[str] = set()
 
     def is_gone(self) -> bool:
-        """True if the sockets of the first check are closed, even if others listen there now."""
+        """Return whether the master's original sockets are closed, even if new ones listen now."""
         try:
             return self._check()
-        except OSError:  # the lists can't be read
+        except OSError:  # /proc/net can't be read, so assume that the master is alive
             return False
 
     def _check(self) -> bool:
@@ -276,7 +279,7 @@ class MasterLiveness:
 
 
 def listeners(kind: socket.SocketKind, port: int) -> set[str]:
-    """The numbers of the sockets that listen at a port of this machine. Raises OSError."""
+    """Return the inode numbers of the sockets that listen on a local port, or raise OSError."""
     suffix = f":{port:04X}"
     return {
         fields[9]

@@ -1,5 +1,6 @@
-"""Sorts lines by their bytes: with the system's `sort`, or with this file as a program if that
-lacks options, like busybox's `sort`.
+"""Sorts lines bytewise, normally with the system's `sort` command.
+
+If that command lacks the necessary options, as in busybox, this file is run in its place:
 
     NAMES | python sorting.py --files0-from=- --temporary-directory=FOLDER [--output=FILE]
 
@@ -26,12 +27,12 @@ BUFFER_BYTES = 32 << 20
 FAN_IN = 64
 """The maximum number of runs to merge at once. Each is an open file."""
 _TEXT = operator.methodcaller("removesuffix", b"\n")
-"""The sort key of a line: without its newline, as some bytes sort before that."""
+"""The sort key of a line. It drops the newline, which would sort after bytes such as TAB."""
 _SORT = ("sort", "--buffer-size=128M")
 
 
 def sort_command() -> tuple[str, ...]:
-    """The command that sorts on this machine. It accepts the options above, and --merge."""
+    """Return the system's `sort` command if it has the needed options, or else this script."""
     return _SORT if _takes_options(shutil.which("sort")) else (sys.executable, "-I", "-S", __file__)
 
 
@@ -45,18 +46,20 @@ def _takes_options(program: str | None) -> bool:
 
 
 def sort_environment() -> dict[str, str]:
-    """The environment in which `sort` compares bytes."""
+    """Return an environment that makes `sort` compare bytes instead of using the locale."""
     return {**os.environ, "LC_ALL": "C"}
 
 
 def names_for_sort(paths: Iterable[str | Path]) -> bytes:
-    """The input of `sort --files0-from=-`. The names may be too long for a command line."""
+    """Encode paths for `sort --files0-from=-`, because they may not fit on a command line."""
     return b"".join(os.fsencode(os.path.abspath(path)) + b"\0" for path in paths)  # noqa: PTH100
 
 
 def sorted_lines(lines: Iterable[bytes], folder: str, files: ExitStack) -> Iterator[bytes]:
-    """Sort lines, and end each with a newline. Runs are unnamed files in `folder`, which `files`
-    closes."""
+    """Sort lines with an external merge sort, and end each line with a newline.
+
+    The sorted runs are temporary files in `folder`, which are closed when `files` exits.
+    """
     runs: list[IO[bytes]] = []
     lines = iter(lines)
     while run := list(_next_run(lines)):

@@ -9,7 +9,7 @@ from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.runners.jsonwire import messages
 
 UNASSIGNED = 0
-"""The worker's pid in a task without a worker."""
+"""The placeholder for `worker_pid` in a task that is not yet assigned to a worker."""
 
 
 class WorkerState(StrEnum):
@@ -31,8 +31,10 @@ class Phase(StrEnum):
 
 @dataclass
 class Job:
-    """A job with its number, from 0. All paths are relative to the folder in which the master and
-    the workers run."""
+    """The state of one job in the JSON master. Job ids count from 0.
+
+    All paths are relative to the folder in which the master and the workers run.
+    """
 
     id: int
     request: messages.NewMasterJob
@@ -73,12 +75,12 @@ class Job:
         return [f"{self.grouper_output}/input_{i}" for i in range(self.request.num_reducers)]
 
     def map_tasks(self, input_files: list[str]) -> list[messages.NewWorkerJob]:
-        """One task for each requested mapper. Some may have no input files."""
+        """Return one task for each requested mapper. Some tasks may have no input files."""
         files = distribute(input_files, self.request.num_mappers)
         return _tasks(files, self.request.mapper_executable, self.mapper_output)
 
     def sort_tasks(self, mapped_files: list[str], workers: int) -> list[messages.NewSortJob]:
-        """One task for each worker, but no more than there are files."""
+        """Return one sort task for each worker, but no more tasks than there are files."""
         return [
             messages.NewSortJob(
                 input_files=files,
@@ -98,7 +100,7 @@ def _tasks(files: list[list[str]], executable: str, output: str) -> list[message
 
 
 def distribute(files: list[str], count: int) -> list[list[str]]:
-    """Distribute files in turn to `count` lists, whose lengths differ by at most one.
+    """Distribute files round-robin to `count` lists, whose lengths differ by at most one.
 
     >>> distribute(["a", "b", "c", "d", "e"], 4)
     [['a', 'e'], ['b'], ['c'], ['d']]
@@ -108,7 +110,7 @@ def distribute(files: list[str], count: int) -> list[list[str]]:
 
 @dataclass
 class KnownWorker:
-    """A registered worker. It stays in the table after its death."""
+    """The master's record of a registered worker, which is kept even after the worker dies."""
 
     pid: int
     host: str
@@ -116,7 +118,7 @@ class KnownWorker:
     tasks: dict[AttemptId, messages.Task] = field(default_factory=dict)
     dead: bool = False
     unreachable: bool = False
-    """True if it accepts no messages. Then it is dead even if it sends heartbeats."""
+    """Whether messages can't reach the worker, which then counts as dead despite any heartbeats."""
 
     @property
     def state(self) -> WorkerState:
@@ -125,8 +127,7 @@ class KnownWorker:
         return WorkerState.BUSY if self.tasks else WorkerState.READY
 
     def finished_attempt(self, status: messages.Status) -> AttemptId | None:
-        """The attempt that a status message reports as finished; None if the worker has no such
-        task."""
+        """Return this worker's attempt that `status` reports as finished, or None."""
         if status.status != messages.FINISHED:
             return None
         for attempt, task in self.tasks.items():
@@ -139,8 +140,7 @@ class KnownWorker:
 
 
 def _same_files(reported: list[str], expected: list[str]) -> bool:
-    """True if both lists name the same files. The worker may have written the paths differently, or
-    as absolute paths.
+    """Return whether both lists name the same files, even if a worker reports absolute paths.
 
     >>> _same_files(["/me/var/job-0//b", "/me/var/job-0/a"], ["var/job-0/b", "var/job-0/a"])
     True

@@ -27,12 +27,14 @@ CONNECT_S = 2.0
 BACKLOG = 1024
 
 Receiver = Callable[[messages.AnyMessage | Event | Report], None]
-"""Gets received messages, undelivered ones, and reports."""
+"""A callback for received messages, `Undelivered` events, and `Report` lines for the user."""
 
 
 async def read_message(reader: asyncio.StreamReader) -> messages.AnyMessage:
-    """Read the message of a connection. Raises `NotAMessage`, and TimeoutError after
-    `SILENCE_S`."""
+    """Read the single message of a connection.
+
+    Raise `NotAMessage` if it is invalid, and TimeoutError if nothing arrives for `SILENCE_S`.
+    """
     data = bytearray()
     while True:
         segment = await asyncio.wait_for(reader.read(1 << 18), SILENCE_S)
@@ -41,14 +43,13 @@ async def read_message(reader: asyncio.StreamReader) -> messages.AnyMessage:
             raise messages.NotAMessage(f"more than {LIMIT_BYTES:,} bytes")
         if not segment:
             return messages.decode(data)
-        if data[-256:].rstrip().endswith((b"}", b"]")):  # else it can't be complete
+        if data[-256:].rstrip().endswith((b"}", b"]")):  # only parse JSON that may be complete
             with contextlib.suppress(messages.Incomplete):
                 return messages.decode(data)
 
 
 class Inbox:
-    """Receives messages at a port of this machine, and passes them to `receiver` in the order of
-    their connections."""
+    """Receives TCP messages, and passes them to `receiver` in the order of their connections."""
 
     def __init__(self, receiver: Receiver) -> None:
         self._receiver = receiver
@@ -71,7 +72,9 @@ class Inbox:
             reason = str(error) or f"{SILENCE_S:g} s of silence"
             self._receiver(Report(f"ignored an invalid message: {reason}"))
         except (OSError, asyncio.CancelledError):
-            pass  # the sender disconnected; or this process ends, and asyncio would log the error
+            # The sender has disconnected, or this process is exiting. Neither is worth the
+            # traceback that asyncio would log.
+            pass
         finally:
             current.set()
             writer.close()
@@ -91,7 +94,7 @@ class Heartbeats(asyncio.DatagramProtocol):
 
 
 class Outbox:
-    """Sends each message on its own connection, and those to one address in order."""
+    """Sends each message on its own TCP connection, preserving the order for each address."""
 
     def __init__(self, receiver: Receiver) -> None:
         self._receiver = receiver
@@ -147,10 +150,13 @@ class Outbox:
 
 
 async def send_once(action: Send) -> None:
-    """Connect, write the whole message, and close. Raises TimeoutError if the connection is not
-    accepted, and OSError if nothing listens or the connection breaks.
+    """Connect, write one message, and close the connection.
 
-    After accepting, the receiver may take any time to read: it may run earlier tasks first.
+    Writing has no timeout, because the receiver may run earlier tasks before it reads.
+
+    Raises:
+        TimeoutError: The connection was not accepted within `CONNECT_S`.
+        OSError: Nothing listens at the address, or the connection broke.
     """
     connecting = asyncio.open_connection(action.host, action.port)
     _, writer = await asyncio.wait_for(connecting, CONNECT_S)
@@ -158,7 +164,7 @@ async def send_once(action: Send) -> None:
         writer.write(messages.encode(action.message))
         await writer.drain()
         writer.close()
-        with contextlib.suppress(OSError):  # the receiver may close first, after the whole object
+        with contextlib.suppress(OSError):  # the receiver may close once it has the message
             await writer.wait_closed()
     except BaseException:
         writer.transport.abort()  # the message is sent again, so the rest of it must not arrive
@@ -166,7 +172,7 @@ async def send_once(action: Send) -> None:
 
 
 def bind(kind: socket.SocketKind, host: str, port: int) -> socket.socket:
-    """A socket that is bound to an address. Raises OSError, with the port, if that is taken."""
+    """Return a bound, non-blocking socket, or raise an OSError that names the port."""
     bound = socket.socket(socket.AF_INET, kind)
     try:
         if kind is socket.SOCK_STREAM:

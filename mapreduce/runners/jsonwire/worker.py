@@ -1,9 +1,9 @@
 """The JSON worker as a state machine: `Worker.handle(event) -> list[Action]`.
 
-It runs tasks one at a time, in the order of their arrival, and reports each as finished once. The
-report has the worker's own pid, even if the task had another one. Heartbeats begin with the first
-`register_ack`. When the master is gone, the worker drops its tasks and registers again: they would
-write into the folders of the next master's jobs.
+The worker runs tasks one at a time, in the order of their arrival, and reports each as finished
+once. A report contains the worker's own pid, even if the task named another. Heartbeats begin with
+the first `register_ack`. When the master exits, the worker registers again and drops its tasks,
+because they would write into the folders of the next master's jobs.
 """
 
 from collections import deque
@@ -16,8 +16,9 @@ FOREVER_S = float("inf")
 
 
 class Worker:
-    """The worker with this process id, which listens at `port` of this machine. Reports of finished
-    tasks are retried for `timeout_s`.
+    """The state machine of a JSON worker that listens on the local `port`.
+
+    Reports of finished tasks are retried for `timeout_s`.
 
     >>> worker = Worker(pid=7, port=6001, master_port=6000, timeout_s=12.0)
     >>> [register] = worker.begin()
@@ -35,12 +36,12 @@ class Worker:
         self.master_port = master_port
         self.timeout_s = timeout_s
         self._tasks: deque[messages.Task] = deque()
-        """The first one is running."""
+        """The queue of unfinished tasks, of which the first is running."""
         self._is_registered = False
 
     def begin(self) -> list[actions.Action]:
-        """The first actions, when the worker listens. The master may start later."""
-        # Other implementations of the master, and their tests, accept only this name.
+        """Return the action that registers this worker, retrying until a master listens."""
+        # Other implementations of the master, and their tests, accept only the host "localhost".
         register = messages.Register("localhost", worker_port=self.port, worker_pid=self.pid)
         return [actions.Send(HOST, self.master_port, register, FOREVER_S)]
 
@@ -76,7 +77,7 @@ class Worker:
 
     def _performed(self, done: messages.Task) -> list[actions.Action]:
         if not self._tasks or self._tasks[0] is not done:
-            return []  # it was a task of an earlier master
+            return []  # the task was abandoned when an earlier master exited
         self._tasks.popleft()
         answer = actions.Send(HOST, self.master_port, self._status(done), self.timeout_s)
         following = [actions.Perform(self._tasks[0])] if self._tasks else []
