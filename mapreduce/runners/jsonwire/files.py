@@ -58,7 +58,8 @@ def input_files(folder: str) -> list[str]:
         JobError: A name is not valid UTF-8, so it can't be sent as JSON.
     """
     names = [name for name in sorted(os.listdir(folder)) if not name.startswith(".")]  # noqa: PTH208
-    files = [file for name in names if Path(file := os.path.join(folder, name)).is_file()]  # noqa: PTH118
+    paths = (os.path.join(folder, name) for name in names)  # noqa: PTH118
+    files = [path for path in paths if Path(path).is_file()]
     for file in files:
         try:
             file.encode()
@@ -82,8 +83,8 @@ def copy(files: list[str], folder: Path) -> None:
 
 def older(files: list[str], folder: Path) -> tuple[str, ...]:
     """Return the names of the outputs that an earlier job with more reducers left in `folder`."""
-    own = {Path(file).name for file in files}
-    return tuple(sorted(path.name for path in folder.glob("input_*") if path.name not in own))
+    current = {Path(file).name for file in files}
+    return tuple(sorted(path.name for path in folder.glob("input_*") if path.name not in current))
 
 
 def _split_missing(files: list[str]) -> tuple[list[str], tuple[str, ...]]:

@@ -60,9 +60,10 @@ class Driver:
         stop = self._perform_all(first)
         while stop is None:
             event = await self._next()
-            stop = self._perform_all(
-                [event] if isinstance(event, actions.Report | actions.Stop) else self._handle(event)
-            )
+            if isinstance(event, actions.Report | actions.Stop):
+                stop = self._perform_all([event])
+            else:
+                stop = self._perform_all(self._handle(event))
         if stop.flush_s:
             await self.outbox.flush(stop.flush_s)
         self.outbox.close()

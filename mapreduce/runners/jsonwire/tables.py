@@ -96,7 +96,7 @@ class Job:
 
 
 def _tasks(files: list[list[str]], executable: str, output: str) -> list[messages.NewWorkerJob]:
-    return [messages.NewWorkerJob(of_task, executable, output, UNASSIGNED) for of_task in files]
+    return [messages.NewWorkerJob(inputs, executable, output, UNASSIGNED) for inputs in files]
 
 
 def distribute(files: list[str], count: int) -> list[list[str]]:
