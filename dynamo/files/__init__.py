@@ -1,24 +1,28 @@
 """Files of any size over any `Store`.
 
-A file is a manifest under its path, and extents of 16 MiB, each of chunks of 1 MiB:
+A file consists of a manifest, stored under its path, and chunks of 1 MiB. The chunks are
+grouped into *extents* of 16 MiB, each of which is stored on one set of nodes:
 
     /books/emma.txt                  the manifest: sizes, digests, and where the chunks are
     file:{4f2a9c…:00000}:00000       chunk 0 of extent 0 of the upload 4f2a9c…
     file:{4f2a9c…:00000}:00001       chunk 1, on the same nodes: they share the routing part
 
-An upload for an owner is called OWNER/4f2a9c…, so that what it left unfinished can be found.
+The chunks that one writer stores for one file are an *upload*. The uploads of a job are
+called RUN/4f2a9c…, so that the chunks which a run leaves behind can be found.
 
-The manifest of a small file has its one chunk itself (`dynamo.files.manifest`). That of a file
-above 1 GiB is the top of an index (`dynamo.files.index`).
+The manifest of a small file contains its only chunk. The manifest of a file above 1 GiB is
+the root of an index (`dynamo.files.index`).
 
-Chunks end behind a newline where they hold one, so that text can be read extent by extent without
-cutting a line. A chunk is stored as an LZ4 block if that is an eighth shorter; a reader sees it by
-the length. Chunks are written once and never changed; a file is replaced by one put of its
-manifest, so a reader sees the old file or the new one, never a mixture. Copies share their chunks;
-`dynamo.files.catalog` knows when a chunk can go.
+Chunks are cut after a newline where possible, so that text can be read extent by extent
+without splitting a line. A chunk is compressed with LZ4 if that saves an eighth of its size;
+readers recognize this by the length. Chunks never change. A file is replaced by one put of
+its manifest, so a reader sees the old file or the new file, never a mixture. Copies share
+their chunks, and `dynamo.files.catalog` decides when a chunk can be deleted.
+
+Read `manifest.py` first, then `writing.py` and `reading.py`.
 """
 
-# The names that are not in `_PUBLIC` are for our other packages, or for earlier programs.
+# Names that are not in `_PUBLIC` are exported for our other packages, or for compatibility.
 from dynamo.errors import FileMissing as FileMissing
 from dynamo.files.catalog.naming import Changes as Changes
 from dynamo.files.catalog.sharing import free as free
@@ -59,4 +63,4 @@ from dynamo.files.writing import chunks_prefix as chunks_prefix
 from dynamo.files.writing import write as write
 
 _PUBLIC = ["Manifest", "paths_under", "read", "remove", "stat", "write"]
-"""Not `__all__`, which would take names away from programs that `import *`."""
+"""The public API. Defining `__all__` instead would break programs that use `import *`."""

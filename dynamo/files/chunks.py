@@ -10,7 +10,7 @@ from dynamo.store import Reading, Store
 
 
 class Expected(NamedTuple):
-    """What a manifest says about one chunk."""
+    """A chunk's key, with the size and checksums that its manifest records."""
 
     key: str
     chunk: Chunk
@@ -25,14 +25,17 @@ class Expected(NamedTuple):
 
 
 def expected_of(manifest: Manifest) -> list[Expected]:
-    """All chunks that a manifest or a section itself names, in order."""
+    """Return the chunks that a manifest lists directly, in order, without following its index."""
     keyed = (pair for extent in manifest.extents for pair in extent.keyed_chunks)
     return [Expected(key, chunk, manifest.digest(i)) for i, (key, chunk) in enumerate(keyed)]
 
 
 def read_chunks(store: Store, chunks: Mapping[str, Chunk]) -> dict[str, Reading]:
-    """Chunks never change, so any one replica will do; where it has none, a quorum is asked. Those
-    of small files have come with their manifests."""
+    """Read chunks, and return their readings by key.
+
+    Chunks never change, so one replica is enough. A quorum is asked only for the chunks that
+    this replica lacks. The chunks of small files are taken from their manifests.
+    """
     readings = store.multi_get([key for key, chunk in chunks.items() if not chunk.stored], r=1)
     if missing := [key for key, reading in readings.items() if not reading.values]:
         readings.update(store.multi_get(missing))
@@ -41,8 +44,11 @@ def read_chunks(store: Store, chunks: Mapping[str, Chunk]) -> dict[str, Reading]
 
 
 def checked(key: str, chunk: Chunk, reading: Reading, digest: bytes | None = None) -> bytes:
-    """The one value of a chunk, or the error that says why it can't be had. Without its `digest`,
-    only its CRC-32 is checked."""
+    """Decompress and verify a chunk that was read, and return its bytes.
+
+    The chunk is checked against `digest`, or against its CRC-32 if there is no digest. Raises
+    `CorruptData` if the chunk is missing or fails the check.
+    """
     data = reading.value
     if data is None:
         raise CorruptData(

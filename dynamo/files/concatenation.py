@@ -1,4 +1,4 @@
-"""Makes one file of several, of the same chunks: no contents are read or copied."""
+"""Concatenates files by reusing their chunks, without reading or copying their contents."""
 
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
@@ -15,11 +15,13 @@ from dynamo.store import Store
 
 @contextmanager
 def concatenated(store: Store, manifests: Iterable[Manifest]) -> Iterator[Manifest]:
-    """The files one behind the other. Give the result a name within the block: it may have a new
-    index, which has a lease until then. Raises `LeaseEnded` after the block if that was too late.
+    """Yield the manifest of the concatenated files, to be published within the `with` block.
 
-    Publish this one or those, not both, unless by `catalog.moves`: a purge of one file deletes the
-    chunks of the other.
+    A large result needs a new index, which a lease protects until the block ends. Raises
+    `LeaseEnded` after the block if that lease has expired.
+
+    Don't publish both the result and its source files, except through `catalog.moves`. They
+    share their chunks, so purging one file would destroy the other.
     """
     lease = keys.new_lease()
     numbers = count()
@@ -55,7 +57,10 @@ def concatenated(store: Store, manifests: Iterable[Manifest]) -> Iterator[Manife
 
 
 def concatenate(manifests: Iterable[Manifest]) -> Manifest:
-    """`concatenated` without a store, for a few files without an index. The result has none."""
+    """Concatenate the manifests of a few files without accessing the store.
+
+    Unlike `concatenated`, this accepts no file with an index, and builds no index.
+    """
     manifests = list(manifests)
     if any(file.depth for file in manifests):
         raise ValueError("a file with an index can be joined only by `concatenated`")
@@ -72,6 +77,9 @@ def concatenate(manifests: Iterable[Manifest]) -> Manifest:
 
 
 def _within(extent: Extent, file: Manifest) -> Extent:
-    """The last extent of a file says that a record ends there, only because the file does."""
+    """Return `extent` for use inside a concatenation, clearing `ends_record` if it ends `file`.
+
+    A file's last extent has that flag even without a final newline.
+    """
     is_last = extent.offset + extent.size_bytes == file.size_bytes
     return msgspec.structs.replace(extent, ends_record=False) if is_last else extent

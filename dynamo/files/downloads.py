@@ -1,4 +1,4 @@
-"""Copies files to the local disk, small ones in batches. Callers bring the threads."""
+"""Downloads files to the local disk, small files in batches. Callers provide any parallelism."""
 
 import posixpath
 from collections.abc import Callable, Iterator, Sequence
@@ -24,12 +24,15 @@ class Download(NamedTuple):
 
 Batch = Sequence[Download]
 Retry = Callable[[Callable[[], Any]], Any]
-"""Calls a function that reads from the store, perhaps several times, and returns its result."""
+"""A function that calls its argument, possibly retrying after errors, and returns the result."""
 
 
 def begin(downloads: Sequence[Download]) -> list[list[Batch]]:
-    """Delete each local `_SUCCESS` that the downloads outdate, and return two rounds of batches.
-    The second has the new `_SUCCESS`: fetch it only when all of the first has arrived."""
+    """Delete the local `_SUCCESS` files that will be outdated, and return two rounds of batches.
+
+    The second round contains the new `_SUCCESS` files. Fetch it only after the first round is
+    complete, so that a partial download never looks finished.
+    """
     for outdated in outdated_successes(str(file.target) for file in downloads):
         Path(outdated).unlink(missing_ok=True)
     rounds = successes_last(downloads, lambda file: file.path)
@@ -43,8 +46,10 @@ def fetch(
     progress: Progress = lambda moved: None,
     retry: Retry = call,
 ) -> None:
-    """Write the files of a batch, and create their folders. `dynamo.atomic` has two functions for
-    `open_target`."""
+    """Download the files of a batch, creating their local folders.
+
+    `open_target` opens a local file for writing; `dynamo.atomic` has suitable functions.
+    """
     for folder in {posixpath.dirname(file.target) for file in batch}:
         Path(folder).mkdir(parents=True, exist_ok=True)
     if len(batch) == 1:
@@ -61,7 +66,7 @@ def fetch(
 def read_blocks(
     store: Store, manifest: Manifest, progress: Progress, retry: Retry
 ) -> Iterator[bytes]:
-    """Read a file. If `retry` repeats a read that has failed, it continues where it was."""
+    """Yield a file's contents in blocks. A retry resumes at the block that failed."""
     position = 0
     size_bytes = manifest.size_bytes
     blocks = read_range(store, manifest, position, size_bytes)

@@ -1,12 +1,13 @@
-"""The index of a large file: a tree of manifests, so that a range costs the same in any file.
+"""The index of a large file: a tree of manifests, which keeps range reads cheap at any size.
 
-A manifest has at most `FAN_OUT` extents, which hold 1 GiB. Those of a larger file are divided among
-*sections*. A section is itself a manifest, and is stored like a chunk. In the manifest above it,
-one extent stands for it: with the section's range of the file, and the section as its only chunk.
-`Manifest.depth` counts the levels below; a file of 5 TB has three.
+A manifest lists at most `FAN_OUT` extents (groups of chunks), or 1 GiB. The extents of a
+larger file are divided among *sections*. A section is itself a manifest, and is stored like a
+chunk. Its parent represents it by one extent, which covers the section's byte range and has
+the section as its only chunk. `Manifest.depth` is the number of levels below a manifest; a
+file of 5 TB has three.
 
-Offsets are those in the whole file. The digest of a section covers the digests in it, so the
-manifest at the path seals all contents.
+Offsets are relative to the whole file. A section's digest covers the digests inside it, so
+the root manifest verifies all contents, as in a Merkle tree.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -26,23 +27,27 @@ FAN_OUT = 64
 SECTIONS_AT_ONCE = 32
 
 Load = Callable[[Sequence[Expected]], Mapping[str, bytes]]
-"""Returns what is stored of sections, by key. It leaves out those that are lost, or raises."""
+"""A function that returns the stored bytes of index sections by key.
+
+For a lost section, it may either leave out the key or raise.
+"""
 
 
 class Builder:
-    """Makes the manifest of a file from its extents, in constant memory.
+    """Builds a file's manifest, and its index if needed, from extents in constant memory.
 
-    `keep` must store a section as the one chunk of a new extent, and return that extent's route.
+    `keep` must store an encoded index section as the only chunk of a new extent, and return
+    that extent's `route`.
     """
 
     def __init__(self, keep: Callable[[bytes], str]) -> None:
         self._keep = keep
         self._levels: list[list[tuple[Extent, bytes]]] = [[]]
-        """By depth, the extents that are in no section yet, with their digests."""
+        """For each level of the tree, the (extent, digests) pairs not yet stored in a section."""
         self._size_bytes = 0
 
     def add(self, extent: Extent, digests: bytes) -> None:
-        """Append an extent, whatever its offset was. `digests` is empty if it has none."""
+        """Append an extent to the file, adjusting its offset. `digests` may be empty."""
         self._add(0, msgspec.structs.replace(extent, offset=self._size_bytes), digests)
         self._size_bytes += extent.size_bytes
 
@@ -63,7 +68,7 @@ class Builder:
         self._levels[depth].append((extent, digests))
 
     def _close(self, depth: int) -> None:
-        """Move the extents of a level into a section."""
+        """Store a level's pending extents as an index section, and add that to the level above."""
         section = msgspec.structs.replace(self._manifest(depth), modified_at=0.0)
         self._levels[depth] = []
         data = msgspec.msgpack.encode(section)
@@ -83,7 +88,7 @@ class Builder:
 
 
 def section_in(reading: Reading, wanted: Expected, depth: int) -> Manifest:
-    """The section that was read, which must have this depth. Raises `CorruptData`."""
+    """Verify and decode an index section of the given depth, or raise `CorruptData`."""
     data = checked(wanted.key, wanted.chunk, reading, wanted.digest)
     with suppress(*UNDECODABLE):
         section = msgspec.msgpack.decode(data, type=Manifest)
@@ -93,9 +98,12 @@ def section_in(reading: Reading, wanted: Expected, depth: int) -> Manifest:
 
 
 def _keeps_to_its_owner(wanted: Expected, section: Manifest) -> bool:
-    """The index of a task's file may name no other upload. Workers check that a sandboxed task
-    reports only chunks of its run, and they see only the top of an index. The key of a section
-    shows its owner, so a section must be stored under a valid key, and never inline."""
+    """Return whether an index section refers only to chunks that its writer may use.
+
+    A section written by a task may refer only to its own upload. Workers check that a sandboxed
+    task reports only chunks of its run, but they see only the root of an index. A section's key
+    shows which run wrote it, so a section must have a valid chunk key and must not be inline.
+    """
     upload = keys.upload_of(wanted.key)
     if wanted.chunk.stored or not upload:
         return False
@@ -103,9 +111,12 @@ def _keeps_to_its_owner(wanted: Expected, section: Manifest) -> bool:
 
 
 def tree(manifest: Manifest, load: Load) -> Iterator[Manifest]:
-    """All sections of a file, each after those below it, and then its manifest. Together they name
-    all of its chunks. Sections that are lost or changed are skipped."""
-    seen: set[str] = set()  # a forged index could name a few sections billions of times
+    """Yield all index sections of a file, children first, and finally the manifest itself.
+
+    Together they list all chunks of the file. Missing and corrupt sections are skipped.
+    """
+    # Visit each section once, because a forged index could list it billions of times.
+    seen: set[str] = set()
 
     def walk(above: Manifest) -> Iterator[Manifest]:
         wanted = {one.key: one for one in expected_of(above)} if above.depth else {}
@@ -125,7 +136,7 @@ def tree(manifest: Manifest, load: Load) -> Iterator[Manifest]:
 
 
 def extents(manifest: Manifest, load: Load) -> Iterator[tuple[Extent, bytes]]:
-    """The extents with the contents of a file in order, each with its digests; as in `tree`."""
+    """Yield a file's data extents in order, with their digests, skipping lost index sections."""
     for section in tree(manifest, load):
         if not section.depth:
             yield from section.sealed_extents

@@ -17,15 +17,17 @@ from dynamo.store import Store, entries_of
 from dynamo.values.groups import group_of
 
 Tag = Literal["version", "etag", "none"]
-"""What a summary knows the contents by: `Manifest.version`, `Manifest.entity_tag`, or nothing.
-Computing one costs as much as all the rest."""
+"""Which content identifier a summary includes: `Manifest.version`, `Manifest.entity_tag` or none.
+
+It is optional because computing it doubles the cost of a summary.
+"""
 
 SUMMARY_LIMIT_BYTES = 256
-"""Any user can write a manifest, and must not be able to make pages large."""
+"""The maximum size of a file's summary, so that a forged manifest can't inflate listings."""
 
 
 class Summary(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """What a listing says of a value. `modified_at` is None if that is not a file."""
+    """The metadata of a key in a listing. `modified_at` is None if the value is not a file."""
 
     size_bytes: int
     modified_at: float | None = None
@@ -50,13 +52,16 @@ def summary_of(key: str, value: bytes | memoryview, tag: str) -> Summary:
 
 
 def summarize(tag: str, key: str, value: memoryview) -> bytes:
-    """What a node sends of a value: see `dynamo.protocol.settings.Settings.summarize`."""
+    """Return the encoded summary that a node sends in a listing, or b"" if it is too large."""
     encoded = _encoder.encode(summary_of(key, value, tag))
     return encoded if len(encoded) <= SUMMARY_LIMIT_BYTES else b""
 
 
 def summaries(store: Store, listed: Iterable[tuple[str, bytes]], tag: Tag) -> dict[str, Summary]:
-    """The summaries of keys from `entries_of`, in order, without those just deleted."""
+    """Decode the summaries in a listing from `entries_of`, keeping their order.
+
+    Keys that came without a summary are read, and left out if they have just been deleted.
+    """
     found = {key: _summary.decode(sent) if sent else None for key, sent in listed}
     for key, reading in calls.read_all(store, [key for key in found if found[key] is None]):
         found[key] = summary_of(key, reading.values[0], tag)
@@ -66,7 +71,9 @@ def summaries(store: Store, listed: Iterable[tuple[str, bytes]], tag: Tag) -> di
 def described(
     store: Store, prefix: str, tag: Tag = "none", delimiter: str = ""
 ) -> Iterator[tuple[str, Summary | None]]:
-    """The keys that begin with `prefix`, each with its summary; groups have None.
+    """Yield (key, summary) for each key that begins with `prefix`.
+
+    With a `delimiter`, each subfolder is yielded once, with None as its summary.
 
     >>> from dynamo.store import MemoryStore
     >>> store = MemoryStore()

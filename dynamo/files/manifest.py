@@ -1,15 +1,16 @@
-"""The manifest of a file: what the store has under the file's path. `dynamo.files` uses it.
+"""The manifest of a file: the value under the file's path, which lists its chunks.
 
     manifest = [size, modified_at, [extent, ...], digests, writer, etag, [[header, value], ...],
                 depth]
     extent   = [route, offset, size, ends_record, [[size, crc32, stored], ...]]
 
-It is msgpack; all from `digests` on may be missing. `stored` is empty, or missing, if the chunk has
-a key of its own. With a `depth`, the chunks are not the contents but an index: see
-`dynamo.files.index`.
+The encoding is msgpack, and the fields from `digests` on are optional. `stored` contains the
+chunk of a small file, and is empty or missing if the chunk has its own key. If `depth` is not
+0, the chunks are sections of an index instead of file contents: see `dynamo.files.index`.
 
-Every user can overwrite a chunk, and keep its CRC-32. So `digests` has the SHA-256 of each chunk:
-whoever has the manifest reads the bytes that it was made for, or gets an error.
+Any user could overwrite a chunk with different bytes that have the same CRC-32. So `digests`
+contains the SHA-256 of each chunk, and a reader receives either the original bytes or an
+error. A file with digests is called *sealed*.
 """
 
 import hashlib
@@ -27,13 +28,15 @@ from dynamo.errors import UNDECODABLE, CorruptData, FileMissing
 from dynamo.store import Reading
 
 SMALL_BYTES = 4096
-"""The manifest has the contents of files up to this size. It is small because all manifests of a
-folder may be read together."""
+"""The maximum size of a file whose contents are stored inside its manifest.
+
+The limit is low because all manifests of a folder may be read together.
+"""
 DIGEST_BYTES = 32
 DEEPEST = 16
-"""No index has more levels. Readers descend by recursion, and any user can write a manifest."""
+"""The maximum depth of a file's index, so that a forged manifest can't cause deep recursion."""
 SEALED = "sha256-"
-"""How the versions of sealed files begin, and no others."""
+"""The prefix of `Manifest.version` for exactly those files whose chunks have SHA-256 digests."""
 
 Headers = tuple[tuple[str, str], ...]
 """A file's content type and user metadata, as HTTP headers with names in lower case."""
@@ -53,13 +56,14 @@ class Chunk(msgspec.Struct, frozen=True, array_like=True, gc=False):
     size_bytes: int
     crc32: int
     stored: bytes = b""
-    """What is stored of a small file's chunk; b"" if the chunk has a key of its own."""
+    """The possibly compressed contents of a small file, or b"" if the chunk has its own key."""
 
 
 class Extent(msgspec.Struct, frozen=True, array_like=True):
-    """A run of chunks that live on the same nodes."""
+    """A sequence of consecutive chunks of a file that are stored on the same nodes."""
 
     route: str
+    """The part of the chunks' keys that determines their nodes: "UPLOAD:EXTENT_NUMBER"."""
     offset: int
     size_bytes: int
     ends_record: bool
@@ -75,17 +79,17 @@ class Extent(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def has_keys(self) -> bool:
-        """False if the manifest has its contents."""
+        """Whether any chunk is stored under its own key, rather than inside the manifest."""
         return any(not chunk.stored for chunk in self.chunks)
 
     @property
     def keyed_chunks(self) -> Iterator[tuple[str, Chunk]]:
-        """All chunks, each with its key, whether the store or the manifest has it."""
+        """The (key, chunk) pairs of all chunks, including those stored inside the manifest."""
         return ((self.chunk_key(index), chunk) for index, chunk in enumerate(self.chunks))
 
     @property
     def chunk_keys(self) -> list[str]:
-        """The keys in the store."""
+        """The keys of the chunks that are stored outside the manifest."""
         return [key for key, chunk in self.keyed_chunks if not chunk.stored]
 
 
@@ -97,23 +101,24 @@ class Manifest(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True)
     modified_at: float
     """When the file was written, in seconds since 1970."""
     extents: tuple[Extent, ...]
-    """Internal: where the chunks are."""
+    """Internal: the file's chunks, in groups that are stored on the same nodes."""
     digests: bytes = b""
-    """Internal: those of all chunks, concatenated. Files of older releases have none."""
+    """Internal: the concatenated SHA-256 digests of all chunks; empty in older releases' files."""
     writer: str = ""
-    """The name of the person who wrote the file; "" if that is not known."""
+    """The name of the user who wrote the file, or "" if that is not known."""
     etag: str = ""
-    """Internal: what S3 clients know the contents by, if they wrote the file."""
+    """Internal: the file's ETag if an S3 client wrote it, and otherwise ""."""
     headers: Headers = ()
     """Internal: the HTTP headers that an S3 client stored with the file."""
     depth: Annotated[int, msgspec.Meta(ge=0, le=DEEPEST)] = 0
-    """Internal: the levels of its index. Unless that is 0, the extents stand for sections of the
-    index."""
+    """Internal: the number of index levels below this manifest.
+
+    If it is not 0, the extents refer to index sections instead of file contents.
+    """
 
     @property
     def sealed_extents(self) -> Iterator[tuple[Extent, bytes]]:
-        """Internal: each extent with the digests of its chunks; these are empty if the file has
-        none."""
+        """Internal: each extent with its chunks' digests, which are b"" if the file has none."""
         start = 0
         for extent in self.extents:
             stop = start + len(extent.chunks) * DIGEST_BYTES
@@ -122,29 +127,35 @@ class Manifest(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True)
 
     @property
     def chunk_keys(self) -> list[str]:
-        """Internal: without the keys that its sections name; `catalog.contents` has all."""
+        """Internal: the chunk keys listed directly. `catalog.contents` also follows the index."""
         return [key for extent in self.extents for key in extent.chunk_keys]
 
     @property
     def is_sealed(self) -> bool:
-        """Internal: True if nobody can change the contents without changing the manifest."""
+        """Internal: whether the chunks have digests, so that readers detect any change to them."""
         return bool(self.digests) or not self.extents
 
     def digest(self, index: int) -> bytes | None:
-        """Internal: that of a chunk, counted through all extents; None if the file has no
-        digests."""
+        """Internal: return the digest of the chunk at `index`, counting across all extents.
+
+        Returns None if the file has no digests.
+        """
         start = index * DIGEST_BYTES
         return self.digests[start : start + DIGEST_BYTES] if self.digests else None
 
     @property
     def version(self) -> str:
-        """A string that changes when the file is replaced: each upload has its own routes. If the
-        manifest has the digests of the chunks, the string also identifies the contents."""
+        """A string that changes when the file is replaced.
+
+        If the manifest contains the digests of the chunks, the string also identifies the
+        contents.
+        """
         if self.is_sealed:
             described = msgspec.msgpack.encode((self.size_bytes, self.extents, self.digests))
             described += bytes(self.depth)
             return SEALED + hashlib.sha256(described).hexdigest()[:32]
-        # A merged output consists of several uploads, and may begin like the one before it.
+        # Each upload has a unique id. Use all of them, because a concatenated output may begin
+        # with the same upload as the file that it replaced.
         uploads = dict.fromkeys(extent.upload for extent in self.extents)
         if len(uploads) == 1 and not self.extents[0].route.startswith(SEALED):
             return self.extents[0].route
@@ -152,8 +163,10 @@ class Manifest(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True)
 
     @property
     def entity_tag(self) -> str:
-        """Internal: the ETag, without quotes. The MD5 of a file that no S3 client wrote is not
-        known. Its ETag looks like that of a multipart upload, which clients don't take for an MD5.
+        """Internal: the file's ETag for S3 clients, without quotes.
+
+        The MD5 is only known if an S3 client wrote the file. Other files have an ETag in the
+        format of a multipart upload, which clients don't mistake for an MD5.
         """
         if self.etag:
             return self.etag
@@ -162,7 +175,7 @@ class Manifest(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True)
 
 
 def of_extents(extents: Sequence[Extent], digests: bytes, writer: str = "") -> Manifest:
-    """The manifest of a file that is written now."""
+    """Return a manifest for `extents`, with the current time as its modification time."""
     size_bytes = sum(extent.size_bytes for extent in extents)
     return Manifest(size_bytes, time.time(), tuple(extents), digests, writer)
 
@@ -172,7 +185,7 @@ def digest_of(chunk: bytes) -> bytes:
 
 
 def of_small_file(data: bytes, writer: str = "") -> Manifest:
-    """The manifest of a file that has these contents. Nothing else is stored of the file.
+    """Return a manifest that contains `data` itself, so that no chunk needs to be stored.
 
     >>> manifest = of_small_file(b"text")
     >>> manifest.size_bytes, manifest.chunk_keys
@@ -182,22 +195,27 @@ def of_small_file(data: bytes, writer: str = "") -> Manifest:
 
 
 def of_one_chunk(data: bytes, stored: bytes = b"", upload: str = "", writer: str = "") -> Manifest:
-    """The manifest of a file with one chunk, or with none if it is empty. Without `stored`, the
-    chunk has to be stored under its key, as part of `upload`."""
+    """Return the manifest of a file with a single chunk, or with no chunk if `data` is empty.
+
+    `stored` is embedded in the manifest. Without it, the caller must store the chunk under its
+    key, which is derived from `upload`.
+    """
     chunk = Chunk(len(data), crc32(data), stored)
     extent = Extent(f"{upload or uuid4().hex}:00000", 0, len(data), True, (chunk,))
     return of_extents([extent], digest_of(data), writer) if data else of_extents([], b"", writer)
 
 
 def shortened(data: bytes) -> bytes:
-    """What is stored of a chunk: an LZ4 block if that is an eighth shorter."""
+    """Compress a chunk with LZ4, or return it unchanged if that saves less than an eighth."""
     compressed: bytes = lz4.block.compress(data, store_size=False)
     return compressed if len(compressed) <= len(data) * 7 // 8 else data
 
 
 def restored(stored: bytes, size_bytes: int) -> bytes:
-    """The chunk of this size, from what is stored of it. A corrupt chunk may be returned unchanged:
-    its checksum is wrong, too."""
+    """Decompress a stored chunk if it is shorter than its original `size_bytes`.
+
+    A chunk that can't be decompressed is returned unchanged, and then fails its checksum.
+    """
     if len(stored) < size_bytes:
         with suppress(lz4.block.LZ4BlockError):
             return bytes(lz4.block.decompress(stored, uncompressed_size=size_bytes))
@@ -205,7 +223,7 @@ def restored(stored: bytes, size_bytes: int) -> bytes:
 
 
 def manifests_in(path: str, reading: Reading) -> list[Manifest]:
-    """The manifests that were read at `path`, the newest first; raises for a plain value."""
+    """Decode the manifests read at `path`, newest first. Raises `CorruptData` for other values."""
     try:
         return [msgspec.msgpack.decode(value, type=Manifest) for value in reading.values]
     except UNDECODABLE as error:
@@ -215,7 +233,7 @@ def manifests_in(path: str, reading: Reading) -> list[Manifest]:
 
 
 def among(values: Iterable[bytes]) -> list[Manifest]:
-    """Those of `values` that are manifests."""
+    """Decode those of `values` that are manifests, and skip the rest."""
     manifests = []
     for value in values:
         with suppress(*UNDECODABLE):
@@ -224,7 +242,7 @@ def among(values: Iterable[bytes]) -> list[Manifest]:
 
 
 def newest(path: str, reading: Reading) -> Manifest:
-    """The newest manifest that was read at `path`. Raises `FileMissing` if there is none."""
+    """Return the newest manifest read at `path`. Raises `FileMissing` if there is none."""
     if not reading.values:
         raise FileMissing(path)
     return manifests_in(path, reading)[0]

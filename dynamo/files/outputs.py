@@ -1,7 +1,7 @@
-"""Copies, moves and deletes files among which may be the outputs of jobs.
+"""Copies, moves and deletes files in an order that is safe for job outputs.
 
-Wherever one of these calls stops, no `_SUCCESS` is left beside only some of its parts: it comes
-after them, and goes before them. An output that is moved is whole in at least one place.
+`_SUCCESS` is written after the parts and deleted before them, so an interrupted call never
+leaves it beside an incomplete output. A moved output is always complete in at least one place.
 """
 
 import time
@@ -18,7 +18,7 @@ Value = TypeVar("Value")
 
 
 def copy(store: Store, links: ByPath[Link], progress: Progress) -> None:
-    """Make `links`, which are given by target."""
+    """Copy the files in `links`, which is keyed by target, writing `_SUCCESS` files last."""
     successes, others = successes_first(links)
     remove_outdated(store, links)
     moves.link(store, others, progress)
@@ -26,7 +26,7 @@ def copy(store: Store, links: ByPath[Link], progress: Progress) -> None:
 
 
 def move(store: Store, links: ByPath[Link], progress: Progress) -> None:
-    """Like `copy`, and delete the sources."""
+    """Move the files in `links`. A job's output is copied completely before any of it is deleted."""
     successes, others = successes_first(links)
     if successes and others:
         copy(store, links, progress)
@@ -37,8 +37,8 @@ def move(store: Store, links: ByPath[Link], progress: Progress) -> None:
 
 
 def remove(store: Store, readings: ByPath[Reading], *, purge: bool = False) -> None:
-    """Delete the files that were read."""
-    now = time.time()  # with one time, they are one state of their folder for `undelete`
+    """Delete the files in `readings`, beginning with the `_SUCCESS` files."""
+    now = time.time()  # a shared deletion time lets `undelete` restore the files together
     for group in successes_first(readings):
         failed: calls.Errors = {}
         for batch in batches_of(group):
@@ -47,12 +47,12 @@ def remove(store: Store, readings: ByPath[Reading], *, purge: bool = False) -> N
 
 
 def remove_outdated(store: Store, targets: Iterable[str]) -> None:
-    """Delete the `outdated_successes` of files that are about to be written."""
+    """Delete the old `_SUCCESS` files of the job outputs that writing `targets` will replace."""
     remove(store, dict(calls.read_all(store, outdated_successes(targets))))
 
 
 def successes_first(by_path: ByPath[Value]) -> tuple[ByPath[Value], ByPath[Value]]:
-    """The entries of all `_SUCCESS`, and the others."""
+    """Split the entries into those of `_SUCCESS` files and all others."""
     end = f"/{SUCCESS}"
     successes = Spool(item for item in by_path.items() if item[0].endswith(end))
     others = (item for item in by_path.items() if not item[0].endswith(end))

@@ -16,7 +16,7 @@ from dynamo.errors import BatchFailed, IsAFolder, NotAFolder, QuorumFailed, Requ
 from dynamo.store import Store, check_key
 
 SKIPPED_KEYS = 1000
-"""A listing reads this many keys that it does not need before it starts again behind them."""
+"""How many irrelevant keys to read from a listing before starting a new listing past them."""
 
 MARKER = ".s3-folder"
 """The name of the empty file that stands for a folder which an S3 client has created."""
@@ -44,7 +44,7 @@ def check_name(name: str) -> None:
 
 
 def parents(path: str) -> Iterator[str]:
-    """The folders that contain `path`, without the root.
+    """Yield the folders that contain `path`, innermost first, without the root.
 
     >>> list(parents("/books/austen/emma.txt"))
     ['/books/austen', '/books']
@@ -54,12 +54,12 @@ def parents(path: str) -> Iterator[str]:
 
 
 def is_below(path: str, folder: str) -> bool:
-    """True if `folder` contains `path`, at any depth."""
+    """Return whether `folder` contains `path`, at any depth."""
     return path != folder and path.startswith(folder.rstrip("/") + "/")
 
 
 def check_writable(store: Store, paths: Collection[str], folders: Collection[str] = ()) -> None:
-    """Raise `RequestError` unless all `paths` can be files, and all `folders` folders."""
+    """Raise `RequestError` unless files can be created at `paths`, and folders at `folders`."""
     for path in (*paths, *folders):
         check_path(path)
     _check_apart(paths)
@@ -67,7 +67,10 @@ def check_writable(store: Store, paths: Collection[str], folders: Collection[str
 
 
 def check_free(store: Store, paths: Collection[str], folders: Collection[str] = ()) -> None:
-    """The part of `check_writable` that asks the store, for paths that are known to be valid."""
+    """Raise if one of `paths` is a folder, or if a file exists where a folder is needed.
+
+    Unlike `check_writable`, this assumes that the paths are well-formed.
+    """
     check_folders(store, {*folders, *(parent for path in paths for parent in parents(path))})
     with suppress(QuorumFailed):
         for folder in _folders_among(store, paths):
@@ -89,8 +92,10 @@ def check_folders(store: Store, folders: Iterable[str]) -> None:
 
 
 def check_downloadable(keys: Collection[str]) -> None:
-    """Raise `RequestError` unless `keys` can name local files. Any writer can put a key such as
-    /books/../x, which leads out of the folder of a download."""
+    """Raise `RequestError` unless `keys` are safe to use as local file paths.
+
+    Any writer can store a key such as /books/../x, which would escape the download folder.
+    """
     for key in keys:
         if not is_path(key) or "\0" in key:
             raise RequestError(
@@ -107,8 +112,10 @@ def _check_apart(paths: Collection[str]) -> None:
 
 
 def _folders_among(store: Store, paths: Iterable[str]) -> Iterator[str]:
-    """Those of `paths` that contain files. It merges the sorted paths with a listing, so that many
-    paths need few requests."""
+    """Yield those of `paths` that are existing folders.
+
+    The sorted paths are merged with a listing, so that many paths need few requests.
+    """
     prefixes = sorted(path + "/" for path in paths)
     common = os.path.commonprefix(prefixes)  # noqa: RUF071  # listings take any prefix
     keys: Iterator[str] = iter(())

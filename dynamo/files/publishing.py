@@ -1,11 +1,11 @@
-"""Tells half the output of a job from a whole one, for readers, copies, listings and backups.
+"""Detects partly published job output, for readers, copies, listings and backups.
 
-A commit puts the mark `_PUBLISHING` into its folder, removes the old `_SUCCESS`, changes the parts,
-writes the new `_SUCCESS`, and removes the mark (`mapreduce.data.outputs.contract`). So a folder is
-*unfinished* while it has the mark and no `_SUCCESS`.
+A commit writes the marker `_PUBLISHING` to its folder, removes the old `_SUCCESS`, changes the
+parts, writes the new `_SUCCESS`, and removes the marker (`mapreduce.data.outputs.contract`). So a
+folder is *unfinished* while it contains the marker but no `_SUCCESS`.
 
-Reading takes time, and a commit may come in between. What was read is of one run if the folder was
-not unfinished before and after, and had the same `_SUCCESS` both times.
+A commit may happen while a folder is being read. The data comes from a single run if the folder was
+unfinished neither before nor after the read, and contained the same `_SUCCESS` both times.
 """
 
 import functools
@@ -22,8 +22,10 @@ from dynamo.store import KEY_LIMIT_BYTES, Store
 SUCCESS = "_SUCCESS"
 PUBLISHING = "_PUBLISHING"
 WAIT_S = 2.0
-"""How long a process waits for one commit, in all its calls together: the commit may have died, or
-be the caller's own."""
+"""The total time that a process waits for one job's commit, across all calls.
+
+The wait is limited because the commit may have died, or may be the caller's own.
+"""
 POLL_S = 0.05
 
 Item = TypeVar("Item")
@@ -36,7 +38,9 @@ Listing = TypeVar("Listing")
 def successes_last(
     items: Iterable[Item], path_of: Callable[[Item], str] = str
 ) -> tuple[list[Item], list[Item]]:
-    """Two groups of files in the order in which to write them, or in reverse to delete them.
+    """Split files into ordinary files and `_SUCCESS` files.
+
+    Write the two groups in this order, and delete them in reverse order.
 
     >>> successes_last(["/out/_SUCCESS", "/out/part-00000"])
     (['/out/part-00000'], ['/out/_SUCCESS'])
@@ -48,8 +52,10 @@ def successes_last(
 
 
 def outdated_successes(targets: Iterable[str]) -> list[str]:
-    """The `_SUCCESS` among `targets` whose outputs get other files too. Delete them before the
-    first write: an older one would vouch for a mix of old and new parts.
+    """Return the `_SUCCESS` paths in `targets` whose outputs also receive other files.
+
+    Delete these paths before the first write, because an old `_SUCCESS` would make a mix of old and
+    new parts look complete.
 
     >>> outdated_successes(["/a/_SUCCESS", "/a/y=1/part-00000", "/b/_SUCCESS"])
     ['/a/_SUCCESS']
@@ -60,14 +66,14 @@ def outdated_successes(targets: Iterable[str]) -> list[str]:
 
 
 def is_unfinished(folder: str, exists: Callable[[str], bool]) -> bool:
-    """`exists` is called with paths in `folder`."""
+    """Return whether `folder` contains `_PUBLISHING` but no `_SUCCESS`."""
     mark = posixpath.join(folder, PUBLISHING)
     success = posixpath.join(folder, SUCCESS)
     return exists(mark) and not exists(success)
 
 
 def refusal(folder: str) -> str:
-    """The error for a reader of an unfinished folder."""
+    """Return the error message for reading a folder in which a job is publishing its output."""
     return (
         f"a job is publishing its output in {folder!r}, so files may be missing there: try again "
         "when it has ended. If it has died, run it again. Outside the store, its old files are in "
@@ -76,7 +82,7 @@ def refusal(folder: str) -> str:
 
 
 def above(folder: str) -> Iterator[str]:
-    """If `folder` is a partition folder, the folders that may be its output.
+    """Yield the ancestors of a partition folder that may be the job's output folder.
 
     >>> list(above("/out/y=1/m=2")), list(above("/out/other"))
     (['/out/y=1', '/out'], [])
@@ -87,13 +93,13 @@ def above(folder: str) -> Iterator[str]:
 
 
 def outputs_of(paths: Iterable[str]) -> set[str]:
-    """The folders that may be the outputs to which these files belong."""
+    """Return the job output folders that these files may belong to."""
     folders = set(map(posixpath.dirname, paths))
     return folders.union(*map(above, folders))
 
 
 def marked(paths: Iterable[str], *names: str) -> set[str]:
-    """The folders in a store that have a file with one of the `names` among `paths`."""
+    """Return the possible output folders in which `paths` lists a file with one of `names`."""
     endings = tuple(f"/{name}" for name in names)
     folders = (path.rpartition("/")[0] for path in paths if path.endswith(endings))
     return set(filter(_may_be_output, folders))
@@ -103,13 +109,17 @@ def marked(paths: Iterable[str], *names: str) -> set[str]:
 
 
 class Marks:
-    """The marks and the `_SUCCESS` that `folders` have now. No job writes to the root."""
+    """A snapshot of the `_PUBLISHING` and `_SUCCESS` files in `folders`.
+
+    The root is skipped because no job writes to it.
+    """
 
     def __init__(self, store: Store, folders: Iterable[str], r: int | None = None) -> None:
         self.folders = set(filter(_may_be_output, folders))
         self.values: dict[str, bytes] = {}
-        """Those of these files, by path."""
-        # `_SUCCESS` is written before the mark goes, so one of them is found at the commit's end.
+        """The stored manifest of each `_PUBLISHING` and `_SUCCESS` file that exists, by path."""
+        # A commit writes `_SUCCESS` before it removes `_PUBLISHING`, so reading in this order
+        # finds at least one of the two files when a commit is just ending.
         for name in (PUBLISHING, SUCCESS):
             for paths in calls.in_batches(f"{folder}/{name}" for folder in self.folders):
                 readings = store.multi_get(paths, r=r).items()
@@ -120,17 +130,20 @@ class Marks:
         return {one for one in self.folders if is_unfinished(one, self.values.__contains__)}
 
     def changed_since(self, earlier: "Marks") -> set[str]:
-        """The folders that have another `_SUCCESS` than at an `earlier` time, or none any more."""
+        """Return the folders whose `_SUCCESS` was added, replaced or removed since `earlier`."""
         differing = (path for path, _ in self.values.items() ^ earlier.values.items())
         return marked(differing, SUCCESS)
 
     def check(self) -> None:
-        """Raise `BeingPublished` if a folder is unfinished."""
+        """Raise `BeingPublished` if a folder contains `_PUBLISHING` but no `_SUCCESS`."""
         if unfinished := self.unfinished:
             raise BeingPublished(refusal(min(unfinished)))
 
     def check_unchanged(self, store: Store, folders: Iterable[str]) -> None:
-        """Raise `BeingPublished` unless what was read in `folders` since is of whole outputs."""
+        """Raise `BeingPublished` if an output is unfinished or has changed since this snapshot.
+
+        Both `folders` and the snapshot's own folders are checked.
+        """
         now = Marks(store, self.folders.union(folders))
         now.check()
         if changed := now.changed_since(self):
@@ -144,7 +157,7 @@ def _may_be_output(folder: str) -> bool:
 
 
 def await_commits(store: Store, marks: Marks) -> None:
-    """Wait briefly until no folder of `marks` is unfinished."""
+    """Wait up to `WAIT_S` for the job commits in progress in the snapshot's folders to end."""
     seen_at = (_first_seen_at(marks.values[f"{one}/{PUBLISHING}"]) for one in marks.unfinished)
     deadline = max(seen_at, default=0.0) + WAIT_S
     while marks.unfinished and time.monotonic() < deadline:
@@ -154,7 +167,8 @@ def await_commits(store: Store, marks: Marks) -> None:
 
 @functools.lru_cache(1000)
 def _first_seen_at(mark: bytes) -> float:
-    """The manifest of a mark has its time, so each commit has another."""
+    """Return when this process first saw a `_PUBLISHING` marker."""
+    # The marker's manifest contains a timestamp, so each commit creates a new cache entry.
     return time.monotonic()
 
 
@@ -166,9 +180,11 @@ def listed(
     *,
     is_strict: bool = False,
 ) -> Listing:
-    """A listing for other programs. If it meets a commit, it is made again after a brief wait.
-    `outside` are the outputs that it may reach without their marks. If it `is_strict`, it raises
-    `BeingPublished` instead of returning a part of an output."""
+    """Call `list_once`, and repeat it after a brief wait if a job's commit is in progress.
+
+    `outside` names the output folders whose files may be listed without their markers. With
+    `is_strict`, raise `BeingPublished` instead of returning a partial output.
+    """
     outside = set(outside)
     listing = list_once()
     shown = marked(paths_in(listing), PUBLISHING)
@@ -182,8 +198,10 @@ def listed(
 
 
 def _check_listing(store: Store, paths: Collection[str], outside: set[str]) -> None:
-    """A listing with the mark and without `_SUCCESS` is refused even if the commit has just
-    ended."""
+    """Raise `BeingPublished` if the listing may contain a partial output.
+
+    A listing with `_PUBLISHING` but no `_SUCCESS` is refused even if the commit has just ended.
+    """
     if unfinished := marked(paths, PUBLISHING) - marked(paths, SUCCESS):
         raise BeingPublished(refusal(min(unfinished)))
     Marks(store, outside).check()

@@ -15,20 +15,22 @@ from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import Reading, Store
 
 WINDOW_CHUNKS = 4
-"""Chunks that go in one call, up and down."""
+"""The number of chunks that are uploaded or downloaded in one call, which is called a window."""
 WINDOWS = 2
-"""Calls under way at once: one is being carried out while the next one is gathered and sent. So a
-transfer holds WINDOW_CHUNKS * (WINDOWS + 1) chunks in memory."""
+"""The number of concurrent calls per file transfer, so that one is sent while another is served.
+
+A transfer holds up to WINDOW_CHUNKS * (WINDOWS + 1) chunks in memory.
+"""
 RECENT_SECTIONS = 32
-"""So many sections of indexes stay in memory, about 150 kB each."""
+"""The number of index sections of large files that are cached, at about 150 kB each."""
 
 Result = TypeVar("Result")
 Window = list[tuple[int, Expected]]
-"""The chunks in one call, each with its offset in the file."""
+"""The chunks that one call reads, each with its offset in the file."""
 
 
 def read_range(store: Store, manifest: Manifest, start: int, stop: int) -> Iterator[bytes]:
-    """The bytes from `start` up to `stop` of a file, in blocks of at most a chunk."""
+    """Yield a file's bytes from `start` up to `stop`, in blocks of at most one chunk."""
     wanted = chunks_between(store, manifest, start, stop)
     windows = iter(lambda: list(itertools.islice(wanted, WINDOW_CHUNKS)), [])
     for window, readings in _ahead(partial(_read_window, store, window) for window in windows):
@@ -40,7 +42,7 @@ def read_range(store: Store, manifest: Manifest, start: int, stop: int) -> Itera
 def chunks_between(
     store: Store, manifest: Manifest, start: int, stop: int
 ) -> Iterator[tuple[int, Expected]]:
-    """Each chunk that overlaps the range, with its offset in the file."""
+    """Yield (offset in the file, chunk) for each chunk that overlaps the byte range."""
     for extent, digests in extents_between(store, manifest, start, stop):
         offset = extent.offset
         for number, chunk in enumerate(extent.chunks):
@@ -57,8 +59,10 @@ def chunks_between(
 def extents_between(
     store: Store, manifest: Manifest, start: int, stop: int
 ) -> Iterator[tuple[Extent, bytes]]:
-    """Each extent of the contents that overlaps the range, with its digests. Reads only the
-    sections on the way to them, and raises `CorruptData` if one is lost."""
+    """Yield each data extent that overlaps the byte range, with its chunks' digests.
+
+    Only the necessary index sections are read. Raises `CorruptData` if one of them is lost.
+    """
     for extent, digests in manifest.sealed_extents:
         if extent.offset >= stop or extent.offset + extent.size_bytes <= start:
             continue
@@ -73,14 +77,17 @@ def extents_between(
 
 @lru_cache(RECENT_SECTIONS)
 def _section(reference: "weakref.ref[Store]", wanted: Expected, depth: int) -> Manifest:
-    """Sections never change. The cache must not keep a store from being closed."""
+    """Read an index section. Sections never change, so they can be cached.
+
+    The store is passed by weak reference, so that the cache does not keep it open.
+    """
     store = reference()
     assert store is not None
     return section_in(read_chunks(store, {wanted.key: wanted.chunk})[wanted.key], wanted, depth)
 
 
 def _ahead(reads: Iterable[Callable[[], Result]]) -> Iterator[Result]:
-    """What `reads` return, in order, while the next ones are already under way in threads."""
+    """Yield the results of the functions `reads` in order, prefetching them in threads."""
     reads = iter(reads)
     first = list(itertools.islice(reads, 2))
     if len(first) < 2:

@@ -10,24 +10,29 @@ from dynamo.files.ranges import read_range
 from dynamo.store import Store
 
 Progress = Callable[[int], None]
-"""Called with the bytes just moved, for progress bars."""
+"""A callback for progress bars, which takes the number of bytes just transferred."""
 
 
 def stat(store: Store, path: str) -> Manifest:
-    """The size, time and writer of the file at `path`. Of several files that were written at once,
-    it describes the newest. Raises `FileMissing` if there is none."""
+    """Return the manifest of the file at `path`, with its size, time and writer.
+
+    If concurrent writes have left several versions, the newest is returned.
+
+    Raises:
+        FileMissing: There is no such file.
+    """
     return newest(path, store.get(path))
 
 
 def stat_many(store: Store, paths: Iterable[str]) -> dict[str, Manifest]:
-    """The manifests of many files in few round trips."""
+    """Return the manifests of many files by path, using few round trips."""
     return {path: newest(path, reading) for path, reading in store.multi_get(list(paths)).items()}
 
 
 def paths_under(store: Store, path: str) -> list[str]:
-    """The paths of the file at `path`, or of all files in the folder `path`, in order.
+    """Return the sorted paths of all files in the folder `path`, at any depth.
 
-    An empty list if there is neither.
+    If `path` is a file, the list contains just that path. If nothing exists there, it is empty.
     """
     folder = path.rstrip("/")
     exact = [folder] if folder and store.get(folder).values else []
@@ -35,8 +40,10 @@ def paths_under(store: Store, path: str) -> list[str]:
 
 
 def names_in(store: Store, prefix: str, after: str = "") -> Iterator[str]:
-    """The keys that begin with `prefix`. Of the files in a subfolder only the folder is returned,
-    with a slash at its end. `after` is a name that was returned before.
+    """List the keys that begin with `prefix`, without descending into subfolders.
+
+    Each subfolder appears once, with a trailing slash. To continue a listing, pass its last
+    name as `after`.
 
     >>> from dynamo.store import MemoryStore
     >>> store = MemoryStore()
@@ -48,7 +55,7 @@ def names_in(store: Store, prefix: str, after: str = "") -> Iterator[str]:
 
 
 def is_folder(name: str) -> bool:
-    """True for the folders that `names_in` returns."""
+    """Return whether a name from `names_in` is a folder."""
     return name.startswith("/") and name.endswith("/")
 
 

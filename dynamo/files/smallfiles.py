@@ -1,7 +1,7 @@
-"""Many small files over any `Store`, in few round trips; see `dynamo.files` for what a file is.
+"""Reads and writes many small files in few round trips.
 
-To store a file alone takes several round trips: its lease, its chunk, a look at what its path
-holds, its manifest. Here all files of a batch share them.
+Storing a single file takes several round trips: to write its lease, to write its chunk, to read
+the file that it replaces, and to write its manifest. Here a whole batch shares each round trip.
 """
 
 import io
@@ -20,13 +20,13 @@ from dynamo.store import Store
 
 BATCH_FILES = 2000
 BATCH_BYTES = 8 << 20
-"""The limits of one batch."""
+"""The maximum total size of the files in one batch."""
 
 Item = TypeVar("Item")
 
 
 def in_batches(items: Iterable[Item], size_of: Callable[[Item], int]) -> Iterator[list[Item]]:
-    """Small files grouped into batches for one call, then each large file alone."""
+    """Yield the small files in batches, and then each large file as a batch of its own."""
     batch: list[Item] = []
     batch_bytes = 0
     for item in sorted(items, key=size_of):
@@ -70,7 +70,7 @@ def write_many(store: Store, contents: Mapping[str, bytes]) -> dict[str, Manifes
 
 
 def read_many(store: Store, manifests: Mapping[str, Manifest]) -> dict[str, bytes]:
-    """The contents of the files that have these manifests, by path.
+    """Return the contents of the files with these manifests, by path.
 
     >>> from dynamo.store import MemoryStore
     >>> store = MemoryStore()
@@ -89,13 +89,13 @@ def read_many(store: Store, manifests: Mapping[str, Manifest]) -> dict[str, byte
 
 
 def _write_small(store: Store, contents: Mapping[str, bytes]) -> tuple[dict[str, Manifest], Errors]:
-    """Store files of less than a chunk each: the manifests of those that are, errors of others."""
+    """Store files that are smaller than a chunk, and return manifests and errors by path."""
     before, failed = attempt(partial(store.multi_get, contents), contents)
     failed |= folders.refusals(store, contents)
     for path, reading in before.items():
         try:
             manifests_in(path, reading)
-        except DynamoError as error:  # a plain value: it is left alone
+        except DynamoError as error:  # don't overwrite a value that is not a file
             failed[path] = error
     lease = keys.new_lease()
     manifests = {
@@ -125,13 +125,14 @@ def _manifest(data: bytes, upload: str, writer: str) -> Manifest:
 def _store_chunks(
     store: Store, lease: str, contents: Mapping[str, bytes], manifests: Mapping[str, Manifest]
 ) -> Errors:
-    """Put the chunks of `manifests`; the errors of the files whose chunk may not be there."""
+    """Store the files' chunks, and return the errors by path."""
     paths = {key: path for path, manifest in manifests.items() for key in manifest.chunk_keys}
     chunks = {key: contents[path] for key, path in paths.items()}
     if chunks:
-        leases.take(store, lease, wait=False)  # `write_many` can repeat the upload
+        # Don't wait for protection against pauses: `write_many` retries if the lease expires.
+        leases.take(store, lease, wait=False)
     _, failed = attempt(partial(store.multi_put, chunks), chunks)
     if failed:
-        with suppress(DynamoError):  # the first error is the one to tell
+        with suppress(DynamoError):  # report the put's error, not the cleanup's
             store.multi_delete(failed)
     return {paths[key]: error for key, error in failed.items()}

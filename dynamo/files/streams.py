@@ -1,4 +1,4 @@
-"""Files of a store as Python's file objects, for libraries that read and write such objects."""
+"""Python file objects for reading and writing files in a store."""
 
 import io
 import logging
@@ -23,11 +23,11 @@ log = logging.getLogger("dynamo.files")
 
 BUFFER_BYTES = 128 << 10
 MOST_CHUNKS_AHEAD = 1024
-"""A reader looks up no more at a time. It fetches them as `read_range` does."""
+"""The maximum number of chunks in a read-ahead range. Only a few are in memory at a time."""
 
 
 class FileReader(io.BufferedReader):
-    """The file that has this manifest, in binary mode.
+    """A seekable binary file object that reads the file with the given manifest.
 
     >>> from dynamo.store import MemoryStore
     >>> store = MemoryStore()
@@ -102,6 +102,7 @@ class _ChunkReader(io.RawIOBase):
         self._block = next(self._blocks, b"") or next(self._request(), b"")
 
     def _request(self) -> Iterator[bytes]:
+        """Start reading ahead from the current position, and double the next read-ahead."""
         following = chunks_between(self._store, self._manifest, self._position, self._size)
         ends = (offset + one.chunk.size_bytes for offset, one in following)
         stop = max(islice(ends, self._chunks_ahead), default=self._position)
@@ -111,11 +112,11 @@ class _ChunkReader(io.RawIOBase):
 
 
 class FileWriter(io.BufferedIOBase):
-    """A new file for `path`, in binary mode. It is uploaded while it is written.
+    """A binary file object that uploads a new file for `path` while it is being written.
 
-    `close` publishes it: until then the path has its old file, or none. If `close` is called
-    because an error leaves a `with` block, nothing is published. That holds for the block of a
-    wrapper too, which passes no error on: see `leaves_with_block`.
+    `close` publishes the file; until then the path is unchanged. Nothing is published if an
+    exception leaves the file's `with` block. The same applies to the block of a wrapper such as
+    `io.TextIOWrapper`, although it only calls `close`: see `leaves_with_block`.
 
     >>> from dynamo.store import MemoryStore
     >>> store = MemoryStore()
@@ -138,9 +139,13 @@ class FileWriter(io.BufferedIOBase):
         autocommit: bool = True,
         published: Callable[[], object] = lambda: None,
     ) -> None:
-        """Without `autocommit`, `commit` publishes the file instead of `close`. `published` is then
-        called. In the modes "xb" and "ab", they raise `FileExistsError` if another writer was
-        faster. In "xb" that is certain, and needs a majority of the path's owners."""
+        """Open the file in mode "wb", "xb" or "ab".
+
+        Without `autocommit`, the file is published by `commit` instead of `close`. The callback
+        `published` runs after publishing. In the modes "xb" and "ab", publishing raises
+        `FileExistsError` if another writer came first. Only for "xb" is this check atomic, which
+        needs a majority of the path's owners.
+        """
         if mode not in ("wb", "xb", "ab"):
             raise ValueError(f"a file in the store has no mode {mode!r}: use rb, wb, xb or ab")
         before = files.read_target(store, path)
@@ -170,8 +175,11 @@ class FileWriter(io.BufferedIOBase):
         return True
 
     def seekable(self) -> bool:
-        """True, although `seek` raises: only then does `io.TextIOWrapper` call `tell`, and write a
-        byte order mark at the beginning of the file and nowhere else."""
+        """Return True, although `seek` is not supported.
+
+        Only for a seekable file does `io.TextIOWrapper` call `tell`, which it needs in order to
+        write a byte order mark at the beginning of the file and nowhere else.
+        """
         return True
 
     def tell(self) -> int:
@@ -189,7 +197,7 @@ class FileWriter(io.BufferedIOBase):
             for block in blocks:
                 self._upload.write(block)
                 self._size_bytes += len(block)
-        except BaseException:  # a part is missing, so a later `close` must not publish the rest
+        except BaseException:  # data is missing, so a later `close` must not publish the file
             self.discard()
             raise
 
@@ -200,13 +208,16 @@ class FileWriter(io.BufferedIOBase):
         self._end(self._leaving_error())
 
     def _leaving_error(self) -> BaseException | None:
+        """Return the exception that is currently leaving a `with` block, if any."""
         error = sys.exception()
-        if error is None or error is self._error_before:  # the file may be a report of it
+        # Ignore an exception that was already being handled when the file was opened, because
+        # the file may be a report about that exception.
+        if error is None or error is self._error_before:
             return None
         return error if leaves_with_block(error) else None
 
     def _end(self, error: BaseException | None) -> None:
-        """Close the file. `error` is what leaves its `with` block."""
+        """Close the file, discarding it if `error`, the exception of its block, is a failure."""
         if not self._is_open:
             return
         if sys.is_finalizing():  # the threads of the store's client no longer run
@@ -223,7 +234,7 @@ class FileWriter(io.BufferedIOBase):
                 self.commit()
 
     def commit(self) -> None:
-        """Close the file and publish it, if no error has ended it."""
+        """Close the file and publish it, unless it has been discarded."""
         self._end(None)
         # A put that raises may have been stored, so `discard` must not delete its chunks.
         if self._is_pending:
@@ -235,7 +246,7 @@ class FileWriter(io.BufferedIOBase):
         """Close the file and delete what was uploaded, unless it is published."""
         if self._is_open or self._is_pending:
             self._is_open = self._is_pending = False
-            with suppress(DynamoError):  # it would hide the error that has brought us here
+            with suppress(DynamoError):  # a cleanup error must not hide the original error
                 self._upload.abort()
 
     def __del__(self) -> None:
@@ -247,7 +258,7 @@ _writers: "weakref.WeakSet[FileWriter]" = weakref.WeakSet()
 
 
 def _leave_writers_to_the_parent() -> None:
-    """The end of a forked child must neither publish nor discard what its parent is writing."""
+    """Disable inherited writers in a forked child, so it can't publish or discard their files."""
     for writer in _writers:
         writer._is_open = writer._is_pending = False
 
@@ -256,8 +267,11 @@ os.register_at_fork(after_in_child=_leave_writers_to_the_parent)
 
 
 class CompressedWriter(io.BufferedIOBase):
-    """Writes to a `compressor` of `file`, and closes both. Compressors leave their file to the
-    garbage collector, which would publish it late and hide its errors."""
+    """A file object that writes through `compressor` to `file`, and closes both.
+
+    A compressor does not close its underlying file. Left to the garbage collector, the file
+    would be published late and its errors would be hidden.
+    """
 
     mode = "wb"
 
@@ -284,8 +298,9 @@ class CompressedWriter(io.BufferedIOBase):
 
 
 def leaves_with_block(error: BaseException) -> bool:
-    """True if the caller runs because `error` leaves a `with` block, and False if it runs in an
-    `except` or `finally` block.
+    """Return whether the caller is running because `error` is leaving a `with` block.
+
+    The result is False if the caller runs in an `except` or `finally` block instead.
 
     Python has no call for this, but line numbers show it (PEP 626): during `__exit__` a function
     is back at its `with` line, while `except` and `finally` come after the line that raised.
@@ -298,7 +313,7 @@ def leaves_with_block(error: BaseException) -> bool:
 
 
 def _is_failure(error: BaseException | None) -> bool:
-    """False for the exceptions with which programs and generators end normally."""
+    """Return whether `error` is a real failure, unlike None, `sys.exit(0)` or `GeneratorExit`."""
     if isinstance(error, SystemExit):
         return error.code not in (0, None)
     return error is not None and not isinstance(error, GeneratorExit)

@@ -1,4 +1,4 @@
-"""Gives an upload its path, and takes paths away. A path is checked once, by `check_target`."""
+"""Publishes uploaded files at their target paths, and removes files."""
 
 from collections.abc import Mapping
 from contextlib import suppress
@@ -21,7 +21,7 @@ def check_target(store: Store, path: str) -> None:
 
 
 def read_target(store: Store, path: str) -> Reading:
-    """What a new file at `path` would replace. Raises if no file can be written there."""
+    """Read what a new file at `path` would replace. Raises if no file can be written there."""
     check_target(store, path)
     return _replaced(store, path)
 
@@ -42,9 +42,11 @@ def publish_upload(
     checked: bool = False,
     condition: Condition | None = None,
 ) -> None:
-    """Publish a new upload, or delete its chunks if `path` can't take it. Raises `FileExistsError`
-    if `path` no longer holds what is `expected`, which is best effort, or if the `condition` does
-    not hold, which is certain. `checked` says that `check_target` was called."""
+    """Publish a new upload at `path`, or delete its chunks if it is refused.
+
+    Raises `FileExistsError` if `path` no longer holds the `expected` values (a best-effort check)
+    or if `condition` fails (an atomic check). Pass `checked` if `check_target` was already called.
+    """
     try:
         before = _replaced(store, path) if checked else read_target(store, path)
         if expected is not None and before.values != expected.values:
@@ -53,7 +55,7 @@ def publish_upload(
                 "open it again"
             )
     except BaseException:
-        with suppress(DynamoError):  # it would hide the first error
+        with suppress(DynamoError):  # a cleanup error must not hide the original error
             discard(store, manifest)
         raise
     try:
@@ -72,8 +74,10 @@ def publish(
     *,
     condition: Condition | None = None,
 ) -> None:
-    """Make `manifest` the file at `path`; the file that it replaces is kept as a deleted one.
-    `before` is the result of `read_target`, if the caller has it already."""
+    """Store `manifest` at `path`, moving the file that it replaces to the trash.
+
+    `before` is the result of `read_target`, if the caller already has it.
+    """
     readings = {path: read_target(store, path) if before is None else before}
     try:
         is_new = all(map(leases.is_held, naming.leases_of(store, manifest)))
@@ -85,24 +89,26 @@ def publish(
 
 
 def publish_new(store: Store, manifests: Mapping[str, Manifest]) -> None:
-    """Make each manifest the file at its path, without a look at what is there. No path may have a
-    file yet, unless an earlier call put the same one there: a file of somebody else would be
-    replaced, and not be kept. The chunks must belong to a run that has not ended.
+    """Store a job's output manifests at their paths, without reading what is there.
 
-    Not all at once: others may see some of the files before the rest are there.
+    Each path must be unused or already hold the same manifest, because any other file would be
+    overwritten without going to the trash. The chunks must belong to a run that has not ended.
+
+    The call is not atomic: readers may see some of the files before the rest.
     """
     for path in manifests:
         check_path(path)
     folders.protect(store, manifests)
     store.multi_put({path: msgspec.msgpack.encode(manifests[path]) for path in manifests})
     Changes.note()
-    # The lease of a new index is left to `concatenated`, which has yet to confirm it.
+    # Release only the leases of data chunks. `concatenated` still has to check the lease of
+    # an index that it has built.
     leaves = (one for one in contents.with_sections(store, manifests.values()) if not one.depth)
     leases.release(store, map(keys.lease_of, keys.uploads_in(leaves)))
 
 
 def discard(store: Store, manifest: Manifest) -> None:
-    """Delete the chunks of a manifest that no path names, unless the file was copied or moved."""
+    """Delete the chunks of an unpublished file, unless they are marked as shared."""
     uploads = keys.uploads_in([manifest])
     try:
         uploads |= contents.uploads(store, [manifest])
@@ -112,11 +118,19 @@ def discard(store: Store, manifest: Manifest) -> None:
 
 
 def remove(store: Store, path: str, before: Reading | None = None, *, purge: bool = False) -> None:
-    """Delete the file at `path`. Raises `FileMissing` if there is none.
+    """Delete the file at `path`.
 
-    `dynamo undelete` can restore the file, unless the disks are full, or `purge` has freed its
-    space at once. `before` is the result of `store.get(path)`, if you have it already; a file that
-    was written since then stays.
+    `dynamo undelete` can restore the file, unless it was purged or the disks were full.
+
+    Args:
+        store: The store that contains the file.
+        path: The path of the file.
+        before: The result of `store.get(path)`, if you already have it. A file that was
+            written after that read is not deleted.
+        purge: Delete the file permanently, to free its space at once.
+
+    Raises:
+        FileMissing: There is no such file.
     """
     before = store.get(path) if before is None else before
     if not before.values:

@@ -38,11 +38,16 @@ from dynamo.store import Reading, Store
 CHUNK_BYTES = 1 << 20
 EXTENT_BYTES = 16 << 20
 OWNED_SMALL_BYTES = 512
-"""`SMALL_BYTES` for the files of a run: its master keeps the manifests of all of them."""
+"""The maximum size of a job's file whose contents are stored inside its manifest.
+
+It is lower than `SMALL_BYTES`, because the master holds the manifests of all files of a run.
+"""
 
 Resume = Callable[[Callable[[], int]], int]
-"""Called when chunks could not be stored, with a function that tries again. Returns its result
-when it has succeeded, or raises."""
+"""A callback for chunks that could not be stored.
+
+It receives a function that retries the write, and must return that function's result or raise.
+"""
 
 
 class Writer(AbstractContextManager["Writer"]):
@@ -57,12 +62,12 @@ class Writer(AbstractContextManager["Writer"]):
     >>> b"".join(read(store, "/notes.txt"))
     b'one line\\n'
 
-    Leaving the block by an error deletes the chunks again. A lease protects them from the collector
+    If the block raises, the chunks are deleted. Otherwise a lease protects them from the collector
     until the manifest is published or discarded, or the process ends.
     """
 
     manifest: Manifest
-    """Set when the block has been left without an error."""
+    """The file's manifest, available once the writer has been closed successfully."""
 
     def __init__(
         self,
@@ -74,10 +79,15 @@ class Writer(AbstractContextManager["Writer"]):
         keep_small: bool = False,
         resume: Resume | None = None,
     ) -> None:
-        """`chunks_of(store, owner)` finds the chunks of all files that are written for `owner`,
-        the run of a job. They need no lease: they stay while it runs. With `keep_small`, a file of
-        less than a chunk stays in memory: `publish` can repeat its upload, so that need not wait
-        until its lease is safe from a stop."""
+        """Prepare an upload.
+
+        `owner` is the job run that the file is written for, if any. Such chunks need no lease,
+        because they are kept until the run ends, and `chunks_of` finds them.
+
+        With `keep_small`, a file smaller than a chunk is also kept in memory, so that `publish`
+        can upload it again if its lease expires. This saves waiting for the connections that
+        protect the lease while the process is paused.
+        """
         self._store = store
         self._durable = durable
         self._progress = progress
@@ -92,26 +102,28 @@ class Writer(AbstractContextManager["Writer"]):
         self._window: dict[str, bytes] = {}
         self._under_way: deque[tuple[Future[int], dict[str, bytes]]] = deque()
         self._threads = ThreadPoolExecutor(WINDOWS, thread_name_prefix="upload")
-        me = weakref.proxy(self)  # without a cycle, a writer that is dropped ends at once
+        me = weakref.proxy(self)  # avoid a cycle, so that a dropped writer is finalized at once
         self._index = index.Builder(lambda section: me._keep_section(section))
         self._chunk_counts: dict[str, int] = {}
-        """By route, the number of chunks in each extent, and in those of the index."""
+        """The number of chunks in each extent, including index extents, by `Extent.route`."""
         self._sections: set[str] = set()
-        """The keys of the chunks that are not contents."""
+        """The keys of the chunks that hold index sections instead of file contents."""
         self._open = Extent(self._new_route(), 0, 0, False, ())
         self._digests = bytearray()
-        """Those of the open extent."""
+        """The concatenated digests of the chunks in the extent that is being filled."""
 
     def write(self, data: bytes) -> None:
-        """Add bytes; blocks while as many windows of chunks are being stored as may be."""
+        """Append bytes to the file. Blocks while the maximum number of puts is in flight."""
         self._buffer += as_bytes(data)
         while len(self._buffer) >= CHUNK_BYTES:
             newline = self._buffer.rfind(b"\n", 0, CHUNK_BYTES)
             self._cut(newline + 1 if newline >= 0 else CHUNK_BYTES)
 
     def pause(self, kept_bytes: int) -> None:
-        """Call it before a long wait for more bytes. Until the next `write` the writer has no
-        thread, and less than `kept_bytes` in memory: the rest is stored, in short chunks."""
+        """Release threads and memory before a long wait for more data.
+
+        Buffered data is stored as short chunks until less than `kept_bytes` remains.
+        """
         while len(self._buffer) >= kept_bytes:
             self._cut(self._buffer.rfind(b"\n") + 1 or len(self._buffer))
         self._send()
@@ -127,19 +139,21 @@ class Writer(AbstractContextManager["Writer"]):
             self._clean_up()
 
     def close(self) -> Manifest:
-        """Store what is left, and return the manifest for `publish`. If that fails, the chunks are
-        deleted again."""
+        """Store the remaining data, and return the manifest for `publish`.
+
+        If that fails, the uploaded chunks are deleted.
+        """
         try:
             self._complete()
         except BaseException:
             self._clean_up()
             raise
         self._threads.shutdown()
-        self._when_dropped.detach()  # the manifest outlives its writer
+        self._when_dropped.detach()  # keep the lease: the manifest may outlive this writer
         return self.manifest
 
     def describe(self, etag: str, headers: Headers) -> None:
-        """Add these to the manifest of a writer that is closed."""
+        """Add an ETag and HTTP headers to the manifest. The writer must be closed."""
         self.manifest = msgspec.structs.replace(self.manifest, etag=etag, headers=headers)
 
     def publish(
@@ -150,7 +164,10 @@ class Writer(AbstractContextManager["Writer"]):
         checked: bool = False,
         condition: Condition | None = None,
     ) -> None:
-        """`publish_upload` for a writer that is closed."""
+        """Publish the closed writer's file at `path`; see `publish_upload` for the arguments.
+
+        If the lease has expired and the file is still in memory, it is uploaded again.
+        """
         try:
             publish_upload(
                 self._store, path, self.manifest, expected, checked=checked, condition=condition
@@ -193,13 +210,14 @@ class Writer(AbstractContextManager["Writer"]):
         self.manifest = msgspec.structs.replace(manifest, modified_at=time.time())
 
     def _clean_up(self) -> None:
-        with suppress(DynamoError):  # it would hide the error that has brought us here
+        with suppress(DynamoError):  # a cleanup error must not hide the original error
             self.abort()
 
     def abort(self) -> None:
         """Delete what has been uploaded so far; nothing can be written after it."""
         self._window.clear()
-        wait([stored for stored, _ in self._under_way])  # nothing may be written after its delete
+        # Wait for the puts in flight, so that no chunk is written after its delete.
+        wait([stored for stored, _ in self._under_way])
         self._under_way.clear()
         self._threads.shutdown()
         counts = self._chunk_counts
@@ -273,20 +291,20 @@ class Writer(AbstractContextManager["Writer"]):
 
 
 def chunks_of(store: Store, owner: str) -> list[str]:
-    """The keys of all chunks that were written for `owner`, whether a path names them or not."""
+    """Return the keys of all chunks written for the job run `owner`, published or not."""
     return list(store.list(chunks_prefix(owner)))
 
 
 def chunks_prefix(owner: str) -> str:
-    """What the keys of these chunks begin with."""
+    """Return the key prefix of all chunks written for the job run `owner`."""
     return f"file:{{{owner}/"
 
 
 def as_bytes(buffer: Any) -> bytes:
-    """The bytes of any buffer, such as a numpy array. Raises `TypeError` for other objects."""
+    """Return the bytes of a buffer, such as a numpy array. Raises `TypeError` for other objects."""
     try:
-        return b"".join([buffer])  # unlike memoryview, it takes arrays of dates
-    except TypeError:  # the buffer may have gaps
+        return b"".join([buffer])  # unlike memoryview, join accepts numpy datetime arrays
+    except TypeError:  # the buffer may not be contiguous
         return memoryview(buffer).tobytes()
 
 
@@ -298,24 +316,35 @@ def write(
     progress: Progress | None = None,
     resume: Resume | None = None,
 ) -> Manifest:
-    """Store all that the binary file `source` has under `path`, in constant memory.
+    """Upload the contents of a binary file object to `path`, in constant memory.
 
-    The file appears when it is complete, and replaces an older one. `progress` is called with each
-    number of bytes that were stored. If chunks can't be stored, `resume` is called with a function
-    that retries; it returns that function's result, or raises.
+    The file appears when it is complete, and replaces any older file. If the upload expires
+    because the machine slept or was disconnected, a seekable source is uploaded again.
 
-    If the machine slept or was cut off for so long that the upload expired, a source that can seek
-    is uploaded again, and `progress` gets a negative number. For other sources that raises
-    `Unreachable`.
+    Args:
+        store: The store to write to.
+        path: The path of the new file.
+        source: The file object, which is read from its current position to its end.
+        progress: Called with the number of bytes just stored. The number is negative when an
+            upload starts over.
+        resume: Called if chunks can't be stored, with a function that retries. It must
+            return that function's result, or raise.
 
-    >>> import io
-    >>> from dynamo import files
-    >>> from dynamo.store import MemoryStore
-    >>> store = MemoryStore()
-    >>> files.write(store, "/notes/a.txt", io.BytesIO(b"one line")).size_bytes
-    8
-    >>> files.paths_under(store, "/notes"), b"".join(files.read(store, "/notes/a.txt"))
-    (['/notes/a.txt'], b'one line')
+    Returns:
+        The manifest of the new file.
+
+    Raises:
+        Unreachable: The upload has expired, and `source` is not seekable.
+
+    Examples:
+        >>> import io
+        >>> from dynamo import files
+        >>> from dynamo.store import MemoryStore
+        >>> store = MemoryStore()
+        >>> files.write(store, "/notes/a.txt", io.BytesIO(b"one line")).size_bytes
+        8
+        >>> files.paths_under(store, "/notes"), b"".join(files.read(store, "/notes/a.txt"))
+        (['/notes/a.txt'], b'one line')
     """
     check_target(store, path)
     can_seek = isinstance(source, io.IOBase) and source.seekable()

@@ -1,5 +1,9 @@
-"""What names the chunks of files, and what happens to chunks that nothing names.
+"""Tracks the references to file chunks, and deletes the chunks that nothing refers to.
 
-A chunk stays while a path, a deleted file, the lease of an upload or a running job names it.
-docs/internals/collector.md says why the collector can't miss a name.
+The chunks that one writer stores for one file are an *upload*. An upload is kept while a
+path, a deleted file in the trash, a lease, the cache or a running job refers to it. The code
+calls such a reference a *name*, and an upload without references *unnamed*.
+
+Read `keys.py` first, then `naming.py` and `collector.py`. docs/internals/collector.md
+explains why the collector can't miss a reference.
 """

@@ -1,4 +1,4 @@
-"""Calls to the store with many keys, and with stricter quorums than the cluster's."""
+"""Helpers for reading and deleting many keys at once, and for majority quorums."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -12,17 +12,17 @@ from dynamo.store import Reading, Store, Written
 
 BATCH_KEYS = 1000
 DELETES_AT_ONCE = 32
-"""A delete with a context is a call of its own."""
+"""The number of concurrent deletes. Deletes with a context can't be sent as a batch."""
 
 Result = TypeVar("Result")
 Errors = dict[str, DynamoError]
-"""Why each path or key has failed."""
+"""The error of each path or key that has failed."""
 
 
 def attempt(
     call: Callable[[], Mapping[str, Result]], names: Collection[str]
 ) -> tuple[dict[str, Result], Errors]:
-    """What a call for the keys `names` gives, and the errors of those that failed."""
+    """Run a batch call for the keys `names`, and return its results and its errors by key."""
     try:
         return dict(call()) if names else {}, {}
     except BatchFailed as error:
@@ -32,7 +32,7 @@ def attempt(
 
 
 def raise_failed(operation: str, paths: Collection[str], failed: Errors) -> None:
-    """Raise the error of a single file, or `BatchFailed` for some of several."""
+    """Raise if any path failed: the error itself for a single path, `BatchFailed` for several."""
     if len(paths) == len(failed) == 1:
         raise next(iter(failed.values()))
     if failed:
@@ -48,7 +48,7 @@ def in_batches(items: Iterable[Result]) -> Iterator[list[Result]]:
 def read_all(
     store: Store, names: Iterable[str], r: int | None = None
 ) -> Iterator[tuple[str, Reading]]:
-    """Those of the keys `names` that have a value, read in batches."""
+    """Read the keys `names` in batches, and yield (key, reading) for each key that exists."""
     for batch in in_batches(names):
         yield from ((key, one) for key, one in store.multi_get(batch, r=r).items() if one.values)
 
@@ -56,7 +56,10 @@ def read_all(
 def delete_read(
     store: Store, readings: Mapping[str, Reading], w: int | None = None
 ) -> tuple[dict[str, Written], Errors]:
-    """Delete the values that were read; what was written since then stays."""
+    """Delete exactly the values in `readings`, preserving any that were written since.
+
+    Returns the results and the errors, both by key.
+    """
     done: dict[str, Written] = {}
     failed: Errors = {}
 
@@ -83,11 +86,14 @@ def majority(store: Store) -> int:
 
 
 def owners_in(store: Store, key: str, written: Written) -> int:
-    """How many owners have a write. Reads don't see the copies on fallback nodes."""
+    """Return how many of the key's owners have stored a write.
+
+    Fallback nodes are not counted, because reads don't see their copies.
+    """
     return len(set(store.locate(key)).intersection(written.nodes))
 
 
 def on_majority(store: Store, written: Mapping[str, Written]) -> set[str]:
-    """The keys whose write every read of a majority sees."""
+    """Return the keys written to a majority of their owners, which any majority read will see."""
     needed = majority(store) if written else 0
     return {key for key, one in written.items() if owners_in(store, key, one) >= needed}

@@ -1,9 +1,9 @@
-"""Counts the bytes in folders with rules, and marks the uploads of their files.
+"""Measures the folders that have rules, and protects the chunks of files in guarded folders.
 
-Nodes refuse a user's write to the chunks of a marked upload, and nobody frees such chunks without
-a scan (`sharing`). So a mark protects a file, wherever its chunks came from. Writers
-mark what they publish in a guarded folder. The census marks the rest: files that are older than
-the rule, or whose writer has failed to.
+Chunks are protected by a sharing marker on their upload (see `sharing`): nodes refuse users'
+writes to such chunks, and only the collector's scan deletes them. This works wherever the
+chunks came from. Writers mark the files that they publish in a guarded folder. The census
+marks the rest: files that are older than the rule, or whose writer failed to mark them.
 """
 
 from collections.abc import Collection, Iterator
@@ -16,8 +16,11 @@ from dynamo.store import Store
 
 
 def take(store: Store, only: Collection[str] | None = None) -> None:
-    """Count and mark in all folders with rules, or `only` in some. Raises `ReadOnly` or
-    `QuorumFailed` on full disks if marks are missing, but has stored the count by then."""
+    """Store the sizes of the folders with rules, and protect the chunks in guarded folders.
+
+    `only` restricts this to the given folders. On full disks, writing a missing marker raises
+    `ReadOnly` or `QuorumFailed`, but the sizes have been stored by then.
+    """
     before = folders.read(store)
     used_bytes = {name: size for name, size in before.used_bytes.items() if name in before.rules}
     uploads: set[str] = set()
@@ -34,7 +37,7 @@ def take(store: Store, only: Collection[str] | None = None) -> None:
 
 
 def _count(store: Store, folder: str) -> tuple[int, set[str]]:
-    """The bytes of a folder as `dynamo du` shows them, and the uploads of its files."""
+    """Return a folder's size as `dynamo du` shows it, and the upload ids of its files."""
     size_bytes = 0
     uploads = set[str]()
     for _, reading in calls.read_all(store, _paths(store, folder)):

@@ -1,7 +1,7 @@
-"""The collector: ends silent leases, drops old deleted files, and deletes unnamed chunks.
+"""The garbage collector for expired upload leases, old deleted files and unreferenced chunks.
 
-It only reads and deletes, so it works on full disks. What it remembers between rounds only makes
-it wait, so it may die at any moment, and several may run at once.
+It only reads and deletes, so it works on full disks. Losing the state that it keeps between
+rounds only delays deletions, so it may die at any moment. Several collectors may run at once.
 """
 
 import time
@@ -15,8 +15,11 @@ from dynamo.store import Reading, Sightings, Store
 
 
 class Round(NamedTuple):
-    """What one round has deleted; `chunks` are those that its scan found. `waiting` unnamed uploads
-    need another round."""
+    """The numbers of leases, deleted files and chunks that one collector round has removed.
+
+    `chunks` includes only the chunks found by the scan. `waiting` is the number of
+    unreferenced uploads that another round must confirm before they are deleted.
+    """
 
     leases: int
     deleted_files: int
@@ -25,8 +28,10 @@ class Round(NamedTuple):
 
 
 class Collector:
-    """Collects in `store`. A lease ends after `lease_s` without a heartbeat, unless its
-    process is or may be stopped, as after Ctrl-Z. A deleted file is kept for `keep_deleted_s`.
+    """Collects the garbage of files in `store`, one round per call of `collect`.
+
+    An upload's lease expires after `lease_s` without a heartbeat, unless its process may be
+    merely paused, as after Ctrl-Z. A deleted file is kept for `keep_deleted_s`.
 
     >>> import io
     >>> from dynamo import files, store
@@ -44,13 +49,17 @@ class Collector:
         """The last heartbeat of each lease, and for how many seconds it has been the same."""
         self._looked_at = time.monotonic()
         self._suspects: dict[str, tuple[bytes, ...]] = {}
-        """The uploads that the last scan found unnamed, with their marks."""
+        """The uploads that the last scan found unreferenced, with their sharing markers' values."""
 
     def collect(
         self, *, is_short_of_space: bool = False, has_same_owners: Callable[[], bool] = lambda: True
     ) -> Round:
-        """One round. Unless all replicas answer, it only drops deleted files, and then raises
-        `DynamoError`. Its scan counts only if afterwards each partition still `has_same_owners`."""
+        """Run one round of garbage collection.
+
+        Unless all replicas answer, the round only drops old deleted files and then raises
+        `DynamoError`. `has_same_owners` is called after the scan, whose result is discarded
+        if the owners of partitions have changed.
+        """
         dropped = self._drop_deleted(is_short_of_space)
         ended = self._end_silent_leases()
         found = self._scan()
@@ -61,7 +70,8 @@ class Collector:
         self._suspects = {}
         chunks = self._delete(garbage, found)
         suspects = {upload: mark for upload, mark in unnamed.items() if upload not in garbage}
-        # A lease whose delete has reached only some owners could still be confirmed.
+        # Delete these uploads' leases on all owners. If an earlier delete has reached only some
+        # owners, the uploader could still find its lease and publish the file.
         self._end_leases(set(map(keys.lease_of, suspects)) - {""})
         self._suspects = suspects
         parts.drop_abandoned(self._store, found.in_parts)
@@ -71,7 +81,10 @@ class Collector:
         return Scan(self._store).run()
 
     def _garbage(self, unnamed: Mapping[str, tuple[bytes, ...]]) -> set[str]:
-        """The uploads that were unnamed in the last scan too, and have not been moved since."""
+        """Return the uploads that the previous scan also found unreferenced.
+
+        An upload whose sharing marker has changed was copied or moved, and is left out.
+        """
         return {upload for upload, mark in unnamed.items() if self._suspects.get(upload) == mark}
 
     def _delete(self, uploads: Collection[str], found: Findings) -> int:
@@ -99,7 +112,8 @@ class Collector:
         held = self._records(keys.LEASES)
         seen = self._store.sightings() if held else Sightings(set(), set())
         now = time.monotonic()
-        # In a long gap the cluster may have been down, and no heartbeat could arrive.
+        # Cap the elapsed time: after a long gap between rounds, the cluster may have been down,
+        # so that no heartbeat could arrive.
         passed_s = min(now - self._looked_at, self._lease_s / 2)
         self._looked_at = now
         before = self._silent
@@ -123,8 +137,10 @@ class Collector:
         return holder.client in seen.stopped
 
     def _longest_silence_s(self, holder: leases.Holder, seen: Sightings) -> float:
-        """Only a witness that has not restarted since the last heartbeat knows that the process is
-        not merely stopped. An upload without witnesses is small, and can be repeated."""
+        """Return how long a lease may go without a heartbeat before it expires."""
+        # Witnesses are the nodes that watch the uploader's connections. If all have restarted
+        # since the last heartbeat, the uploader may be merely paused, so wait longer. An upload
+        # without witnesses is small, and can be repeated.
         is_unknown = holder.witnesses and seen.witnesses.isdisjoint(holder.witnesses)
         return self._lease_s * (leases.PATIENCE if is_unknown else 1)
 

@@ -1,11 +1,11 @@
-"""Puts a file at its path only if a condition holds there: a compare-and-set of its manifest.
+"""Conditional writes of files, by a compare-and-set of the manifest.
 
-won        the file has the path, and the one before it is a deleted file
-`Unmet`    no try can take effect any more, so the caller may delete its chunks
-any other  the put may still take effect, so nothing is deleted: the collector decides
+    success        the new file is at the path, and the replaced file is in the trash
+    `Unmet`        the write can no longer take effect, so the caller may delete its chunks
+    other errors   the write may still take effect, so its chunks are left to the collector
 
-A writer that has certainly lost also takes back its record of the file that it meant to replace. If
-it is killed before that, the file is listed once more among the deleted ones.
+A writer that loses the race removes the trash record of the file that it meant to replace.
+If it is killed before that, the file appears one extra time among the deleted files.
 """
 
 import time
@@ -22,8 +22,11 @@ from dynamo.store import Reading, Store
 
 
 class Condition(NamedTuple):
-    """`holds` gets the file that would be replaced, or None. `patience_s` limits the contest with
-    other writers, and each wait for the owners."""
+    """A condition that the current file at a path must meet for a write to happen.
+
+    `holds` is called with the current manifest, or with None if there is no file.
+    `patience_s` limits the retries after conflicts, and is also each request's timeout.
+    """
 
     holds: Callable[[Manifest | None], bool]
     patience_s: float = 10.0
@@ -33,7 +36,7 @@ ABSENT = Condition(lambda file: file is None)
 
 
 class Unmet(RequestError, FileExistsError):
-    """The condition of a write does not hold for the file `found`; nothing was written."""
+    """A write was skipped because its condition does not hold for the current file, `found`."""
 
     def __init__(self, message: str, found: Manifest | None = None) -> None:
         super().__init__(message)
@@ -41,7 +44,7 @@ class Unmet(RequestError, FileExistsError):
 
 
 def check(store: Store, path: str, condition: Condition) -> tuple[list[Manifest], str | None]:
-    """The files at `path` and their version, if the condition holds now. Else raises `Unmet`."""
+    """Return the manifests at `path` and their version, or raise `Unmet` if `condition` fails."""
     current = store.get_current(path, timeout_s=condition.patience_s)
     present = manifests_in(path, Reading(current.values, {}))
     newest = next(iter(present), None)
@@ -52,7 +55,10 @@ def check(store: Store, path: str, condition: Condition) -> tuple[list[Manifest]
 
 
 def put(store: Store, path: str, manifest: Manifest, condition: Condition) -> None:
-    """A conflict is not yet a loss: the condition may also hold for the other writer's file."""
+    """Store `manifest` at `path` if `condition` holds, and raise `Unmet` otherwise.
+
+    A conflict is retried, because the condition may also hold for the other writer's file.
+    """
     deadline = time.monotonic() + condition.patience_s
     while not _try(store, path, manifest, condition):
         if time.monotonic() >= deadline:
@@ -63,11 +69,13 @@ def put(store: Store, path: str, manifest: Manifest, condition: Condition) -> No
 
 
 def _try(store: Store, path: str, manifest: Manifest, condition: Condition) -> bool:
-    """The old file is recorded first, as by every put, so that its chunks always have a name. A
-    loser takes its record back.
+    """Try the conditional write once, and return False if another writer came first.
 
-    The one compare-and-set gets all the patience. It knows whether an earlier try of its own has
-    won, whereas a second call could not tell a loss from a win that has been replaced since.
+    The old file is recorded in the trash first, so that its chunks are always referenced.
+
+    The compare-and-set receives the whole timeout instead of being called again after a short
+    one. A single call knows whether its own earlier attempt succeeded, whereas a second call
+    could not tell a failure from a success that has since been overwritten.
     """
     replaced, version = check(store, path, condition)
     records, failed = trash.keep(store, {path: replaced})
@@ -76,7 +84,8 @@ def _try(store: Store, path: str, manifest: Manifest, condition: Condition) -> b
     try:
         store.compare_and_set(path, version, value, timeout_s=condition.patience_s)
     except Conflict:
-        calls.attempt(partial(store.multi_delete, records), records)  # else it ends with its time
+        # Remove the needless trash records. If this fails, they expire like any others.
+        calls.attempt(partial(store.multi_delete, records), records)
         return False
     trash.settle(store, records, [path])
     return True

@@ -1,8 +1,8 @@
-"""The chunks and uploads that files name, through their indexes (`dynamo.files.index`).
+"""Finds the chunks and uploads of files, following the indexes of large files.
 
-Only files that have an index cost a read. A section that no owner has names nothing: its file was
-purged meanwhile, or what it named can never be read again. If an owner that may have it is down,
-these functions raise.
+Only files with an index (`dynamo.files.index`) need reads from the store. An index section
+that is missing on all owners is skipped: either its file was just purged, or the chunks below
+it can never be read again. If an owner that may have the section is down, an error is raised.
 """
 
 from collections.abc import Iterable, Iterator, Sequence, Set
@@ -16,7 +16,11 @@ from dynamo.store import Store
 
 
 def load(store: Store, wanted: Sequence[Expected]) -> dict[str, bytes]:
-    """An `index.Load`. A write that was acknowledged while nodes were down may be on one owner."""
+    """Return the stored bytes of index sections by key, leaving out missing sections.
+
+    A section that one replica lacks is requested from all replicas, because a write that was
+    acknowledged while nodes were down may be on a single owner.
+    """
     found = dict(calls.read_all(store, (one.key for one in wanted), r=1))
     if missing := [one.key for one in wanted if one.key not in found]:
         found.update(calls.read_all(store, missing, calls.replicas(store)))
@@ -24,7 +28,10 @@ def load(store: Store, wanted: Sequence[Expected]) -> dict[str, bytes]:
 
 
 def with_sections(store: Store, manifests: Iterable[Manifest]) -> Iterator[Manifest]:
-    """Each manifest, after the sections of its index: what was returned may be deleted."""
+    """Yield each file's index sections, children first, and then its manifest.
+
+    In this order the caller may delete the chunks of each item as soon as it is yielded.
+    """
     for manifest in manifests:
         yield from index.tree(manifest, partial(load, store)) if manifest.depth else [manifest]
 
@@ -38,5 +45,5 @@ def chunk_keys(store: Store, manifests: Iterable[Manifest]) -> Iterator[str]:
 
 
 def names_any(store: Store, manifest: Manifest, chunks: Set[str]) -> bool:
-    """True if one of `chunks` belongs to the file."""
+    """Return whether any of the chunk keys `chunks` belongs to the file."""
     return bool(chunks) and not chunks.isdisjoint(chunk_keys(store, [manifest]))

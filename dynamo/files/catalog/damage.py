@@ -1,8 +1,9 @@
-"""Finds out which files can't be read, although they have their paths.
+"""Finds the files that have missing or corrupt chunks.
 
-A listed key is no readable chunk: a node lists a large value without reading it. So chunks are
-read here, either all of them, or those of which nodes have found a corrupt copy. A read that fails
-for another reason says nothing about its chunk, and its error is raised.
+A listing does not prove that a chunk is readable, because nodes list large values without
+reading them. So this module reads the chunks: either all of them, or those of which a node
+has found a corrupt copy. Other read errors, such as timeouts, say nothing about the chunk
+and are raised.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -19,7 +20,11 @@ from dynamo.store import Reading, Store
 
 BATCH_BYTES = 16 << 20
 SUSPECTS_AT_ONCE = 32
-"""Their values may be large, but a read of corrupt replicas waits until its timeout."""
+"""The batch size for reading keys that may be corrupt.
+
+It is a compromise: the values may be large, but each batch with corrupt replicas waits for
+its whole timeout.
+"""
 
 
 class Problem(StrEnum):
@@ -28,18 +33,20 @@ class Problem(StrEnum):
     MISSING = "is missing"
     CORRUPT = "has no intact copy"
     CHANGED = "fails its checksum"
-    """The store returns other bytes than the manifest describes."""
+    """The stored bytes differ from those that the manifest describes."""
 
 
 Problems = dict[str, Problem]
-"""By the key of the chunk."""
+"""The problem of each unreadable chunk, by chunk key."""
 
 
 def read(
     store: Store, wanted: Collection[Expected], r: int | None = None
 ) -> tuple[dict[str, bytes], Problems]:
-    """The intact chunks as the store has them, and the problems of the others. One replica is
-    asked, and for a chunk that it lacks `r`."""
+    """Read chunks, and return the stored bytes of intact chunks and the problems of the rest.
+
+    One replica is asked first. Chunks that it lacks are read again with the quorum `r`.
+    """
     found = {one.key: one.chunk.stored for one in wanted if one.chunk.stored}
     corrupt: set[str] = set()
     for quorum in (1, r):
@@ -59,8 +66,10 @@ def read(
 def by_reading(
     store: Store, manifests: Mapping[str, Manifest], progress: Callable[[int], object] = int
 ) -> dict[str, Problems]:
-    """Those of the files that are damaged, by path. Reads all their chunks, in bounded memory;
-    `progress` gets the bytes just read."""
+    """Read all chunks of the files, and return the problems of each damaged file by path.
+
+    Memory use is bounded. `progress` is called with the number of bytes in each batch.
+    """
     damaged: dict[str, Problems] = {}
     chunks = ((path, one) for path in manifests for one in _chunks(store, manifests[path]))
     for batch in _in_batches(chunks):
@@ -73,15 +82,17 @@ def by_reading(
 
 
 def unreadable(store: Store, keys: Iterable[str]) -> set[str]:
-    """Those of `keys` of which every copy is corrupt."""
+    """Return those of `keys` whose copies are all corrupt."""
     rest = iter(sorted(keys))
     windows = iter(lambda: list(islice(rest, SUSPECTS_AT_ONCE)), [])
     return {key for window in windows for key in _get(store, window, 1)[1]}
 
 
 def suspects(store: Store, manifests: Mapping[str, Manifest]) -> set[str]:
-    """The paths of the files that lack a chunk, or have one that nodes know to be corrupt. That
-    takes listings, and no file is read."""
+    """Return the paths of the files with a chunk that is missing or known to be corrupt.
+
+    This uses listings and the nodes' reports of corruption, instead of reading whole files.
+    """
     keys = set(contents.chunk_keys(store, manifests.values()))
     if not keys:
         return set()
@@ -93,7 +104,10 @@ def suspects(store: Store, manifests: Mapping[str, Manifest]) -> set[str]:
 def in_all_files(
     store: Store, examine: Callable[[Mapping[str, Manifest]], Mapping[str, Problems]]
 ) -> dict[str, Problems]:
-    """What `examine` finds in each batch of files, except in those that are gone meanwhile."""
+    """Call `examine` on all files in batches, and return the problems that it finds by path.
+
+    Files that were deleted or replaced during the examination are left out.
+    """
     damaged: dict[str, Problems] = {}
     for paths in calls.in_batches(store.list("/")):
         manifests = _newest(store, paths)
@@ -106,7 +120,7 @@ def in_all_files(
 def among_keys(
     store: Store, corrupt: Collection[str], manifests: Mapping[str, Manifest]
 ) -> dict[str, Problems]:
-    """Those of the files that have one of the `corrupt` keys."""
+    """Return the problems, by path, of the files that have a chunk among the `corrupt` keys."""
     return {
         path: dict.fromkeys(keys, Problem.CORRUPT)
         for path, manifest in manifests.items()
@@ -115,7 +129,7 @@ def among_keys(
 
 
 def _chunks(store: Store, manifest: Manifest) -> Iterator[Expected]:
-    """All chunks of a file and of its index, except those below a section that can't be read."""
+    """Yield the chunks of a file and its index, except those below an unreadable index section."""
     sections = index.tree(manifest, lambda wanted: read(store, wanted)[0])
     return (one for section in sections for one in expected_of(section))
 
@@ -140,7 +154,7 @@ def _in_batches(chunks: Iterable[tuple[str, Expected]]) -> Iterator[list[tuple[s
 
 
 def _get(store: Store, keys: Collection[str], r: int | None) -> tuple[dict[str, Reading], set[str]]:
-    """The readings of `keys`, and those keys that have no intact copy."""
+    """Read `keys`, and return the readings and the set of keys that have no intact copy."""
     readings, failed = calls.attempt(partial(store.multi_get, keys, r=r), keys)
     for error in failed.values():
         if not _is_corruption(error):
@@ -149,7 +163,10 @@ def _get(store: Store, keys: Collection[str], r: int | None) -> tuple[dict[str, 
 
 
 def _is_corruption(error: DynamoError) -> bool:
-    """False if a replica that was silent, or refused for another reason, may be intact."""
+    """Return whether a read failed only because of corrupt copies.
+
+    A replica that was silent, or refused for another reason, may still have an intact copy.
+    """
     if isinstance(error, QuorumFailed):
         return not error.silent and error.reason.startswith("corrupt on ")
     return isinstance(error, CorruptData)

@@ -1,7 +1,7 @@
 """The rules of top-level folders: who may write there, and how much.
 
-    access:folders    JSON, {"/NAME": rule}; a rule that was cleared stays, as an empty one
-    access:sizes      JSON, {"/NAME": bytes}; the last count (`dynamo.files.catalog.census`)
+    access:folders    JSON, {"/NAME": rule}; a cleared rule is kept as an empty rule
+    access:sizes      JSON, {"/NAME": bytes}, as last measured by `dynamo.files.catalog.census`
 
 Nodes enforce the rules (`dynamo.net.server.folder_guard`). Clients check them too, so that nothing
 is uploaded or half moved before a refusal.
@@ -35,20 +35,26 @@ from dynamo.update import update
 
 RULES = FOLDER_RULES
 SIZES = FOLDER_SIZES
-"""Only administrators may write these two keys."""
+"""The key of the folders' measured sizes. As with `RULES`, only administrators may write it."""
 
 FRESH_S = 1.0
-"""Nodes and clients use rules that they have read for at most this long."""
+"""How long nodes and clients cache the folder rules."""
 NAME_CHARACTERS = 200
-"""The keys of deleted files have only the beginning of a path, and must show its folder."""
+"""The maximum length of the name of a folder with a rule.
+
+The key of a deleted file contains only the beginning of its path, which must include the folder.
+"""
 WARNING_SHARE = 0.8
-"""A folder that has this part of its quota is reported."""
+"""The fraction of its quota at which a folder causes a warning."""
 
 Value = TypeVar("Value")
 
 
 class Rule(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Without an owner and writers, all users may write. `changed_at` is in seconds since 1970."""
+    """The owner, writers and quota of a top-level folder.
+
+    Without an owner or writers, all users may write. `changed_at` is a Unix time.
+    """
 
     owner: str = ""
     writers: tuple[str, ...] = ()
@@ -57,7 +63,7 @@ class Rule(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def people(self) -> list[str]:
-        """Those who may write, the owner first."""
+        """The users who may write in the folder, the owner first."""
         return list(dict.fromkeys(filter(None, (self.owner, *self.writers))))
 
     @property
@@ -66,7 +72,7 @@ class Rule(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Folders(NamedTuple):
-    """The rules, and the bytes at the last count, by folder.
+    """The rule and the last measured size of each top-level folder that has a rule.
 
     >>> folders = Folders({"/lab": Rule(owner="ann", quota_bytes=1000)}, {"/lab": 900})
     >>> [bool(folders.not_permitted(name, "/lab/notes")) for name in ("ann", "bo")]
@@ -79,12 +85,12 @@ class Folders(NamedTuple):
     used_bytes: Mapping[str, int]
 
     def is_guarded(self, path: str) -> bool:
-        """True if not every user may write `path`."""
+        """Return whether only certain users may write `path`."""
         rule = self.rules.get(top_of(path))
         return bool(rule and rule.people)
 
     def not_permitted(self, user: str, path: str) -> NotPermitted | None:
-        """Why `user`, who is no administrator, may not change `path`."""
+        """Return the error if `user`, a non-administrator, may not change `path`, or else None."""
         folder = top_of(path)
         if not self.is_guarded(path) or user in self.rules[folder].people:
             return None
@@ -94,7 +100,7 @@ class Folders(NamedTuple):
         )
 
     def over_quota(self, path: str) -> OverQuota | None:
-        """Why nothing may be added at `path`."""
+        """Return the error if the folder of `path` has reached its quota, or else None."""
         folder = top_of(path)
         rule = self.rules.get(folder)
         used_bytes = self.used_bytes.get(folder, 0)
@@ -107,7 +113,7 @@ class Folders(NamedTuple):
         )
 
     def rule_left_behind(self, folder: str, target: str) -> str:
-        """A warning if `folder` was moved to `target`, where its rule does not hold; else ""."""
+        """Return a warning if the rule of a moved `folder` does not apply at `target`, or ""."""
         rule = self.rules.get(folder)
         top = top_of(target)
         there = self.rules.get(top, Rule())
@@ -122,7 +128,7 @@ class Folders(NamedTuple):
         )
 
     def warnings(self) -> list[str]:
-        """A line for each folder that is near its quota, or has reached it."""
+        """Return a warning for each folder that is near its quota or has reached it."""
         lines = []
         for folder, rule in sorted(self.rules.items()):
             used_bytes = self.used_bytes.get(folder, 0)
@@ -146,7 +152,7 @@ def _exactly(size_bytes: int) -> str:
 
 
 def top_of(path: str) -> str:
-    """The top-level folder of a path. A file at the top would take that folder's name.
+    """Return the first component of a path, which determines the rule that applies.
 
     >>> top_of("/lab/2024/notes"), top_of("/lab")
     ('/lab', '/lab')
@@ -159,7 +165,10 @@ def top_of(path: str) -> str:
 
 
 def load(values_of: Callable[[str], Collection[bytes]]) -> Folders:
-    """The rules, from a function that reads a key. Raises its errors, and `CorruptData`."""
+    """Load the folders' rules and sizes, using `values_of` to read each key.
+
+    Raises `CorruptData` if a value can't be decoded.
+    """
     rules = {name: rule for name, rule in _merged(values_of(RULES)).items() if not rule.is_empty}
     counts = values_of(SIZES) if rules else ()
     return Folders(rules, next((_decoded(SIZES, one, dict[str, int]) for one in counts), {}))
@@ -170,7 +179,7 @@ def read(store: Store) -> Folders:
 
 
 def change(store: Store, folder: str, changed: Callable[[Rule], Rule]) -> None:
-    """Give `folder` the rule that `changed` makes of its present one. It holds after `FRESH_S`."""
+    """Replace the rule of `folder` by `changed(rule)`. It takes effect within `FRESH_S`."""
     check_folder(folder)
 
     def new_value(reading: Reading) -> bytes:
@@ -197,7 +206,7 @@ def check_folder(folder: str) -> None:
 
 
 def _merged(values: Iterable[bytes]) -> dict[str, Rule]:
-    """Concurrent changes leave several values. The latest change of each folder counts."""
+    """Merge sibling values of the rules, keeping the most recently changed rule of each folder."""
     rules: dict[str, Rule] = {}
     for value in values:
         for folder, rule in _decoded(RULES, value, dict[str, Rule]).items():
@@ -220,7 +229,7 @@ def _decoded(key: str, value: bytes, kind: type[Value]) -> Value:
 
 
 class _Known(NamedTuple):
-    """What a client has read at `read_at`, by the monotonic clock."""
+    """A client's cached folder rules and administrators, read at the monotonic time `read_at`."""
 
     folders: Folders
     admins: Collection[str]
@@ -239,37 +248,48 @@ _known: WeakKeyDictionary[Store, _Known] = WeakKeyDictionary()
 
 
 def warnings(store: Store) -> list[str]:
-    """`Folders.warnings`; none if the rules can't be read in `FRESH_S`."""
+    """Return the folders' quota warnings, or none if the rules can't be read within `FRESH_S`."""
     return _recent(store).folders.warnings()
 
 
 def rules_left_behind(store: Store, moved: Mapping[str, str]) -> list[str]:
-    """`Folders.rule_left_behind` for each folder that was moved to a target."""
+    """Return a warning for each moved folder whose rule does not apply at its new path.
+
+    `moved` maps old paths to new paths.
+    """
     known = _recent(store).folders
     return list(filter(None, (known.rule_left_behind(*move) for move in moved.items())))
 
 
 def refusals(store: Store, paths: Iterable[str], *, adding: bool = True) -> Errors:
-    """Why the person of `store` may not change some of `paths`. Quotas count only for `adding`."""
+    """Return an error for each of `paths` that the store's user may not change.
+
+    Quotas are checked only if `adding` is true.
+    """
     return _recent(store).refusals(store.person, paths, adding)
 
 
 def check(store: Store, paths: Iterable[str], *, adding: bool = True) -> None:
-    """Raise the first of the `refusals`: `NotPermitted` or `OverQuota`."""
+    """Raise `NotPermitted` or `OverQuota` if the store's user may not change one of `paths`."""
     for error in refusals(store, paths, adding=adding).values():
         raise error
 
 
 def check_for(store: Store, person: str, paths: Iterable[str], adding: bool) -> None:
-    """Like `check`, for a server that is about to act for `person`. No node would refuse it, so
-    this also raises if the rules can't be read."""
+    """Check the folder rules for a server that is about to write on behalf of `person`.
+
+    Unlike `check`, this also raises if the rules can't be read, because nodes don't enforce
+    the rules on a server's writes.
+    """
     for error in _ask(store, None).refusals(person, paths, adding).values():
         raise error
 
 
 def protect(store: Store, manifests: Mapping[str, Manifest]) -> None:
-    """Mark the uploads of those files that are in guarded folders. If that fails, the next census
-    does it."""
+    """Protect the chunks of the files in guarded folders from users' writes.
+
+    Errors are ignored, because the periodic `census` adds any missing protection.
+    """
     if chunked := {path: one for path, one in manifests.items() if keys.uploads_in([one])}:
         is_guarded = _recent(store).folders.is_guarded
         with suppress(DynamoError):
@@ -278,8 +298,11 @@ def protect(store: Store, manifests: Mapping[str, Manifest]) -> None:
 
 
 def _recent(store: Store) -> _Known:
-    """The rules of at most `FRESH_S` ago. While they can't be read, the nodes decide alone."""
-    if not store.person:  # a cluster without keys has no rules
+    """Return the folder rules, which are cached for `FRESH_S`.
+
+    If they can't be read, the client assumes that there are none. Nodes still enforce them.
+    """
+    if not store.person:  # a cluster without credentials has no users, and so no rules
         return _Known(NO_RULES, (), 0.0)
     known = _known.get(store)
     if known is None or time.monotonic() > known.read_at + FRESH_S:

@@ -1,13 +1,13 @@
 """The keys of chunks, and of the records about them.
 
     file:{UPLOAD:EXTENT}:CHUNK     a chunk
-    file-meta:lease:LEASE          uploads in progress; the value says which process makes them
-    file-meta:beat:LEASE           changes while that process runs
-    file-meta:shared:UPLOAD        changes whenever the upload gets another name, or is protected
-    file-meta:deleted:PATH:ID      a deleted or replaced file; a long PATH is cut
+    file-meta:lease:LEASE          keeps uploads in progress; the value identifies their process
+    file-meta:beat:LEASE           the lease's heartbeat, which changes while that process runs
+    file-meta:shared:UPLOAD        the sharing marker, rewritten when a file is copied or protected
+    file-meta:deleted:PATH:ID      a deleted or replaced file; a long PATH is truncated
 
-UPLOAD is 32 hex digits, of which the first 24 are its LEASE. An upload for an owner has no lease,
-and is called OWNER/DIGITS.
+An upload is the set of chunks written for one file. Its id, UPLOAD, is 32 hex digits, of which
+the first 24 are its LEASE. An upload that a job's run owns has no lease, and the id RUN/DIGITS.
 """
 
 import hashlib
@@ -26,7 +26,7 @@ DELETED = f"{RECORDS}deleted:"
 
 LEASE_DIGITS = 24
 PATH_CHARACTERS = 240
-"""So many fit into a key, at four bytes each."""
+"""How many characters of a path go into a deleted file's key. They fit even at four bytes each."""
 
 _CHUNK = re.compile(r"file:\{([^{}]+):[0-9]{5,}\}:[0-9]{5,}")
 
@@ -40,7 +40,7 @@ def upload_name(lease: str, number: int = 0) -> str:
 
 
 def lease_of(upload: str) -> str:
-    """The lease under which `upload` was made; "" if it has an owner."""
+    """Return the lease id of `upload`, or "" if a job's run owns the upload instead."""
     return "" if owner_of(upload) else upload[:LEASE_DIGITS]
 
 
@@ -49,7 +49,7 @@ def owner_of(upload: str) -> str:
 
 
 def upload_of(key: str) -> str:
-    """The upload of a chunk; "" for any other key.
+    """Return the upload id in a chunk's key, or "" if `key` is not a chunk key.
 
     >>> upload_of("file:{wc-1/4f2a:00000}:00003"), upload_of("file:{mine}:1")
     ('wc-1/4f2a', '')
@@ -59,8 +59,11 @@ def upload_of(key: str) -> str:
 
 
 def uploads_in(manifests: Iterable[Manifest]) -> set[str]:
-    """The uploads whose chunks these manifests name themselves: none for a small file, and some for
-    any other. `contents.uploads` follows indexes."""
+    """Return the ids of the uploads whose chunks these manifests refer to directly.
+
+    The result is empty exactly if all files are small enough to be inside their manifests.
+    Use `contents.uploads` to follow the indexes of large files too.
+    """
     return {one.upload for manifest in manifests for one in manifest.extents if one.has_keys}
 
 
@@ -69,7 +72,7 @@ def deleted_prefix(path: str) -> str:
 
 
 def path_in(deleted_key: str) -> str:
-    """The path of a deleted file, as far as its key has it.
+    """Return the path in a deleted file's key. Long paths are truncated.
 
     >>> path_in(deleted("/logs/12:00", b""))
     '/logs/12:00'

@@ -1,14 +1,16 @@
-"""Leases name the chunks of uploads that have no path yet.
+"""Leases keep the collector from deleting the chunks of uploads that have no path yet.
 
-The uploader writes its lease once, before the first chunk, and then a heartbeat under another key.
-The collector deletes a lease whose heartbeat has stopped. A late heartbeat can't bring the lease
-back, so an uploader that finds its lease knows that it has had it all the time.
+The uploader writes its lease once, before the first chunk, and then heartbeats under another
+key. The collector deletes a lease whose heartbeat has stopped. A late heartbeat can't restore
+the lease, so an uploader that still finds its lease knows that it never expired.
 
-A stopped process sends no heartbeat, but its connections stay open. Leases and heartbeats name
-their client and its witnesses, and the collector asks the nodes which clients are stopped.
+A paused process sends no heartbeat, but its connections stay open. So an uploader connects to
+a few nodes, its *witnesses*, which tell the collector which clients are paused. Leases and
+heartbeats identify the client and its witnesses.
 
-An upload connects to its witnesses before it writes its lease. One of less than a chunk connects
-only if it lasts for a heartbeat: it is still in memory, and is repeated if its lease has ended.
+An uploader normally connects to its witnesses before writing its lease. For a file smaller
+than a chunk it connects only if the upload lasts long enough for a heartbeat, because such a
+file is still in memory and can be uploaded again if its lease expires.
 """
 
 import os
@@ -30,22 +32,24 @@ from dynamo.store import Reading, Store
 
 BEAT_S = 2.0
 SHORTEST_S = 10.0
-"""No collector ends a lease sooner, whatever cluster.ini says."""
+"""The minimum duration of a lease, regardless of the settings in cluster.ini."""
 PATIENCE = 24
-"""A lease lasts so many times as long if no node can tell whether its process has ended: its
-machine is silent, or all its witnesses have restarted."""
+"""The factor by which a lease is extended if no node can tell whether the uploader has died.
+
+That happens if its machine is silent, or all nodes that watched its connections have restarted.
+"""
 
 
 class Holder(msgspec.Struct, frozen=True):
-    """The value of a lease and of its heartbeats: the process that uploads."""
+    """Identifies the uploading process. This is the stored value of a lease and its heartbeats."""
 
     host: str = ""
     pid: int = 0
     client: str = ""
-    """See `Store.stay_connected`."""
+    """The id under which nodes watch the uploader's connections; see `Store.stay_connected`."""
     witnesses: tuple[str, ...] = ()
     nonce: str = ""
-    """Makes each heartbeat differ from the last."""
+    """A random string that makes each heartbeat differ from the previous heartbeat."""
 
 
 @dataclass
@@ -53,12 +57,15 @@ class _Held:
     store: "weakref.ref[Store]"
     taken_at: tuple[float, float]
     client: str | None = None
-    """None while it connects."""
+    """The client id from `Store.stay_connected`, or None until that call has returned."""
     has_beat: bool = False
 
     @property
     def age_s(self) -> float:
-        """By both clocks: the monotonic one stands still while the machine sleeps."""
+        """The seconds since the lease was taken.
+
+        The wall clock is consulted too, because the monotonic clock stops during system sleep.
+        """
         return max(time.monotonic() - self.taken_at[0], time.time() - self.taken_at[1])
 
 
@@ -78,9 +85,11 @@ class _Process:
             if self._is_beating:
                 return
             self._is_beating = True
-        try:  # without the lock, which may predate gevent's patches: the start switches greenlets
+        # Start the thread outside the lock. In a program patched by gevent, starting a thread
+        # switches greenlets, and a lock created before the patching would block all of them.
+        try:
             threading.Thread(target=self._run, name="leases", daemon=True).start()
-        except RuntimeError:  # no thread starts while Python ends
+        except RuntimeError:  # threads can't be started during interpreter shutdown
             self._is_beating = False
 
     def _run(self) -> None:
@@ -101,8 +110,8 @@ os.register_at_fork(after_in_child=_process.reset)
 def take(store: Store, lease: str, *, wait: bool = True) -> None:
     """Store a new lease, and keep it alive until `release` or `abandon`.
 
-    A small upload that can be repeated need not `wait` for the connections that protect the lease
-    during a stop: they would take as long as the upload itself.
+    With `wait`, first open the connections that keep the lease while this process is paused.
+    Small uploads that can be repeated skip that, because it takes as long as the upload itself.
     """
     held = _process.held[lease] = _Held(weakref.ref(store), (time.monotonic(), time.time()))
     try:
@@ -124,14 +133,14 @@ def _sign_of_life(store: Store, client: str) -> bytes:
 
 
 def holder_of(record: Reading) -> Holder:
-    """The process that has written a lease or a heartbeat; an empty one if that is unreadable."""
+    """Decode a lease or a heartbeat. Return an empty `Holder` if it can't be decoded."""
     with suppress(*UNDECODABLE):
         return msgspec.json.decode(record.values[0], type=Holder)
     return Holder()
 
 
 def is_held(lease: str) -> bool:
-    """True if this process keeps the lease alive."""
+    """Return whether this process keeps the lease alive."""
     return lease in _process.held
 
 
@@ -144,12 +153,12 @@ def beat(leases: Iterable[str]) -> None:
             held.has_beat = True
             beats.setdefault(store, {})[keys.BEATS + lease] = _sign_of_life(store, held.client)
     for store, items in beats.items():
-        with suppress(DynamoError):  # the next one may arrive
+        with suppress(DynamoError):  # the next heartbeat may succeed
             store.multi_put(items, durable=False)
 
 
 def ended(store: Store, leases: Collection[str]) -> set[str]:
-    """Those of `leases` that the collector has ended."""
+    """Return those of `leases` that have expired and were deleted by the collector."""
     young = {lease for lease in leases if _is_young(lease)}
     absent = {keys.LEASES + lease for lease in leases if lease not in young}
     absent -= dict(calls.read_all(store, sorted(absent))).keys()
@@ -164,17 +173,17 @@ def _is_young(lease: str) -> bool:
 
 
 def release(store: Store, leases: Iterable[str]) -> None:
-    """Delete leases whose chunks have other names now, or are not needed."""
+    """Delete leases whose uploads have been published or are no longer needed."""
     unneeded = []
     for lease in leases:
         if held := _process.held.pop(lease, None):
             unneeded += [keys.LEASES + lease, *[keys.BEATS + lease] * held.has_beat]
     if unneeded:
-        with suppress(DynamoError):  # the collector ends them
+        with suppress(DynamoError):  # the collector deletes the leases when they expire
             store.multi_delete(unneeded, durable=False)
 
 
 def abandon(leases: Iterable[str]) -> None:
-    """Stop the heartbeats. The chunks stay until the collector ends the leases."""
+    """Stop the heartbeats of `leases`. Their chunks are kept until the leases expire."""
     for lease in leases:
         _process.held.pop(lease, None)

@@ -1,8 +1,9 @@
 """Copies, moves and restores files by their manifests; no chunk is read or written.
 
-Each of them marks the chunks as shared, and confirms that the source still names them: from then on
-no purge frees them, so the target can be replaced. For the collector, it marks and confirms again
-after that. Only then does a move delete its source.
+Each operation marks the chunks as shared, and confirms that the source still refers to them.
+From then on a purge of the source does not delete them, so the target can be written. It then
+marks and confirms again, so that a concurrent scan by the collector notices the change. Only
+after that does a move delete its source.
 
 The files of a call are independent: if some fail, the others are done, and `BatchFailed` names the
 failed ones. Call `paths.check_writable` first.
@@ -23,11 +24,11 @@ from dynamo.files.manifest import Manifest, manifests_in, newest
 from dynamo.store import Reading, Store
 
 Progress = Callable[[int], object]
-"""Called with the number of files just done."""
+"""A callback that takes the number of files completed since its last call."""
 
 
 class Link(NamedTuple):
-    """A new name for the file that was read at the key `source`."""
+    """A file to copy or move: its source key, what was read there, and the manifest to write."""
 
     source: str
     reading: Reading
@@ -35,7 +36,7 @@ class Link(NamedTuple):
 
 
 def copy(store: Store, sources: Mapping[str, str], progress: Progress = int) -> None:
-    """Copy files; `sources` has the source of each target. Replaced files are kept.
+    """Copy files. `sources` maps each target to its source. Replaced files go to the trash.
 
     >>> from dynamo import files, store
     >>> from dynamo.files import smallfiles
@@ -49,18 +50,24 @@ def copy(store: Store, sources: Mapping[str, str], progress: Progress = int) -> 
 
 
 def move(store: Store, sources: Mapping[str, str], progress: Progress = int) -> None:
-    """Like `copy`, and delete exactly the versions that were copied. No target may be a source."""
+    """Copy files as `copy` does, then delete exactly the versions that were copied.
+
+    No target may also be a source.
+    """
     link(store, moves_of(store, sources), progress, moving=True)
 
 
 def moves_of(store: Store, sources: Mapping[str, str]) -> Spool[Link]:
-    """The links that move the files as they are now."""
+    """Read the source files, and return a `Link` for each target that describes its move."""
     folders.check(store, sources.values(), adding=False)
     return Spool(_links(store, sources))
 
 
 def copies_of(store: Store, sources: Mapping[str, str]) -> Spool[Link]:
-    """The links that make copies of the files as they are now."""
+    """Read the source files, and return a `Link` for each target that describes its copy.
+
+    The copies have the current time and user in their manifests.
+    """
     renewed = partial(msgspec.structs.replace, modified_at=time.time(), writer=store.person)
     return Spool(
         (target, one._replace(manifest=renewed(one.manifest)))
@@ -71,7 +78,7 @@ def copies_of(store: Store, sources: Mapping[str, str]) -> Spool[Link]:
 def undelete(
     store: Store, records: Iterable[tuple[str, trash.Deleted]], progress: Progress = int
 ) -> None:
-    """Put deleted files back at their paths; each comes with its key. Replaced files are kept."""
+    """Restore deleted files from (key, record) pairs. Files that they replace go to the trash."""
     chosen = dict(records)
     readings = dict(calls.read_all(store, chosen))
     missing = sharing.missing_chunks(store, (record.manifest for record in chosen.values()))
@@ -94,13 +101,16 @@ def link(
     moving: bool = False,
     condition: Condition | None = None,
 ) -> None:
-    """Make `links`, which are given by target. A `condition` is for each target."""
+    """Write each link's manifest to its target path, and delete its source if `moving`.
+
+    `links` is keyed by target. A `condition` is checked separately for each target.
+    """
     failed = _link_all(store, links, progress, moving, condition)
     calls.raise_failed("move" if moving else "copy", list(links), failed)
 
 
 def delete_sources(store: Store, links: ByPath[Link]) -> None:
-    """Turn copies that `link` has made into moves."""
+    """Delete the sources of files that `link` has copied, which turns the copies into moves."""
     failed: calls.Errors = {}
     for batch in batches_of(links):
         failed |= _delete_sources(store, batch, store.multi_get(batch, r=calls.majority(store)))
@@ -108,8 +118,10 @@ def delete_sources(store: Store, links: ByPath[Link]) -> None:
 
 
 def join(store: Store, target: str, manifest: Manifest, sources: Mapping[str, Reading]) -> None:
-    """Put a file that consists of extents of the files that were read at `sources`. These stay; a
-    purge of them leaves the chunks that the new file needs."""
+    """Store a file at `target` that is made of the chunks of the files in `sources`.
+
+    The source files are not deleted. Purging them later keeps the chunks of the new file.
+    """
     folders.check(store, [target], adding=False)
     links = [Link(path, reading, newest(path, reading)) for path, reading in sources.items()]
     why = "one of its parts was deleted meanwhile"
@@ -153,12 +165,15 @@ def _link_batch(
     store: Store, links: Mapping[str, Link], moving: bool, condition: Condition | None
 ) -> calls.Errors:
     why = "its source was purged or moved meanwhile"
-    before, late = _confirm(store, links)  # for a purge, also if this process dies after the put
+    # Mark before the put, so that a purge of the source keeps the chunks even if this process
+    # dies right after the put.
+    before, late = _confirm(store, links)
     failed: calls.Errors = {target: _unchanged(target, why) for target in late}
     confirmed = {target: one.manifest for target, one in links.items() if target not in late}
     failed |= naming.put(store, confirmed, before, condition)
     made = {target: one for target, one in links.items() if target not in failed}
-    now, late = _confirm(store, made)  # for a scan that has passed the target
+    # Mark again, in case a scan by the collector read the target before the put.
+    now, late = _confirm(store, made)
     failed |= naming.unconfirmed(store, late, why)
     if moving:
         failed |= _delete_sources(store, {t: made[t] for t in made if t not in failed}, now)
@@ -168,8 +183,11 @@ def _link_batch(
 def _confirm(
     store: Store, links: Mapping[str, Link]
 ) -> tuple[dict[str, Reading], dict[str, Manifest]]:
-    """Mark the chunks, and then read targets and sources. Returns these readings, and by target the
-    files whose source no longer names their chunks."""
+    """Mark the files' chunks as shared, then check that the sources still refer to them.
+
+    Returns the readings of all targets and sources, and the manifests (by target) that fail
+    the check.
+    """
     sharing.mark(store, (one.manifest for one in links.values()))
     sources = (one.source for one in links.values())
     now = store.multi_get([*links, *sources], r=calls.majority(store))
@@ -182,7 +200,7 @@ def _unchanged(target: str, why: str) -> Unreachable:
 
 
 def _is_named(store: Store, one: Link, now: Reading) -> bool:
-    """True if the source still names the chunks, as a file or as a deleted one."""
+    """Return whether the source still refers to the chunks, from its path or from the trash."""
     if not keys.uploads_in([one.manifest]) or set(one.reading.values) <= set(now.values):
         return True
     kept = trash.under(store, one.source) if one.source.startswith("/") else ()
@@ -192,8 +210,11 @@ def _is_named(store: Store, one: Link, now: Reading) -> bool:
 def _delete_sources(
     store: Store, links: Mapping[str, Link], now: Mapping[str, Reading]
 ) -> calls.Errors:
-    """Delete the sources of moves. A file whose target another writer has taken is kept as a
-    deleted one: that writer may not have seen it."""
+    """Delete the sources of moves, and return the errors by target.
+
+    If another writer has overwritten a target, the moved file is first put into the trash,
+    because that writer may not have seen and saved it.
+    """
     displaced = {
         target: [one.manifest]
         for target, one in links.items()

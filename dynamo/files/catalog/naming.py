@@ -1,6 +1,7 @@
-"""Gives files their paths, and takes them away; many at a time.
+"""Stores manifests at their paths and removes them, in batches.
 
-The new name of a file's chunks is always written before the old one is deleted.
+A new reference to a file's chunks is always written before the old reference is deleted, so
+that the collector never finds them unreferenced.
 """
 
 import time
@@ -18,13 +19,17 @@ from dynamo.store import Reading, Store
 
 
 class LeaseEnded(Unreachable):
-    """An upload was silent for so long that the collector took it for a dead one. Its chunks may be
-    gone, so the file must be uploaded again."""
+    """An upload sent no heartbeat for so long that its lease expired.
+
+    The collector may have deleted its chunks, so the file must be uploaded again.
+    """
 
 
 class Changes:
-    """When this process last wrote or removed a file, so that nobody uses an older listing. Times
-    are those of `time.monotonic`."""
+    """Records when this process last wrote or removed a file, to invalidate cached listings.
+
+    `latest_at` is a value of `time.monotonic`.
+    """
 
     latest_at = 0.0
 
@@ -39,11 +44,14 @@ def put(
     before: Mapping[str, Reading],
     condition: Condition | None = None,
 ) -> calls.Errors:
-    """Put each manifest at its path, and keep the files `before` as deleted ones. The caller
-    has checked the rules of their folders.
+    """Store each manifest at its path, and return the errors by path.
 
-    The puts have no context, so the later of two writers wins: a sibling that no reader sees would
-    keep its chunks for ever. With a `condition` the first wins, and `before` is not needed.
+    The replaced files, whose readings are in `before`, go to the trash. The caller must have
+    checked the folder rules.
+
+    The puts have no context, so the later of two writers wins. Otherwise a sibling that no
+    reader sees would keep its chunks forever. With a `condition`, the first writer wins and
+    `before` is not used.
     """
     if condition:
         return _put_if(store, manifests, condition)
@@ -77,7 +85,10 @@ def publish(
     before: Mapping[str, Reading],
     condition: Condition | None = None,
 ) -> calls.Errors:
-    """Put uploads of this process at their paths, and end their leases."""
+    """Store this process's new uploads at their paths, and release their leases.
+
+    The leases are checked both before and after the puts. Returns the errors by path.
+    """
     every = set(map(keys.lease_of, keys.uploads_in(manifests.values())))
     why = "its upload was silent for longer than reap_after_s"
     try:
@@ -92,10 +103,11 @@ def publish(
         failed |= put(store, alive, before, condition)
         ended = leases.ended(store, every - ended)
         late = {p: m for p, m in manifests.items() if held[p] & ended and p not in failed}
-        # `LeaseEnded` makes a writer upload again. With a condition it would lose to its own file.
+        # `LeaseEnded` makes the writer upload again. A conditional write must not be repeated,
+        # because the file that it has just stored would make the condition fail.
         kind = Unreachable if condition else LeaseEnded
         failed |= {p: kind(str(error)) for p, error in unconfirmed(store, late, why).items()}
-        # A put that has failed may still arrive, so its lease stays until the collector ends it.
+        # A failed put may still take effect, so its lease is left to expire.
         unknown = (path for path, error in failed.items() if not isinstance(error, Unmet))
         leases.release(store, every.difference(*(held[path] for path in unknown)))
     finally:
@@ -109,7 +121,11 @@ def adopt(
     before: Mapping[str, Reading],
     condition: Condition | None = None,
 ) -> calls.Errors:
-    """Put manifests of unknown origin: they may have other names, or have lost their chunks."""
+    """Store manifests whose leases this process does not hold, and return the errors by path.
+
+    Their chunks may be shared with other files or already deleted, so they are marked as
+    shared and checked for existence first.
+    """
     try:
         sharing.mark(store, manifests.values())
         if sharing.missing_chunks(store, manifests.values()):
@@ -126,8 +142,11 @@ def leases_of(store: Store, manifest: Manifest) -> set[str]:
 
 
 def unconfirmed(store: Store, manifests: Mapping[str, Manifest], why: str) -> calls.Errors:
-    """The errors of files whose chunks lost their old name before the new one was confirmed. Those
-    that lack chunks are taken from their paths. The others stay: this may be their only name."""
+    """Return errors for newly written files whose chunks may have been briefly unreferenced.
+
+    The collector may delete such chunks. A file that already lacks chunks is removed from its
+    path. The other files are kept, because the path may be their only reference.
+    """
     missing = sharing.missing_chunks(store, manifests.values())
     lost = {path for path, one in manifests.items() if contents.names_any(store, one, missing)}
     ours = {
@@ -161,9 +180,11 @@ def remove(
     deleted_at: float = 0.0,
     folder: str = "",
 ) -> tuple[set[str], calls.Errors]:
-    """Delete the files that were read. Returns the paths that were not kept as deleted files,
-    because of `purge` or of full disks, and the errors of those that failed. `deleted_at` and
-    `folder` are as in `trash.Deleted`."""
+    """Delete the files in `readings`, moving them to the trash unless `purge` is true.
+
+    Returns the paths that were deleted permanently, because of `purge` or full disks, and the
+    errors by path. `deleted_at` and `folder` are stored in the `trash.Deleted` records.
+    """
     refused = folders.refusals(store, readings, adding=False)
     files = {p: manifests_in(p, reading) for p, reading in readings.items() if p not in refused}
     records, unkept = ({}, {}) if purge else trash.keep(store, files, deleted_at, folder)
@@ -173,7 +194,7 @@ def remove(
     )
     Changes.note()
     purged = {path for path in written if purge or path in unkept}
-    with suppress(DynamoError):  # the collector frees the rest
+    with suppress(DynamoError):  # the collector deletes any chunks that are left behind
         gone = calls.on_majority(store, written)
         trash.settle(store, records, gone - purged)
         freed = (manifest for path in sorted(gone & purged) for manifest in files[path])

@@ -1,12 +1,13 @@
-"""Uploads in parts, which several processes may write and join (multipart uploads of S3).
+"""S3 multipart uploads, whose parts several processes may write and join.
 
-    /TOP/.s3-uploads/ID/upload     says where the joined file will be
+    /TOP/.s3-uploads/ID/upload     the upload's record, which contains the target path
     /TOP/.s3-uploads/ID/NUMBER     a part
     /_s3/.s3-uploads/ID/00000      a joined file on its way to its target, under a new ID
 
-Parts are ordinary files in the top-level folder of their target, so all that holds for its files
-holds for them. Anybody may drop them at any moment, so a target is never replaced by a file that
-only they name: `join` first gives that file a name of its own, and `publish` then moves it.
+Parts are ordinary files in the top-level folder of their target, so that folder's rule applies
+to them. They may be deleted at any moment, so a target must not be replaced by a file whose
+chunks only the parts refer to. Therefore `join` first stores the joined file at a temporary
+path, and `publish` then moves it.
 """
 
 import re
@@ -25,24 +26,24 @@ from dynamo.store import Reading, Store
 FOLDER = ".s3-uploads"
 RECORD = "upload"
 ABANDONED_S = 24 * 3600.0
-"""The collector deletes an upload that has got no part for so long."""
+"""How long a multipart upload may receive no part before the collector deletes it."""
 
 _FILE = re.compile(rf"(/[^/]+/{re.escape(FOLDER)}/[0-9a-f]{{32}}/)(?:{RECORD}|[0-9]{{5,}})")
 
 
 def new_id() -> str:
-    """Ids sort by the time at which they were made."""
+    """Return a new id for a multipart upload. Ids sort by creation time."""
     return f"{time.time_ns():016x}{secrets.token_hex(8)}"
 
 
 def folder_of(path: str) -> str:
-    """The folder of the upload that `path` belongs to, with a slash; "" for any other path."""
+    """Return the multipart upload folder that contains `path`, with a trailing slash, or ""."""
     match = _FILE.fullmatch(path)
     return match[1] if match else ""
 
 
 def is_of_gateway(key: str) -> bool:
-    """True for the files that S3 gateways keep for themselves, and that their clients don't see.
+    """Return whether `key` is an internal file of the S3 gateway, hidden from its clients.
 
     >>> [is_of_gateway(key) for key in ("/b/.s3-folder", "/b/.s3-uploads/1", "/b/a/.s3-uploads/1")]
     [True, True, False]
@@ -52,13 +53,15 @@ def is_of_gateway(key: str) -> bool:
 
 
 def join(store: Store, file: Manifest, sources: Mapping[str, Reading]) -> moves.Link:
-    """Name `file`, which consists of the parts that were read at `sources`. Raises if one of them
-    is gone."""
+    """Store the joined `file` at a temporary path, and return a link for `publish`.
+
+    `sources` contains the readings of its parts. Raises `DynamoError` if a part is gone.
+    """
     path = f"/_s3/{FOLDER}/{new_id()}/00000"
     try:
         moves.join(store, path, file, sources)
     except DynamoError:
-        with suppress(DynamoError):  # the collector drops it
+        with suppress(DynamoError):  # the collector deletes the temporary file later
             drop(store, folder_of(path))
         raise
     return moves.Link(path, store.get(path, r=calls.majority(store)), file)
@@ -67,8 +70,11 @@ def join(store: Store, file: Manifest, sources: Mapping[str, Reading]) -> moves.
 def publish(
     store: Store, joined: moves.Link, target: str, condition: Condition | None = None
 ) -> None:
-    """Move what `join` has returned to its target. After an error its name stays for the collector,
-    because the put may still arrive; but not after `Unmet`."""
+    """Move the temporary file that `join` has stored to `target`.
+
+    After an error other than `Unmet`, the put may still take effect. The temporary file is
+    then left to the collector, so that the chunks remain referenced.
+    """
     try:
         moves.link(store, {target: joined}, condition=condition)
     except Unmet:
@@ -83,8 +89,9 @@ def _forget(store: Store, joined: moves.Link) -> None:
 
 
 def drop(store: Store, folder: str) -> None:
-    """Delete an upload. Its record goes first: nobody goes on with half of its parts, and the
-    writer of a part that comes too late for the listing finds no record."""
+    """Delete a multipart upload and all its parts."""
+    # Delete the record first, so that nobody completes the upload with half of its parts, and
+    # the writer of a part that the listing misses notices that the upload is gone.
     _purge(store, [folder + RECORD])
     for batch in calls.in_batches(filter(folder_of, store.list(folder))):
         _purge(store, batch)
@@ -96,7 +103,10 @@ def _purge(store: Store, paths: list[str]) -> None:
 
 
 def drop_abandoned(store: Store, written_at: Mapping[str, float]) -> None:
-    """`written_at` has the time of the newest file in the folder of each upload."""
+    """Delete the multipart uploads that have been inactive for `ABANDONED_S`.
+
+    `written_at` maps each upload's folder to the time of its newest file.
+    """
     for folder, at in sorted(written_at.items()):
         if at < time.time() - ABANDONED_S:
             drop(store, folder)

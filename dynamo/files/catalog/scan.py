@@ -1,8 +1,9 @@
-"""One look at all chunks and at everything that names them. It changes nothing.
+"""A read-only scan of all chunks and of everything that refers to them.
 
-A scan is no snapshot, so its order matters. Names are read in the order in which chunks pass
-through them: lease or run, cache, proposal, path, backup of a job, deleted file. Every other change
-of name renews the upload's mark, and the marks are read before and after.
+A scan is not a snapshot, so its order matters. References are read in the order in which a
+file passes through them: lease or run, cache, compare-and-set proposal, path, backup of a job's
+output, trash. Any other change of reference, such as a move, rewrites the upload's sharing
+marker, and the scan compares the markers at its start and its end.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -15,12 +16,12 @@ from dynamo.store import Store, proposed_values
 
 @dataclass
 class Findings:
-    """The result of a scan. The sets hold uploads."""
+    """The result of a scan. The sets contain upload ids, grouped by what refers to them."""
 
     chunks: dict[str, set[str]] = field(default_factory=dict)
-    """The keys of each upload when the scan began; none if only its mark is left."""
+    """The chunk keys of each upload at the scan's start; empty if only its marker is left."""
     in_progress: set[str] = field(default_factory=set)
-    """Named by a lease, a proposal or a running job, or moved during the scan."""
+    """The uploads used by a lease, an open compare-and-set or a running job, or just moved."""
     of_cache: set[str] = field(default_factory=set)
     of_files: set[str] = field(default_factory=set)
     of_deleted: set[str] = field(default_factory=set)
@@ -29,7 +30,7 @@ class Findings:
     incomplete: list[str] = field(default_factory=list)
     """Paths with a chunk that was not listed. They may have been written during the scan."""
     in_parts: dict[str, float] = field(default_factory=dict)
-    """The folder of each upload in parts, and when its newest file was written."""
+    """The folder of each S3 multipart upload, with the time of its newest file."""
 
     @property
     def unnamed(self) -> set[str]:
@@ -38,14 +39,20 @@ class Findings:
 
 
 class Scan:
-    """Reads all replicas of everything: a write that was acknowledged while nodes
-    were down may be on a single owner. Raises `DynamoError` if anything can't be read."""
+    """One scan of the store for chunks and the references to them.
+
+    All replicas are read, because a write that was acknowledged while nodes were down may be
+    on a single owner. `run` raises `DynamoError` if anything can't be read.
+    """
 
     def __init__(
         self, store: Store, progress: Callable[[], object] = int, *, is_report: bool = False
     ) -> None:
-        """`progress` is called for each file. A scan that `is_report` must not lead to deletes: it
-        reads no proposals, because its store may have other addresses than those of the members."""
+        """Prepare a scan that calls `progress` for each file.
+
+        With `is_report`, open compare-and-set proposals are not read, because the store may
+        reach the members under different addresses. Nothing may be deleted based on such a scan.
+        """
         self._is_report = is_report
         self._store = store
         self._r = calls.replicas(store)
@@ -88,7 +95,10 @@ class Scan:
         self._found.of_cache = jobs.cached(self._store, self._r)
 
     def _read_proposals(self) -> None:
-        """A conditional write with an unknown outcome can be finished after its lease has ended."""
+        """Record the uploads that open compare-and-set proposals refer to.
+
+        A conditional write with an unknown outcome may complete after its lease has expired.
+        """
         for value in () if self._is_report else proposed_values(self._store, "/"):
             self._found.in_progress |= contents.uploads(self._store, among([value]))
 
@@ -128,7 +138,7 @@ class Scan:
         return {key.removeprefix(keys.SHARED): reading.values for key, reading in readings}
 
     def _manifests(self, names: Iterable[str]) -> Iterator[tuple[str, list[Manifest]]]:
-        """The manifests under each key, the newest first. Plain values are skipped."""
+        """Yield each key with its manifests, newest first. Values that aren't files are skipped."""
         for key, reading in calls.read_all(self._store, names, self._r):
             if manifests := among(reading.values):
                 yield key, manifests
@@ -138,7 +148,7 @@ class Scan:
 
 
 def damaged(store: Store, paths: Iterable[str]) -> dict[str, list[str]]:
-    """The missing chunks of those of `paths` that lack some and are not being replaced."""
+    """Return the missing chunk keys by path, ignoring files that change during the check."""
     found = {}
     r = calls.replicas(store)
     for path, reading in calls.read_all(store, paths, r):

@@ -1,8 +1,9 @@
-"""Marks on uploads that have had more than one name, or a name in a guarded folder.
+"""Sharing markers, which flag uploads that were copied or moved, or are in a guarded folder.
 
-The chunks of an upload without a mark can be deleted together with its name. Whoever adds a name
-writes the mark and then reads the old name; whoever frees chunks deletes the name and then reads
-the mark. All four use majorities, so one of the two sees the other.
+An upload without a marker has one reference, so its chunks can be deleted together with that
+reference. A process that adds a reference writes the marker and then reads the old reference.
+A process that frees chunks deletes the reference and then reads the marker. All four
+operations use majority quorums, so at least one process sees the other's write.
 """
 
 import secrets
@@ -14,11 +15,11 @@ from dynamo.files.manifest import Manifest
 from dynamo.store import Store
 
 LISTED_SINGLY = 50
-"""For more uploads, one listing of all chunks is used."""
+"""The maximum number of uploads to list separately. Above it, all chunks are listed at once."""
 
 
 def mark(store: Store, manifests: Iterable[Manifest]) -> None:
-    """Give the uploads of these files a new mark, which a scan in progress notices."""
+    """Mark the files' uploads as shared, with a new random value that a running scan notices."""
     marks = dict.fromkeys(sorted(contents.uploads(store, manifests)), secrets.token_bytes(8))
     if not marks:
         return
@@ -32,21 +33,26 @@ def mark(store: Store, manifests: Iterable[Manifest]) -> None:
 
 
 def protect(store: Store, uploads: Collection[str]) -> None:
-    """Give uploads a mark, so that nodes refuse users' writes to their chunks. They get no further
-    name by that, so the cluster's own quorum will do."""
+    """Write sharing markers for `uploads`, so that nodes refuse users' writes to their chunks.
+
+    Unlike `mark`, this needs no majority, because no new reference to the chunks is created.
+    """
     if uploads:
         store.multi_put({keys.SHARED + name: secrets.token_bytes(8) for name in sorted(uploads)})
 
 
 def free(store: Store, chunk_keys: Iterable[str]) -> None:
-    """Delete chunks whose name is gone. Those with a mark are left to the collector."""
+    """Delete the chunks of a removed file. Chunks marked as shared are left to the collector."""
     if uploads := {key: keys.upload_of(key) for key in chunk_keys}:
         marked = _marked(store, set(uploads.values()))
         store.multi_delete(key for key, upload in uploads.items() if upload not in marked)
 
 
 def free_files(store: Store, manifests: Iterable[Manifest], kept: Collection[str] = ()) -> None:
-    """`free` for all chunks of files, except those of the uploads `kept`; in bounded memory."""
+    """Delete the chunks of files, except for uploads that are marked as shared or are in `kept`.
+
+    Memory use is bounded.
+    """
     sections = contents.with_sections(store, manifests)
     extents = (extent for section in sections for extent in section.extents)
     keyed = (extent for extent in extents if extent.has_keys and extent.upload not in kept)
@@ -63,7 +69,7 @@ def _marked(store: Store, uploads: Iterable[str]) -> set[str]:
 
 
 def missing_chunks(store: Store, manifests: Iterable[Manifest], r: int | None = None) -> set[str]:
-    """The chunks of these files that the store does not list."""
+    """Return the chunk keys of these files that are missing from the store's listing."""
     missing = set[str]()
     uploads = set[str]()
     for manifest in contents.with_sections(store, manifests):

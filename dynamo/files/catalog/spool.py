@@ -1,7 +1,8 @@
-"""Keeps what was read of many files in a temporary file.
+"""Buffers the manifests of many files in a temporary file.
 
-A delete or a move first reads all manifests, so that a refusal changes nothing, and so that it
-leaves alone what is written later. Manifests contain small files, and need not fit in memory.
+A delete or a move reads all manifests first, so that a refusal changes nothing and files
+written later are left alone. The manifests may not fit in memory, because they include the
+contents of small files.
 """
 
 import os
@@ -16,13 +17,15 @@ from typing import IO, Generic, TypeAlias, TypeVar
 from dynamo.files.catalog import calls
 
 SPARED = 0.1
-"""The share of the disk that stays free: a node may have its data there."""
+"""The fraction of the disk that spooling leaves free, because a node may store data there."""
 
 Value = TypeVar("Value")
 
 
 class Spool(Generic[Value]):
-    """Like a dict that can only be read from its start. The keys of `items` must differ.
+    """A disk-backed sequence of (key, value) pairs that can be iterated like a dict.
+
+    There is no lookup by key. The keys of `items` must be unique.
 
     >>> spool = Spool((str(number), number) for number in range(2500))
     >>> len(spool), sum(number for _, number in spool.items())
@@ -32,7 +35,7 @@ class Spool(Generic[Value]):
     def __init__(self, items: Iterable[tuple[str, Value]]) -> None:
         self._file: IO[bytes] | None = None
         self._batches: list[bytes | range] = []
-        """Each as a pickle, or as the place of that in the file. The first needs no file."""
+        """Each batch as a pickle, or as its byte range in the file. The first is kept in memory."""
         self._count = 0
         for batch in calls.in_batches(items):
             data = pickle.dumps(batch)
@@ -40,7 +43,10 @@ class Spool(Generic[Value]):
             self._count += len(batch)
 
     def _spill(self, data: bytes) -> bytes | range:
-        """On a full disk the batch stays in memory: deletes must work then."""
+        """Write `data` to the temporary file and return its byte range.
+
+        If the disk is nearly full, return `data` itself, because deletes must still work then.
+        """
         with suppress(OSError):
             disk = shutil.disk_usage(tempfile.gettempdir())
             if disk.free - len(data) < SPARED * disk.total:

@@ -1,4 +1,7 @@
-"""Deleted and replaced files. Each keeps its chunks until the collector drops its record."""
+"""The trash: records of deleted and replaced files, from which they can be restored.
+
+A file's chunks are kept until the collector drops its record.
+"""
 
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -15,28 +18,29 @@ from dynamo.store import Store
 
 
 class Deleted(msgspec.Struct, frozen=True, array_like=True):
-    """A file that was at `path` until `deleted_at`, by the clock of the one who deleted it."""
+    """The trash record of a file that was at `path` until `deleted_at` (by the client's clock)."""
 
     path: str
     deleted_at: float
     manifest: Manifest
     is_settled: bool = False
-    """True once the file is known to have left its path. The record is written before that."""
+    """Whether the file is known to be gone from its path. The record is written before it goes."""
     folder: str = ""
-    """The folder that was deleted as a whole with the file, if any; it ends with a slash."""
+    """The folder whose recursive delete removed the file, with a trailing slash, or ""."""
 
 
 Records = dict[str, Deleted]
-"""By key."""
+"""Trash records, by their keys in the store."""
 
 
 def keep(
     store: Store, files: Mapping[str, Iterable[Manifest]], deleted_at: float = 0.0, folder: str = ""
 ) -> tuple[Records, calls.Errors]:
-    """Record the files that are about to leave their paths. The errors are by path.
+    """Write trash records for files that are about to be deleted or replaced.
 
-    `deleted_at` is now by default. A repeated call with the same time writes the same records.
-    Markers of folders are not kept: clients renew them, which would look like new states.
+    Returns the records by key and the errors by path. `deleted_at` defaults to now; repeating
+    a call with the same time writes the same records. S3 folder markers are not recorded,
+    because clients rewrite them, and each rewrite would look like a new state of the folder.
     """
     deleted_at = deleted_at or time.time()
     kept = (path for path in files if not path.endswith(f"/{MARKER}"))
@@ -48,8 +52,11 @@ def keep(
 
 
 def settle(store: Store, records: Records, gone: Collection[str]) -> None:
-    """Note that the files of the paths `gone` have left them, so that `drop` can free their chunks
-    without a scan. If this fails, a scan does."""
+    """Update the trash records of the paths `gone` to say that their files were really removed.
+
+    This lets `drop` free their chunks directly. Errors are ignored, because the collector's
+    scan frees the chunks otherwise.
+    """
     values = {
         key: msgspec.msgpack.encode(msgspec.structs.replace(record, is_settled=True))
         for key, record in records.items()
@@ -59,31 +66,33 @@ def settle(store: Store, records: Records, gone: Collection[str]) -> None:
 
 
 def drop(store: Store, records: Records) -> None:
-    """Delete records, and the chunks of which they were certainly the last name."""
+    """Delete trash records, and the chunks to which they were certainly the last reference."""
     r = calls.majority(store)
     for batch in calls.in_batches(records):
         gone = calls.on_majority(store, store.multi_delete(batch, w=r))
         settled = [records[key] for key in batch if key in gone and records[key].is_settled]
-        # A writer with a slow clock may only believe that it has replaced the file.
+        # Keep the chunks of files that are still at their paths: the put of a writer with a
+        # slow clock may have lost to the file that it meant to replace.
         now = calls.read_all(store, sorted({record.path for record in settled}), r)
         live = contents.uploads(store, (file for _, one in now for file in among(one.values)))
         sharing.free_files(store, (record.manifest for record in settled), kept=live)
 
 
 def under(store: Store, path: str = "/", r: int | None = None) -> Iterator[tuple[str, Deleted]]:
-    """The deleted files of `path` and of the folder `path`, each with its key."""
+    """Yield (key, record) for each deleted file that was at or below `path`."""
     path = path.rstrip("/")
     for key, reading in calls.read_all(store, store.list(keys.deleted_prefix(path), r=r), r):
-        with suppress(*UNDECODABLE):  # a value of somebody else
+        with suppress(*UNDECODABLE):  # skip values that are not trash records
             record = msgspec.msgpack.decode(reading.values[0], type=Deleted)
-            # Nodes decide by the key who may write a record, so it counts only for that path.
+            # Nodes check write permission by the path in the key, so ignore a record that
+            # claims a different path.
             is_genuine = keys.path_in(key) == record.path[: keys.PATH_CHARACTERS]
             if is_genuine and (record.path == path or is_below(record.path, path)):
                 yield key, record
 
 
 def versions(store: Store, path: str) -> dict[str, list[tuple[str, Deleted]]]:
-    """What `under` finds by path, the latest first."""
+    """Return the trash records at or below `path`, grouped by path, latest deletion first."""
     found: dict[str, list[tuple[str, Deleted]]] = {}
     for key, record in sorted(under(store, path), key=_order):
         found.setdefault(record.path, []).append((key, record))
