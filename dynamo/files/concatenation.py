@@ -68,7 +68,9 @@ def concatenate(manifests: Iterable[Manifest]) -> Manifest:
     size_bytes = 0
     for file in manifests:
         within = (_within(extent, file) for extent in file.extents)
-        extents += (msgspec.structs.replace(one, offset=size_bytes + one.offset) for one in within)
+        extents += (
+            msgspec.structs.replace(extent, offset=size_bytes + extent.offset) for extent in within
+        )
         size_bytes += file.size_bytes
     extents[-1:] = [msgspec.structs.replace(last, ends_record=True) for last in extents[-1:]]
     is_sealed = all(file.is_sealed for file in manifests)

@@ -82,7 +82,7 @@ class Builder:
 
     def _manifest(self, depth: int) -> Manifest:
         extents = [extent for extent, _ in self._levels[depth]]
-        digests = [one for _, one in self._levels[depth]]
+        digests = [extent_digests for _, extent_digests in self._levels[depth]]
         manifest = of_extents(extents, b"".join(digests) if all(digests) else b"")
         return msgspec.structs.replace(manifest, depth=depth)
 
@@ -118,19 +118,21 @@ def tree(manifest: Manifest, load: Load) -> Iterator[Manifest]:
     # Visit each section once, because a forged index could list it billions of times.
     seen: set[str] = set()
 
-    def walk(above: Manifest) -> Iterator[Manifest]:
-        wanted = {one.key: one for one in expected_of(above)} if above.depth else {}
-        new = iter([one for key, one in wanted.items() if key not in seen])
+    def walk(parent: Manifest) -> Iterator[Manifest]:
+        wanted = {child.key: child for child in expected_of(parent)} if parent.depth else {}
+        new = iter([child for key, child in wanted.items() if key not in seen])
         seen.update(wanted)
         while batch := list(islice(new, SECTIONS_AT_ONCE)):
             stored = load(batch)
-            for one in (one for one in batch if one.key in stored):
+            for child in batch:
+                if child.key not in stored:
+                    continue
                 try:
-                    section = section_in(Reading((stored[one.key],), {}), one, above.depth - 1)
+                    section = section_in(Reading((stored[child.key],), {}), child, parent.depth - 1)
                 except CorruptData:
                     continue
                 yield from walk(section)
-        yield above
+        yield parent
 
     return walk(manifest)
 

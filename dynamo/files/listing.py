@@ -47,8 +47,12 @@ def summary_of(key: str, value: bytes | memoryview, tag: str) -> Summary:
         file = _manifest.decode(value)
     except UNDECODABLE:
         return Summary(len(value))
-    known_by = file.entity_tag if tag == "etag" else file.version if tag == "version" else ""
-    return Summary(file.size_bytes, file.modified_at, file.writer, known_by)
+    identifier = ""
+    if tag == "etag":
+        identifier = file.entity_tag
+    elif tag == "version":
+        identifier = file.version
+    return Summary(file.size_bytes, file.modified_at, file.writer, identifier)
 
 
 def summarize(tag: str, key: str, value: memoryview) -> bytes:
@@ -62,10 +66,10 @@ def summaries(store: Store, listed: Iterable[tuple[str, bytes]], tag: Tag) -> di
 
     Keys that came without a summary are read, and left out if they have just been deleted.
     """
-    found = {key: _summary.decode(sent) if sent else None for key, sent in listed}
-    for key, reading in calls.read_all(store, [key for key in found if found[key] is None]):
-        found[key] = summary_of(key, reading.values[0], tag)
-    return {key: summary for key, summary in found.items() if summary}
+    by_key = {key: _summary.decode(sent) if sent else None for key, sent in listed}
+    for key, reading in calls.read_all(store, [key for key in by_key if by_key[key] is None]):
+        by_key[key] = summary_of(key, reading.values[0], tag)
+    return {key: summary for key, summary in by_key.items() if summary}
 
 
 def described(
@@ -83,5 +87,7 @@ def described(
     """
     for batch in calls.in_batches(entries_of(store, Listing(prefix, "", delimiter, summary=tag))):
         groups = {name for name, _ in batch if group_of(name, prefix, delimiter)}
-        found = summaries(store, (one for one in batch if one[0] not in groups), tag)
-        yield from ((name, found.get(name)) for name, _ in batch if name in found or name in groups)
+        by_key = summaries(store, (entry for entry in batch if entry[0] not in groups), tag)
+        yield from (
+            (name, by_key.get(name)) for name, _ in batch if name in by_key or name in groups
+        )

@@ -122,7 +122,7 @@ def _folders_among(store: Store, paths: Iterable[str]) -> Iterator[str]:
     key = ""
     for prefix in prefixes:
         if key <= prefix:
-            key = next((one for one in islice(keys, SKIPPED_KEYS) if one > prefix), "")
+            key = next((listed for listed in islice(keys, SKIPPED_KEYS) if listed > prefix), "")
         if not key:
             keys = store.list(common, after=prefix, limit=1 if prefix == prefixes[-1] else None)
             if not (key := next(keys, "")):

@@ -67,9 +67,9 @@ def outdated_successes(targets: Iterable[str]) -> list[str]:
 
 def is_unfinished(folder: str, exists: Callable[[str], bool]) -> bool:
     """Return whether `folder` contains `_PUBLISHING` but no `_SUCCESS`."""
-    mark = posixpath.join(folder, PUBLISHING)
+    marker = posixpath.join(folder, PUBLISHING)
     success = posixpath.join(folder, SUCCESS)
-    return exists(mark) and not exists(success)
+    return exists(marker) and not exists(success)
 
 
 def refusal(folder: str) -> str:
@@ -122,12 +122,13 @@ class Marks:
         # finds at least one of the two files when a commit is just ending.
         for name in (PUBLISHING, SUCCESS):
             for paths in calls.in_batches(f"{folder}/{name}" for folder in self.folders):
-                readings = store.multi_get(paths, r=r).items()
-                self.values |= {path: one.values[0] for path, one in readings if one.values}
+                for path, reading in store.multi_get(paths, r=r).items():
+                    if reading.values:
+                        self.values[path] = reading.values[0]
 
     @property
     def unfinished(self) -> set[str]:
-        return {one for one in self.folders if is_unfinished(one, self.values.__contains__)}
+        return {path for path in self.folders if is_unfinished(path, self.values.__contains__)}
 
     def changed_since(self, earlier: "Marks") -> set[str]:
         """Return the folders whose `_SUCCESS` was added, replaced or removed since `earlier`."""
@@ -156,17 +157,19 @@ def _may_be_output(folder: str) -> bool:
     return is_path(folder) and len(f"{folder}/{PUBLISHING}".encode()) <= KEY_LIMIT_BYTES
 
 
-def await_commits(store: Store, marks: Marks) -> None:
+def await_commits(store: Store, markers: Marks) -> None:
     """Wait up to `WAIT_S` for the job commits in progress in the snapshot's folders to end."""
-    seen_at = (_first_seen_at(marks.values[f"{one}/{PUBLISHING}"]) for one in marks.unfinished)
+    seen_at = (
+        _first_seen_at(markers.values[f"{folder}/{PUBLISHING}"]) for folder in markers.unfinished
+    )
     deadline = max(seen_at, default=0.0) + WAIT_S
-    while marks.unfinished and time.monotonic() < deadline:
+    while markers.unfinished and time.monotonic() < deadline:
         time.sleep(POLL_S)
-        marks = Marks(store, marks.unfinished)
+        markers = Marks(store, markers.unfinished)
 
 
 @functools.lru_cache(1000)
-def _first_seen_at(mark: bytes) -> float:
+def _first_seen_at(manifest: bytes) -> float:
     """Return when this process first saw a `_PUBLISHING` marker."""
     # The marker's manifest contains a timestamp, so each commit creates a new cache entry.
     return time.monotonic()
@@ -187,10 +190,10 @@ def listed(
     """
     outside = set(outside)
     listing = list_once()
-    shown = marked(paths_in(listing), PUBLISHING)
-    marks = Marks(store, shown | outside)
-    if shown or marks.unfinished:
-        await_commits(store, marks)
+    marked_folders = marked(paths_in(listing), PUBLISHING)
+    markers = Marks(store, marked_folders | outside)
+    if marked_folders or markers.unfinished:
+        await_commits(store, markers)
         listing = list_once()
         if is_strict:
             _check_listing(store, paths_in(listing), outside)

@@ -104,4 +104,4 @@ def _ahead(reads: Iterable[Callable[[], Result]]) -> Iterator[Result]:
 
 
 def _read_window(store: Store, window: Window) -> tuple[Window, dict[str, Reading]]:
-    return window, read_chunks(store, {one.key: one.chunk for _, one in window})
+    return window, read_chunks(store, {entry.key: entry.chunk for _, entry in window})

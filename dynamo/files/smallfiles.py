@@ -78,13 +78,15 @@ def read_many(store: Store, manifests: Mapping[str, Manifest]) -> dict[str, byte
     {'/a': b'one', '/b': b'two'}
     """
     chunks = {
-        path: [one for _, one in chunks_between(store, manifest, 0, manifest.size_bytes)]
+        path: [entry for _, entry in chunks_between(store, manifest, 0, manifest.size_bytes)]
         for path, manifest in manifests.items()
     }
-    readings = read_chunks(store, {one.key: one.chunk for each in chunks.values() for one in each})
+    readings = read_chunks(
+        store, {entry.key: entry.chunk for entries in chunks.values() for entry in entries}
+    )
     return {
-        path: b"".join(checked(key, chunk, readings[key], digest) for key, chunk, digest in each)
-        for path, each in chunks.items()
+        path: b"".join(checked(key, chunk, readings[key], digest) for key, chunk, digest in entries)
+        for path, entries in chunks.items()
     }
 
 
@@ -105,7 +107,7 @@ def _write_small(store: Store, contents: Mapping[str, bytes]) -> tuple[dict[str,
     }
     try:
         failed |= _store_chunks(store, lease, contents, manifests)
-        stored = {path: one for path, one in manifests.items() if path not in failed}
+        stored = {path: file for path, file in manifests.items() if path not in failed}
         failed |= naming.publish(store, stored, before)
         if not keys.uploads_in(stored.values()):
             leases.release(store, [lease])
@@ -113,7 +115,7 @@ def _write_small(store: Store, contents: Mapping[str, bytes]) -> tuple[dict[str,
         failed = dict.fromkeys(manifests, error) | failed
     finally:
         leases.abandon([lease])
-    return {path: found for path, found in manifests.items() if path not in failed}, failed
+    return {path: file for path, file in manifests.items() if path not in failed}, failed
 
 
 def _manifest(data: bytes, upload: str, writer: str) -> Manifest:

@@ -104,7 +104,7 @@ class _ChunkReader(io.RawIOBase):
     def _request(self) -> Iterator[bytes]:
         """Start reading ahead from the current position, and double the next read-ahead."""
         following = chunks_between(self._store, self._manifest, self._position, self._size)
-        ends = (offset + one.chunk.size_bytes for offset, one in following)
+        ends = (offset + entry.chunk.size_bytes for offset, entry in following)
         stop = max(islice(ends, self._chunks_ahead), default=self._position)
         self._chunks_ahead = min(2 * self._chunks_ahead, MOST_CHUNKS_AHEAD)
         self._blocks = files.read_range(self._store, self._manifest, self._position, stop)

@@ -103,7 +103,8 @@ def publish_new(store: Store, manifests: Mapping[str, Manifest]) -> None:
     Changes.note()
     # Release only the leases of data chunks. `concatenated` still has to check the lease of
     # an index that it has built.
-    leaves = (one for one in contents.with_sections(store, manifests.values()) if not one.depth)
+    sections = contents.with_sections(store, manifests.values())
+    leaves = (section for section in sections if not section.depth)
     leases.release(store, map(keys.lease_of, keys.uploads_in(leaves)))
 
 

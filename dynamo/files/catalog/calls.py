@@ -50,7 +50,9 @@ def read_all(
 ) -> Iterator[tuple[str, Reading]]:
     """Read the keys `names` in batches, and yield (key, reading) for each key that exists."""
     for batch in in_batches(names):
-        yield from ((key, one) for key, one in store.multi_get(batch, r=r).items() if one.values)
+        for key, reading in store.multi_get(batch, r=r).items():
+            if reading.values:
+                yield key, reading
 
 
 def delete_read(
@@ -96,4 +98,4 @@ def owners_in(store: Store, key: str, written: Written) -> int:
 def on_majority(store: Store, written: Mapping[str, Written]) -> set[str]:
     """Return the keys written to a majority of their owners, which any majority read will see."""
     needed = majority(store) if written else 0
-    return {key for key, one in written.items() if owners_in(store, key, one) >= needed}
+    return {key for key, result in written.items() if owners_in(store, key, result) >= needed}

@@ -25,10 +25,10 @@ def take(store: Store, only: Collection[str] | None = None) -> None:
     used_bytes = {name: size for name, size in before.used_bytes.items() if name in before.rules}
     uploads: set[str] = set()
     for folder in before.rules.keys() if only is None else before.rules.keys() & only:
-        used_bytes[folder], of_files = _count(store, folder)
+        used_bytes[folder], file_uploads = _count(store, folder)
         if before.is_guarded(folder):
             deleted = (record.manifest for _, record in trash.under(store, folder))
-            uploads |= of_files | contents.uploads(store, deleted)
+            uploads |= file_uploads | contents.uploads(store, deleted)
     if used_bytes != before.used_bytes:
         store.put(folders.SIZES, msgspec.json.encode(used_bytes))
     for batch in calls.in_batches(sorted(uploads)):

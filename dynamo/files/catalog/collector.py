@@ -62,19 +62,19 @@ class Collector:
         """
         dropped = self._drop_deleted(is_short_of_space)
         ended = self._end_silent_leases()
-        found = self._scan()
+        findings = self._scan()
         if not has_same_owners():
-            return Round(ended, dropped, 0, len(found.unnamed))
-        unnamed = {upload: found.marks.get(upload, ()) for upload in sorted(found.unnamed)}
+            return Round(ended, dropped, 0, len(findings.unnamed))
+        unnamed = {upload: findings.marks.get(upload, ()) for upload in sorted(findings.unnamed)}
         garbage = self._garbage(unnamed)
         self._suspects = {}
-        chunks = self._delete(garbage, found)
-        suspects = {upload: mark for upload, mark in unnamed.items() if upload not in garbage}
+        chunks = self._delete(garbage, findings)
+        suspects = {upload: marker for upload, marker in unnamed.items() if upload not in garbage}
         # Delete these uploads' leases on all owners. If an earlier delete has reached only some
         # owners, the uploader could still find its lease and publish the file.
         self._end_leases(set(map(keys.lease_of, suspects)) - {""})
         self._suspects = suspects
-        parts.drop_abandoned(self._store, found.in_parts)
+        parts.drop_abandoned(self._store, findings.in_parts)
         return Round(ended, dropped, chunks, len(suspects))
 
     def _scan(self) -> Findings:
@@ -85,12 +85,14 @@ class Collector:
 
         An upload whose sharing marker has changed was copied or moved, and is left out.
         """
-        return {upload for upload, mark in unnamed.items() if self._suspects.get(upload) == mark}
+        return {
+            upload for upload, marker in unnamed.items() if self._suspects.get(upload) == marker
+        }
 
-    def _delete(self, uploads: Collection[str], found: Findings) -> int:
-        chunks = sorted(key for upload in uploads for key in found.chunks[upload])
-        marks = sorted(keys.SHARED + upload for upload in uploads if upload in found.marks)
-        for batch in (*calls.in_batches(chunks), *calls.in_batches(marks)):
+    def _delete(self, uploads: Collection[str], findings: Findings) -> int:
+        chunks = sorted(key for upload in uploads for key in findings.chunks[upload])
+        markers = sorted(keys.SHARED + upload for upload in uploads if upload in findings.marks)
+        for batch in (*calls.in_batches(chunks), *calls.in_batches(markers)):
             self._store.multi_delete(batch)
         return len(chunks)
 

@@ -21,10 +21,10 @@ def load(store: Store, wanted: Sequence[Expected]) -> dict[str, bytes]:
     A section that one replica lacks is requested from all replicas, because a write that was
     acknowledged while nodes were down may be on a single owner.
     """
-    found = dict(calls.read_all(store, (one.key for one in wanted), r=1))
-    if missing := [one.key for one in wanted if one.key not in found]:
-        found.update(calls.read_all(store, missing, calls.replicas(store)))
-    return {key: reading.values[0] for key, reading in found.items()}
+    readings = dict(calls.read_all(store, (section.key for section in wanted), r=1))
+    if missing := [section.key for section in wanted if section.key not in readings]:
+        readings.update(calls.read_all(store, missing, calls.replicas(store)))
+    return {key: reading.values[0] for key, reading in readings.items()}
 
 
 def with_sections(store: Store, manifests: Iterable[Manifest]) -> Iterator[Manifest]:
@@ -41,7 +41,7 @@ def uploads(store: Store, manifests: Iterable[Manifest]) -> set[str]:
 
 
 def chunk_keys(store: Store, manifests: Iterable[Manifest]) -> Iterator[str]:
-    return (key for one in with_sections(store, manifests) for key in one.chunk_keys)
+    return (key for section in with_sections(store, manifests) for key in section.chunk_keys)
 
 
 def names_any(store: Store, manifest: Manifest, chunks: Set[str]) -> bool:

@@ -47,20 +47,22 @@ def read(
 
     One replica is asked first. Chunks that it lacks are read again with the quorum `r`.
     """
-    found = {one.key: one.chunk.stored for one in wanted if one.chunk.stored}
+    stored = {entry.key: entry.chunk.stored for entry in wanted if entry.chunk.stored}
     corrupt: set[str] = set()
     for quorum in (1, r):
-        keys = [one.key for one in wanted if one.key not in found and one.key not in corrupt]
+        keys = [
+            entry.key for entry in wanted if entry.key not in stored and entry.key not in corrupt
+        ]
         readings, failed = _get(store, keys, quorum)
-        found |= {key: reading.values[0] for key, reading in readings.items() if reading.values}
+        stored |= {key: reading.values[0] for key, reading in readings.items() if reading.values}
         corrupt |= failed
     problems: Problems = {}
-    for one in wanted:
-        if one.key not in found:
-            problems[one.key] = Problem.CORRUPT if one.key in corrupt else Problem.MISSING
-        elif not one.matches(found[one.key]):
-            problems[one.key] = Problem.CHANGED
-    return {key: data for key, data in found.items() if key not in problems}, problems
+    for entry in wanted:
+        if entry.key not in stored:
+            problems[entry.key] = Problem.CORRUPT if entry.key in corrupt else Problem.MISSING
+        elif not entry.matches(stored[entry.key]):
+            problems[entry.key] = Problem.CHANGED
+    return {key: data for key, data in stored.items() if key not in problems}, problems
 
 
 def by_reading(
@@ -71,13 +73,13 @@ def by_reading(
     Memory use is bounded. `progress` is called with the number of bytes in each batch.
     """
     damaged: dict[str, Problems] = {}
-    chunks = ((path, one) for path in manifests for one in _chunks(store, manifests[path]))
+    chunks = ((path, entry) for path in manifests for entry in _chunks(store, manifests[path]))
     for batch in _in_batches(chunks):
-        _, problems = read(store, [one for _, one in batch])
-        for path, one in batch:
-            if one.key in problems:
-                damaged.setdefault(path, {})[one.key] = problems[one.key]
-        progress(sum(one.chunk.size_bytes for _, one in batch))
+        _, problems = read(store, [entry for _, entry in batch])
+        for path, entry in batch:
+            if entry.key in problems:
+                damaged.setdefault(path, {})[entry.key] = problems[entry.key]
+        progress(sum(entry.chunk.size_bytes for _, entry in batch))
     return damaged
 
 
@@ -98,7 +100,7 @@ def suspects(store: Store, manifests: Mapping[str, Manifest]) -> set[str]:
         return set()
     lost = sharing.missing_chunks(store, manifests.values())
     lost |= unreadable(store, keys & store.corrupt_keys())
-    return {path for path, one in manifests.items() if contents.names_any(store, one, lost)}
+    return {path for path, file in manifests.items() if contents.names_any(store, file, lost)}
 
 
 def in_all_files(
@@ -111,9 +113,9 @@ def in_all_files(
     damaged: dict[str, Problems] = {}
     for paths in calls.in_batches(store.list("/")):
         manifests = _newest(store, paths)
-        found = examine(manifests)
-        now = _newest(store, found)
-        damaged |= {path: found[path] for path in now if now[path] == manifests[path]}
+        problems = examine(manifests)
+        now = _newest(store, problems)
+        damaged |= {path: problems[path] for path in now if now[path] == manifests[path]}
     return damaged
 
 
@@ -121,30 +123,31 @@ def among_keys(
     store: Store, corrupt: Collection[str], manifests: Mapping[str, Manifest]
 ) -> dict[str, Problems]:
     """Return the problems, by path, of the files that have a chunk among the `corrupt` keys."""
-    return {
-        path: dict.fromkeys(keys, Problem.CORRUPT)
-        for path, manifest in manifests.items()
-        if (keys := [one.key for one in _chunks(store, manifest) if one.key in corrupt])
-    }
+    damaged: dict[str, Problems] = {}
+    for path, manifest in manifests.items():
+        keys = [entry.key for entry in _chunks(store, manifest) if entry.key in corrupt]
+        if keys:
+            damaged[path] = dict.fromkeys(keys, Problem.CORRUPT)
+    return damaged
 
 
 def _chunks(store: Store, manifest: Manifest) -> Iterator[Expected]:
     """Yield the chunks of a file and its index, except those below an unreadable index section."""
     sections = index.tree(manifest, lambda wanted: read(store, wanted)[0])
-    return (one for section in sections for one in expected_of(section))
+    return (entry for section in sections for entry in expected_of(section))
 
 
 def _newest(store: Store, paths: Iterable[str]) -> dict[str, Manifest]:
     readings = calls.read_all(store, paths)
-    return {path: one for path, reading in readings for one in among(reading.values[:1])}
+    return {path: file for path, reading in readings for file in among(reading.values[:1])}
 
 
 def _in_batches(chunks: Iterable[tuple[str, Expected]]) -> Iterator[list[tuple[str, Expected]]]:
     batch: list[tuple[str, Expected]] = []
     size_bytes = 0
-    for path, one in chunks:
-        batch.append((path, one))
-        size_bytes += one.chunk.size_bytes
+    for path, entry in chunks:
+        batch.append((path, entry))
+        size_bytes += entry.chunk.size_bytes
         if size_bytes >= BATCH_BYTES or len(batch) >= calls.BATCH_KEYS:
             yield batch
             batch = []

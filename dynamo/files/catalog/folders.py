@@ -171,7 +171,7 @@ def load(values_of: Callable[[str], Collection[bytes]]) -> Folders:
     """
     rules = {name: rule for name, rule in _merged(values_of(RULES)).items() if not rule.is_empty}
     counts = values_of(SIZES) if rules else ()
-    return Folders(rules, next((_decoded(SIZES, one, dict[str, int]) for one in counts), {}))
+    return Folders(rules, next((_decoded(SIZES, value, dict[str, int]) for value in counts), {}))
 
 
 def read(store: Store) -> Folders:
@@ -290,7 +290,7 @@ def protect(store: Store, manifests: Mapping[str, Manifest]) -> None:
 
     Errors are ignored, because the periodic `census` adds any missing protection.
     """
-    if chunked := {path: one for path, one in manifests.items() if keys.uploads_in([one])}:
+    if chunked := {path: file for path, file in manifests.items() if keys.uploads_in([file])}:
         is_guarded = _recent(store).folders.is_guarded
         with suppress(DynamoError):
             guarded = (chunked[path] for path in chunked if is_guarded(path))
@@ -319,7 +319,7 @@ def _ask(store: Store, timeout_s: float | None) -> _Known:
         return store.get(key, timeout_s=timeout_s).values
 
     began_at = time.monotonic()
-    found = load(values_of)
-    everyone = people.decode(values_of(people.KEY)).values() if found.rules else ()
-    admins = {one.name for one in everyone if one.role is Role.ADMIN and not one.revoked_at}
-    return _Known(found, {*admins, Role.SERVER.value}, began_at)
+    folders = load(values_of)
+    everyone = people.decode(values_of(people.KEY)).values() if folders.rules else ()
+    admins = {user.name for user in everyone if user.role is Role.ADMIN and not user.revoked_at}
+    return _Known(folders, {*admins, Role.SERVER.value}, began_at)

@@ -64,7 +64,7 @@ def uploads_in(manifests: Iterable[Manifest]) -> set[str]:
     The result is empty exactly if all files are small enough to be inside their manifests.
     Use `contents.uploads` to follow the indexes of large files too.
     """
-    return {one.upload for manifest in manifests for one in manifest.extents if one.has_keys}
+    return {extent.upload for file in manifests for extent in file.extents if extent.has_keys}
 
 
 def deleted_prefix(path: str) -> str:

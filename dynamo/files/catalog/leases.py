@@ -177,7 +177,9 @@ def release(store: Store, leases: Iterable[str]) -> None:
     unneeded = []
     for lease in leases:
         if held := _process.held.pop(lease, None):
-            unneeded += [keys.LEASES + lease, *[keys.BEATS + lease] * held.has_beat]
+            unneeded.append(keys.LEASES + lease)
+            if held.has_beat:
+                unneeded.append(keys.BEATS + lease)
     if unneeded:
         with suppress(DynamoError):  # the collector deletes the leases when they expire
             store.multi_delete(unneeded, durable=False)

@@ -70,8 +70,8 @@ def copies_of(store: Store, sources: Mapping[str, str]) -> Spool[Link]:
     """
     renewed = partial(msgspec.structs.replace, modified_at=time.time(), writer=store.person)
     return Spool(
-        (target, one._replace(manifest=renewed(one.manifest)))
-        for target, one in _links(store, sources)
+        (target, link._replace(manifest=renewed(link.manifest)))
+        for target, link in _links(store, sources)
     )
 
 
@@ -124,16 +124,16 @@ def join(store: Store, target: str, manifest: Manifest, sources: Mapping[str, Re
     """
     folders.check(store, [target], adding=False)
     links = [Link(path, reading, newest(path, reading)) for path, reading in sources.items()]
-    why = "one of its parts was deleted meanwhile"
+    reason = "one of its parts was deleted meanwhile"
     sharing.mark(store, [manifest])
     before = store.multi_get([target, *sources], r=calls.majority(store))
-    if not all(_is_named(store, one, before[one.source]) for one in links):
-        raise _unchanged(target, why)
+    if not all(_is_named(store, link, before[link.source]) for link in links):
+        raise _unchanged(target, reason)
     calls.raise_failed("join", [target], naming.put(store, {target: manifest}, before))
     sharing.mark(store, [manifest])
     now = store.multi_get(sources, r=calls.majority(store))
-    if not all(_is_named(store, one, now[one.source]) for one in links):
-        calls.raise_failed("join", [target], naming.unconfirmed(store, {target: manifest}, why))
+    if not all(_is_named(store, link, now[link.source]) for link in links):
+        calls.raise_failed("join", [target], naming.unconfirmed(store, {target: manifest}, reason))
 
 
 def _links(store: Store, sources: Mapping[str, str]) -> Iterator[tuple[str, Link]]:
@@ -155,7 +155,7 @@ def _link_all(
 ) -> calls.Errors:
     failed = folders.refusals(store, links, adding=False)
     for batch in batches_of(links):
-        permitted = {target: one for target, one in batch.items() if target not in failed}
+        permitted = {target: link for target, link in batch.items() if target not in failed}
         failed |= _link_batch(store, permitted, moving, condition)
         progress(len(batch))
     return failed
@@ -164,17 +164,17 @@ def _link_all(
 def _link_batch(
     store: Store, links: Mapping[str, Link], moving: bool, condition: Condition | None
 ) -> calls.Errors:
-    why = "its source was purged or moved meanwhile"
+    reason = "its source was purged or moved meanwhile"
     # Mark before the put, so that a purge of the source keeps the chunks even if this process
     # dies right after the put.
     before, late = _confirm(store, links)
-    failed: calls.Errors = {target: _unchanged(target, why) for target in late}
-    confirmed = {target: one.manifest for target, one in links.items() if target not in late}
+    failed: calls.Errors = {target: _unchanged(target, reason) for target in late}
+    confirmed = {target: link.manifest for target, link in links.items() if target not in late}
     failed |= naming.put(store, confirmed, before, condition)
-    made = {target: one for target, one in links.items() if target not in failed}
+    made = {target: link for target, link in links.items() if target not in failed}
     # Mark again, in case a scan by the collector read the target before the put.
     now, late = _confirm(store, made)
-    failed |= naming.unconfirmed(store, late, why)
+    failed |= naming.unconfirmed(store, late, reason)
     if moving:
         failed |= _delete_sources(store, {t: made[t] for t in made if t not in failed}, now)
     return failed
@@ -188,23 +188,25 @@ def _confirm(
     Returns the readings of all targets and sources, and the manifests (by target) that fail
     the check.
     """
-    sharing.mark(store, (one.manifest for one in links.values()))
-    sources = (one.source for one in links.values())
+    sharing.mark(store, (link.manifest for link in links.values()))
+    sources = (link.source for link in links.values())
     now = store.multi_get([*links, *sources], r=calls.majority(store))
-    late = (target for target, one in links.items() if not _is_named(store, one, now[one.source]))
+    late = (
+        target for target, link in links.items() if not _is_named(store, link, now[link.source])
+    )
     return now, {target: links[target].manifest for target in late}
 
 
-def _unchanged(target: str, why: str) -> Unreachable:
-    return Unreachable(f"{target!r} was not written: {why}; write it again")
+def _unchanged(target: str, reason: str) -> Unreachable:
+    return Unreachable(f"{target!r} was not written: {reason}; write it again")
 
 
-def _is_named(store: Store, one: Link, now: Reading) -> bool:
+def _is_named(store: Store, link: Link, now: Reading) -> bool:
     """Return whether the source still refers to the chunks, from its path or from the trash."""
-    if not keys.uploads_in([one.manifest]) or set(one.reading.values) <= set(now.values):
+    if not keys.uploads_in([link.manifest]) or set(link.reading.values) <= set(now.values):
         return True
-    kept = trash.under(store, one.source) if one.source.startswith("/") else ()
-    return any(record.manifest.extents == one.manifest.extents for _, record in kept)
+    kept = trash.under(store, link.source) if link.source.startswith("/") else ()
+    return any(record.manifest.extents == link.manifest.extents for _, record in kept)
 
 
 def _delete_sources(
@@ -216,12 +218,12 @@ def _delete_sources(
     because that writer may not have seen and saved it.
     """
     displaced = {
-        target: [one.manifest]
-        for target, one in links.items()
-        if one.manifest not in manifests_in(target, now[target])
+        target: [link.manifest]
+        for target, link in links.items()
+        if link.manifest not in manifests_in(target, now[target])
     }
     _, failed = trash.keep(store, displaced)
-    done = {target: one for target, one in links.items() if target not in failed}
-    _, errors = calls.delete_read(store, {one.source: one.reading for one in done.values()})
+    done = {target: link for target, link in links.items() if target not in failed}
+    _, errors = calls.delete_read(store, {link.source: link.reading for link in done.values()})
     naming.Changes.note()
-    return failed | {t: errors[one.source] for t, one in done.items() if one.source in errors}
+    return failed | {t: errors[link.source] for t, link in done.items() if link.source in errors}

@@ -89,29 +89,29 @@ def publish(
 
     The leases are checked both before and after the puts. Returns the errors by path.
     """
-    every = set(map(keys.lease_of, keys.uploads_in(manifests.values())))
-    why = "its upload was silent for longer than reap_after_s"
+    all_leases = set(map(keys.lease_of, keys.uploads_in(manifests.values())))
+    reason = "its upload was silent for longer than reap_after_s"
     try:
         held = {path: leases_of(store, manifest) for path, manifest in manifests.items()}
-        every.update(*held.values())
-        ended = leases.ended(store, every)
+        all_leases.update(*held.values())
+        ended = leases.ended(store, all_leases)
         failed: calls.Errors = {
-            path: LeaseEnded(str(_lost(path, why))) for path in manifests if held[path] & ended
+            path: LeaseEnded(str(_lost(path, reason))) for path in manifests if held[path] & ended
         }
-        alive = {path: one for path, one in manifests.items() if path not in failed}
+        alive = {path: file for path, file in manifests.items() if path not in failed}
         folders.protect(store, alive)
         failed |= put(store, alive, before, condition)
-        ended = leases.ended(store, every - ended)
+        ended = leases.ended(store, all_leases - ended)
         late = {p: m for p, m in manifests.items() if held[p] & ended and p not in failed}
         # `LeaseEnded` makes the writer upload again. A conditional write must not be repeated,
         # because the file that it has just stored would make the condition fail.
         kind = Unreachable if condition else LeaseEnded
-        failed |= {p: kind(str(error)) for p, error in unconfirmed(store, late, why).items()}
+        failed |= {p: kind(str(error)) for p, error in unconfirmed(store, late, reason).items()}
         # A failed put may still take effect, so its lease is left to expire.
         unknown = (path for path, error in failed.items() if not isinstance(error, Unmet))
-        leases.release(store, every.difference(*(held[path] for path in unknown)))
+        leases.release(store, all_leases.difference(*(held[path] for path in unknown)))
     finally:
-        leases.abandon(every)
+        leases.abandon(all_leases)
     return failed
 
 
@@ -148,7 +148,7 @@ def unconfirmed(store: Store, manifests: Mapping[str, Manifest], why: str) -> ca
     path. The other files are kept, because the path may be their only reference.
     """
     missing = sharing.missing_chunks(store, manifests.values())
-    lost = {path for path, one in manifests.items() if contents.names_any(store, one, missing)}
+    lost = {path for path, file in manifests.items() if contents.names_any(store, file, missing)}
     ours = {
         path: reading
         for path, reading in calls.read_all(store, sorted(lost))
@@ -190,7 +190,7 @@ def remove(
     records, unkept = ({}, {}) if purge else trash.keep(store, files, deleted_at, folder)
     failed = refused | {path: error for path, error in unkept.items() if not _is_full(error)}
     written, errors = calls.delete_read(
-        store, {path: one for path, one in readings.items() if path not in failed}
+        store, {path: reading for path, reading in readings.items() if path not in failed}
     )
     Changes.note()
     purged = {path for path in written if purge or path in unkept}

@@ -84,7 +84,9 @@ class Scan:
 
     def _read_leases(self) -> None:
         held = {key.removeprefix(keys.LEASES) for key in self._list(keys.LEASES)}
-        self._found.in_progress |= {one for one in self._found.chunks if keys.lease_of(one) in held}
+        self._found.in_progress |= {
+            upload for upload in self._found.chunks if keys.lease_of(upload) in held
+        }
 
     def _read_runs(self) -> None:
         owners = {upload: keys.owner_of(upload) for upload in self._found.chunks}
@@ -103,19 +105,19 @@ class Scan:
             self._found.in_progress |= contents.uploads(self._store, among([value]))
 
     def _read_files(self) -> None:
-        found = self._found
+        findings = self._found
         for path, manifests in self._manifests(self._list("/")):
-            found.of_files |= contents.uploads(self._store, manifests[1:])
+            findings.of_files |= contents.uploads(self._store, manifests[1:])
             is_incomplete = False
             for section in contents.with_sections(self._store, manifests[:1]):
-                found.of_files |= keys.uploads_in([section])
+                findings.of_files |= keys.uploads_in([section])
                 is_incomplete |= any(map(self._is_unlisted, section.chunk_keys))
-            found.files += 1
+            findings.files += 1
             if folder := parts.folder_of(path):
                 written_at = manifests[0].modified_at
-                found.in_parts[folder] = max(written_at, found.in_parts.get(folder, 0.0))
+                findings.in_parts[folder] = max(written_at, findings.in_parts.get(folder, 0.0))
             if is_incomplete:
-                found.incomplete.append(path)
+                findings.incomplete.append(path)
             self._progress()
 
     def _is_unlisted(self, key: str) -> bool:
@@ -149,10 +151,10 @@ class Scan:
 
 def damaged(store: Store, paths: Iterable[str]) -> dict[str, list[str]]:
     """Return the missing chunk keys by path, ignoring files that change during the check."""
-    found = {}
+    missing_by_path = {}
     r = calls.replicas(store)
     for path, reading in calls.read_all(store, paths, r):
         missing = sharing.missing_chunks(store, among(reading.values[:1]), r)
         if missing and store.get(path, r=r).value == reading.value:
-            found[path] = sorted(missing)
-    return found
+            missing_by_path[path] = sorted(missing)
+    return missing_by_path

@@ -20,12 +20,13 @@ LISTED_SINGLY = 50
 
 def mark(store: Store, manifests: Iterable[Manifest]) -> None:
     """Mark the files' uploads as shared, with a new random value that a running scan notices."""
-    marks = dict.fromkeys(sorted(contents.uploads(store, manifests)), secrets.token_bytes(8))
-    if not marks:
+    markers = dict.fromkeys(sorted(contents.uploads(store, manifests)), secrets.token_bytes(8))
+    if not markers:
         return
     needed = calls.majority(store)
-    written = store.multi_put({keys.SHARED + name: one for name, one in marks.items()}, w=needed)
-    if len(calls.on_majority(store, written)) < len(marks):
+    items = {keys.SHARED + upload: value for upload, value in markers.items()}
+    written = store.multi_put(items, w=needed)
+    if len(calls.on_majority(store, written)) < len(markers):
         raise Unreachable(
             f"moving or copying a file needs {needed} of its replicas, and fewer are up; see "
             "`dynamo status`, then try again"
@@ -63,9 +64,9 @@ def free_files(store: Store, manifests: Iterable[Manifest], kept: Collection[str
 
 
 def _marked(store: Store, uploads: Iterable[str]) -> set[str]:
-    marks = (keys.SHARED + upload for upload in sorted(uploads))
-    found = calls.read_all(store, marks, calls.majority(store))
-    return {key.removeprefix(keys.SHARED) for key, _ in found}
+    marker_keys = (keys.SHARED + upload for upload in sorted(uploads))
+    readings = calls.read_all(store, marker_keys, calls.majority(store))
+    return {key.removeprefix(keys.SHARED) for key, _ in readings}
 
 
 def missing_chunks(store: Store, manifests: Iterable[Manifest], r: int | None = None) -> set[str]:

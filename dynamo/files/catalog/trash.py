@@ -44,8 +44,8 @@ def keep(
     """
     deleted_at = deleted_at or time.time()
     kept = (path for path in files if not path.endswith(f"/{MARKER}"))
-    made = (Deleted(path, deleted_at, one, folder=folder) for path in kept for one in files[path])
-    records = {keys.deleted(one.path, msgspec.msgpack.encode(one)): one for one in made}
+    made = (Deleted(path, deleted_at, file, folder=folder) for path in kept for file in files[path])
+    records = {keys.deleted(record.path, msgspec.msgpack.encode(record)): record for record in made}
     values = {key: msgspec.msgpack.encode(record) for key, record in records.items()}
     _, failed = calls.attempt(partial(store.multi_put, values), values)
     return records, {records[key].path: error for key, error in failed.items()}
@@ -74,7 +74,9 @@ def drop(store: Store, records: Records) -> None:
         # Keep the chunks of files that are still at their paths: the put of a writer with a
         # slow clock may have lost to the file that it meant to replace.
         now = calls.read_all(store, sorted({record.path for record in settled}), r)
-        live = contents.uploads(store, (file for _, one in now for file in among(one.values)))
+        live = contents.uploads(
+            store, (file for _, reading in now for file in among(reading.values))
+        )
         sharing.free_files(store, (record.manifest for record in settled), kept=live)
 
 
@@ -93,10 +95,10 @@ def under(store: Store, path: str = "/", r: int | None = None) -> Iterator[tuple
 
 def versions(store: Store, path: str) -> dict[str, list[tuple[str, Deleted]]]:
     """Return the trash records at or below `path`, grouped by path, latest deletion first."""
-    found: dict[str, list[tuple[str, Deleted]]] = {}
+    by_path: dict[str, list[tuple[str, Deleted]]] = {}
     for key, record in sorted(under(store, path), key=_order):
-        found.setdefault(record.path, []).append((key, record))
-    return found
+        by_path.setdefault(record.path, []).append((key, record))
+    return by_path
 
 
 def _order(item: tuple[str, Deleted]) -> tuple[str, float, float]:
