@@ -26,7 +26,7 @@ def copy(store: Store, links: ByPath[Link], progress: Progress) -> None:
 
 
 def move(store: Store, links: ByPath[Link], progress: Progress) -> None:
-    """Move the files in `links`. A job's output is copied completely before any of it is deleted."""
+    """Move the files in `links`. A job's output is fully copied before any of it is deleted."""
     successes, others = successes_first(links)
     if successes and others:
         copy(store, links, progress)
