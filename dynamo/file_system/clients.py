@@ -15,7 +15,7 @@ _clients: dict[tuple[object, ...], Client] = {}
 
 
 def address_in(url: str) -> str:
-    """The host:port in a URL, or "".
+    """Return the host:port in a `dynamo://` URL, or "" if there is none.
 
     >>> address_in("dynamo://localhost:7401/a"), address_in("dynamo:///a"), address_in("/a")
     ('localhost:7401', '', '')
@@ -41,14 +41,14 @@ def client_of_config(path: Path, key: LocalPath | None) -> Client:
 
 
 def key_for(path: Path, key: LocalPath | None) -> LocalPath:
-    """The key file for the cluster of the configuration file `path`, unless `key` names one."""
+    """Return `key` if it is given, or else the key file for the cluster.ini at `path`."""
     return _cluster(path, key).client_key if key is None else key
 
 
 def client_of_nodes(
     addresses: tuple[str, ...], key: LocalPath | None, timeout_s: float = 10.0, name: str = ""
 ) -> Client:
-    """The client of this process for a cluster. A forked child makes its own."""
+    """Return this process's shared client for a cluster. A forked child creates its own."""
     cluster = (os.getpid(), addresses, key, os.environ.get(keyfiles.ENVIRONMENT), timeout_s, name)
     if cluster not in _clients:
         client = Client(addresses, key=key, silence_s=timeout_s, cluster=name)
@@ -63,4 +63,5 @@ def _cluster(path: Path, key: LocalPath | None) -> config.ClusterConfig:
 
 @lru_cache(maxsize=1)
 def _load(path: Path, modified_ns: int) -> config.ClusterConfig:
+    """Load a cluster.ini. `modified_ns` only serves to invalidate the cache."""
     return config.load(path)

@@ -1,4 +1,4 @@
-"""Opens, copies, moves and removes files. Each call checks all its paths before it changes one."""
+"""Opens, copies, moves and removes files. Each call checks all its paths before changing any."""
 
 import glob
 import io
@@ -42,39 +42,42 @@ log = logging.getLogger("dynamo.file_system")
 
 
 class DynamoFileSystem(FileTree):
-    """The files of the store as a file system of fsspec, with the protocol `dynamo://`.
+    """An fsspec file system for the files in the store, with the protocol `dynamo://`.
 
-    Get it with `fsspec.filesystem("dynamo", ...)`, or give its arguments to pandas and Dask as
+    Create it with `fsspec.filesystem("dynamo", ...)`, or pass its arguments to pandas and Dask as
     `storage_options`.
 
-    - `address` is "host:port" of a node, or several. A URL such as `dynamo://10.0.0.5:7401/path`
-      sets it too.
-    - `config` is the cluster's configuration file, for use without `address`. The default is the
-      file that the environment variable DYNAMO_CONFIG names, or cluster.ini in the current folder.
-      Without either, the nodes are those of the key file.
-    - `key` is the path of a key file, by default the one that DYNAMO_KEY names.
-    - `listings_expiry_time` caches listings for so many seconds. By default they are always read
-      from the store; only the size and time of each listed file are remembered for a second, unless
-      this program writes or removes a file.
-    - `strict_listings`: the listing of a folder in which a job is publishing its output waits up to
-      two seconds. Then it has the files that are there, or with this option it raises
-      `BeingPublished`.
-    - `options` are those of `fsspec.AbstractFileSystem`, whose other methods work too, as do
-      fsspec's caches: `blockcache::dynamo:///a.parquet`.
+    A missing file raises `FileNotFoundError`. A path that is already in use raises
+    `FileExistsError`, `IsADirectoryError` or `NotADirectoryError`. Cluster failures raise the
+    errors in `dynamo.errors`.
 
-    A missing file is a `FileNotFoundError`. A name that is taken is a `FileExistsError`,
-    `IsADirectoryError` or `NotADirectoryError`. Failures of the cluster are the errors of
-    `dynamo.errors`. A pickled file system, as Dask sends it to its workers, keeps its cluster.ini
-    and its `key` in any folder; a machine without these files uses its own.
+    A pickled file system, such as Dask sends to its workers, remembers the absolute paths of its
+    cluster.ini and key file. A machine that lacks these files uses its own.
 
-    These rules hold for `copy`, `mv`, `put` and `rm`:
+    These rules apply to `copy`, `mv`, `put` and `rm`:
 
-    - All paths are checked first, so a refused call changes nothing. No two files may have one
-      target, and no target may be another source.
+    - All paths are checked first, so a refused call changes nothing. No two files may have the
+      same target, and no target may also be a source.
     - A name that exists is never a pattern: `rm("/page[2].txt")` removes this file. If it does not
       exist, the call removes /page2.txt.
-    - A target that is a folder, or ends with /, receives the source under its name. A source that
-      ends with / stands for the contents of the folder.
+    - If the target is a folder or ends with /, the source is placed inside it. A source that
+      ends with / means the contents of that folder.
+
+    Args:
+        address: The "host:port" of one node or of several. A URL such as
+            `dynamo://10.0.0.5:7401/path` sets it too.
+        config: The cluster's configuration file, used if there is no `address`. Defaults to the
+            environment variable DYNAMO_CONFIG, and then to cluster.ini in the current folder.
+            Without either, the node addresses come from the key file.
+        key: The path of a key file. Defaults to the environment variable DYNAMO_KEY.
+        listings_expiry_time: Seconds for which listings are cached. By default they are always
+            read from the store, and only the size and time of each listed file are cached, for
+            a second or until this program writes or removes a file.
+        strict_listings: Raise `BeingPublished` if a job is still publishing its output in a
+            listed folder after a wait of two seconds. By default the listing then returns the
+            files that are there.
+        **options: The options of `fsspec.AbstractFileSystem`. Its other methods work too, as do
+            fsspec's caches, such as `blockcache::dynamo:///a.parquet`.
     """
 
     protocol = "dynamo"
@@ -102,14 +105,14 @@ class DynamoFileSystem(FileTree):
 
     @property
     def store(self) -> Store:
-        """The client of the store, which all file systems of a process share."""
+        """The cluster's client, which is shared with this process's other file systems for it."""
         if self._addresses:
             return client_of_nodes(self._addresses, self._key)
         return client_of_config(config_path(self._config), self._key)
 
     @property
     def person(self) -> str:
-        """The name of the key that `store` uses; "" if there is none."""
+        """The user name in the key file that `store` uses, or "" without a key file."""
         if self._addresses:
             return keyfiles.person(self._key)
         return keyfiles.person(key_for(config_path(self._config), self._key))
@@ -118,7 +121,7 @@ class DynamoFileSystem(FileTree):
         return _unpickled, (type(self), self.storage_options, self._local_files())
 
     def _local_files(self) -> dict[str, Path]:
-        """The absolute paths that the options `config` and `key` stand for in this process."""
+        """Return the absolute paths of this process's `config` and `key` files, by option name."""
         key = {"key": Path(self._key).absolute()} if self._key else {}
         return key if self._addresses else {"config": config_path(self._config), **key}
 
@@ -139,18 +142,19 @@ class DynamoFileSystem(FileTree):
         return {"address": address} if address else {}
 
     def unstrip_protocol(self, name: str) -> str:
-        """The URL of a path, with the address of a node if this file system was given one."""
+        """Return the URL of a path, with a node's address if this file system was given one."""
         address = self._addresses[0] if self._addresses else ""
         return name if name.startswith("dynamo://") else f"dynamo://{address}{name}"
 
     def expand_path(
         self, path: Any, recursive: bool = False, maxdepth: int | None = None, **options: Any
     ) -> list[str]:
-        """The sorted paths that a path, a pattern or a list of these stands for."""
+        """Expand a path, a glob pattern or a list of them into a sorted list of paths."""
         selector = Selector(self, recursive, maxdepth, missing_ok=True)
         if recursive:
             return list(selector.select(path))
-        found: set[str] = set()  # with missing names: `cat` reports them one by one
+        # Missing paths are included, because `cat` reports an error for each of them.
+        found: set[str] = set()
         for name in selector.paths(path):
             pattern = selector.pattern(name)
             found.update(self.glob(pattern, maxdepth=maxdepth) if pattern else [name])
@@ -169,8 +173,9 @@ class DynamoFileSystem(FileTree):
         compression: str | None = None,
         **options: Any,
     ) -> Any:
-        """Open a file with the mode "r", "w", "x" or "a", as text or with "b" as bytes. `options`
-        are `encoding`, `errors` and `newline`, and those of fsspec's `open`.
+        """Open a file in mode "r", "w", "x" or "a", as text or (with "b") as bytes.
+
+        `options` are `encoding`, `errors`, `newline` and the other options of fsspec's `open`.
 
         - A file appears when it is closed, and replaces an older one completely. A file that is
           still open after the program's `atexit` handlers is not written, with a warning.
@@ -192,7 +197,9 @@ class DynamoFileSystem(FileTree):
         try:
             file = CompressedWriter(compr[codec](writer, mode=mode[0]), writer) if codec else writer
             return file if "b" in mode else io.TextIOWrapper(file, **text)
-        except BaseException:  # such as an unknown encoding; a finalizer would publish the file
+        except BaseException:
+            # For example, the encoding is unknown. Discard the empty file, or the writer's
+            # finalizer would publish it.
             writer.discard()
             raise
 
@@ -204,7 +211,7 @@ class DynamoFileSystem(FileTree):
         autocommit: bool = True,
         **options: Any,
     ) -> "FileReader | FileWriter | _BlockReader":
-        if mode == "rb" and "size" in options:  # as `blockcache::` calls it
+        if mode == "rb" and "size" in options:  # fsspec's `blockcache::` passes `size`
             return _BlockReader(self, path, self._manifest(path), block_size)
         if mode == "rb":
             return FileReader(self.store, self._manifest(path))
@@ -219,7 +226,7 @@ class DynamoFileSystem(FileTree):
         if mode == "create" or options or self._intrans:
             with self.open(path, "xb" if mode == "create" else "wb", **options) as file:
                 file.write(value)
-        else:  # it checks the path once, and an open file twice
+        else:  # faster than `open`, which checks the path both on opening and on closing
             self._write(path, io.BytesIO(files.as_bytes(value)))
 
     def put_file(
@@ -231,7 +238,8 @@ class DynamoFileSystem(FileTree):
         **options: Any,
     ) -> None:
         """Upload one local file. `mode="create"` refuses to replace a file."""
-        if mode == "create" and not Path(lpath).is_dir():  # fsspec would look, and then overwrite
+        # fsspec's own "create" is not atomic: it checks for the file and then overwrites it.
+        if mode == "create" and not Path(lpath).is_dir():
             with Path(lpath).open("rb") as source, self.open(rpath, "xb", **options) as file:
                 callback.set_size(os.fstat(source.fileno()).st_size)
                 while block := source.read(self.blocksize):
@@ -240,7 +248,8 @@ class DynamoFileSystem(FileTree):
         if mode == "create" or options or self._intrans or not Path(lpath).is_file():
             super().put_file(lpath, rpath, callback, mode, **options)
             return
-        with Path(lpath).open("rb") as source:  # `files.write` can read it again after a pause
+        # Unlike an open file, `files.write` can start over if the upload's lease expires.
+        with Path(lpath).open("rb") as source:
             callback.set_size(os.fstat(source.fileno()).st_size)
             self._write(self._strip_protocol(rpath), source, callback.relative_update)
 
@@ -258,6 +267,7 @@ class DynamoFileSystem(FileTree):
             raise
 
     def _check_not_made(self, path: str) -> None:
+        """Raise `IsAFolder` if this process has created a folder at `path`."""
         if path in self._made and self.isdir(path):
             raise IsAFolder(f"{path!r} is a folder: name a file in it, or remove it")
 
@@ -274,9 +284,10 @@ class DynamoFileSystem(FileTree):
     ) -> None:
         """Download files, and with `recursive` folders, from `rpath` to the local `lpath`.
 
-        A file appears only when it is complete. Links are followed, and permissions stay. Targets
-        that a rename would change, or can't replace, are written in place: pipes, devices, and
-        files with hard links, of another owner or group, or in a read-only folder.
+        A file appears only when it is complete. Symbolic links are followed, and the permissions
+        of existing files are preserved. Some targets can't be replaced by a rename, and are
+        written in place: pipes, devices, and files that have hard links, belong to another owner
+        or group, or are in a read-only folder.
         """
         selector = Selector(self, recursive, maxdepth, missing_ok=recursive)
         with self._whole_outputs(selector, rpath) as planned:
@@ -296,7 +307,8 @@ class DynamoFileSystem(FileTree):
         """Upload files, and with `recursive` folders, from the local `lpath` to `rpath`."""
         pairs = Selector(LocalFileSystem(), recursive, maxdepth).plan(lpath, rpath, self)
         self._check_targets(pairs)
-        # A transaction may be discarded, and the mode "create" replaces nothing.
+        # Delete old `_SUCCESS` files first, except in a transaction, which may be discarded,
+        # and in the mode "create", which replaces nothing.
         if not self._intrans and options.get("mode") != "create":
             outputs.remove_outdated(self.store, (one.target for one in pairs if not one.is_folder))
             self.invalidate_cache()
@@ -316,8 +328,11 @@ class DynamoFileSystem(FileTree):
         callback: Callback = DEFAULT_CALLBACK,
         **options: Any,
     ) -> None:
-        """Copy files or folders within the store. Only their manifests are written, in batches; the
-        copies share the contents. `options` are ignored."""
+        """Copy files or folders within the store.
+
+        Only manifests are written, so the copies share their contents with the originals.
+        `options` are ignored.
+        """
         missing_ok = recursive if on_error is None else on_error != "raise"
         selector = Selector(self, recursive, maxdepth, missing_ok)
         with self._whole_outputs(selector, path1) as pairs:
@@ -342,11 +357,11 @@ class DynamoFileSystem(FileTree):
         callback: Callback = DEFAULT_CALLBACK,
         **options: Any,
     ) -> None:
-        """Move files or folders. Only their manifests are written, in batches, and after a failure
-        each file is in at least one place. `options` are ignored.
+        """Move files or folders within the store.
 
-        It refuses to move a folder into itself, or to merge it with another. A move to the same
-        place does nothing. A transaction does not delay or undo a move.
+        Only manifests are written, and after a failure each file is in at least one place.
+        A folder can't be moved into itself or merged with another folder. A move to the same
+        place does nothing. A transaction does not delay or undo a move. `options` are ignored.
         """
         source = os.fspath(path1) if isinstance(path1, os.PathLike) else path1
         selector = Selector(self, recursive, maxdepth)
@@ -376,12 +391,14 @@ class DynamoFileSystem(FileTree):
     def _whole_outputs(
         self, selector: Selector, source: Any, found: Collection[str] | None = None
     ) -> Iterator[list[Pair]]:
-        """Raise `BeingPublished` unless the block reads only whole outputs of jobs. It adds its
-        plan to the list. `found` is what `source` has selected, if that is known. Files that are
-        named one by one are not checked."""
+        """Raise `BeingPublished` if a job commits to a source folder around the `with` block.
+
+        The block must add its (source, target) pairs to the yielded list. The last argument is
+        the expansion of `source`, if already known. Files named individually are not checked.
+        """
         named = set(selector.paths(source))
         if found is None and (selector.recursive or any(map(glob.has_magic, named))):
-            with suppress(FileNotFoundError):  # the plan decides whether that is an error
+            with suppress(FileNotFoundError):  # `Selector.plan` decides if that is an error
                 found = selector.select(source)
         before = Marks(self.store, outputs_of(set(found or ()) - named))
         before.check()
@@ -390,7 +407,11 @@ class DynamoFileSystem(FileTree):
         before.check_unchanged(self.store, outputs_of(set(_source_files(planned)) - named))
 
     def _check_moved(self, folders: dict[str, str], source: Any) -> None:
-        """Check the targets of `folders`. Only a move of contents merges two folders."""
+        """Raise if a folder would be moved into itself or onto an existing path.
+
+        `folders` maps sources to targets. A source with a trailing slash may be merged into an
+        existing folder.
+        """
         is_whole = isinstance(source, str) and not source.endswith("/")
         for folder, target in folders.items():
             if paths.is_below(target, folder):
@@ -403,7 +424,10 @@ class DynamoFileSystem(FileTree):
                 )
 
     def _plan(self, selector: Selector, source: Any, target: Any) -> list[Pair]:
-        """The checked plan of a copy within the store, without what is in its place already."""
+        """Return the validated (source, target) pairs of a copy or move within the store.
+
+        Pairs whose source equals their target are left out.
+        """
         pairs = selector.plan(source, target, self)
         sources = set(_source_files(pairs))
         pairs = [pair for pair in pairs if pair.source != pair.target]
@@ -426,7 +450,8 @@ class DynamoFileSystem(FileTree):
 
     def _copy_made_folders(self, pairs: Sequence[Pair]) -> None:
         for source, target, is_folder in pairs:
-            if is_folder and source in self._made:  # it may be empty
+            # A folder created by `makedirs` may be empty, so no copied file would create it.
+            if is_folder and source in self._made:
                 self.makedirs(target)
 
     def rm_file(self, path: str) -> None:
@@ -437,12 +462,15 @@ class DynamoFileSystem(FileTree):
     def rm(
         self, path: Any, recursive: bool = False, maxdepth: int | None = None, purge: bool = False
     ) -> None:
-        """Delete files, and with `recursive` folders. `dynamo undelete` can restore them, as it can
-        replaced files, unless `purge` has freed their space at once."""
+        """Delete files, and folders too if `recursive` is true.
+
+        `dynamo undelete` can restore deleted and replaced files. With `purge`, the files are
+        deleted permanently, to free their space at once.
+        """
         found = Selector(self, recursive, maxdepth, missing_ok=recursive).select(path)
         if not recursive:
             _refuse_folders(found)
-        # A folder keeps its plain values.
+        # A recursive delete skips keys that look like paths but whose values are not files.
         names = [name for name, kind in found.items() if kind == "file" or not recursive]
         check_rules(self.store, names, adding=False)
         try:
@@ -464,7 +492,7 @@ class DynamoFileSystem(FileTree):
 
 
 class _Copies:
-    """Copies that a transaction makes when it is committed."""
+    """Pending file copies, which an fsspec transaction can commit or discard."""
 
     def __init__(self, fs: FileTree, links: Spool[moves.Link], callback: Callback) -> None:
         self._fs = fs
@@ -479,11 +507,11 @@ class _Copies:
             self._fs.invalidate_cache()
 
     def discard(self) -> None:
-        """Nothing has been written."""
+        """Do nothing, because nothing is written before `commit`."""
 
 
 class _BlockReader(AbstractBufferedFile):  # type: ignore[misc]
-    """A file that reads through its attribute `cache`, which `blockcache::` replaces."""
+    """A reader for fsspec's `blockcache::`, which replaces the reader's `cache` attribute."""
 
     def __init__(
         self, fs: FileTree, path: str, manifest: files.Manifest, block_size: int | None
@@ -512,8 +540,10 @@ def _refuse_folders(types: dict[str, str]) -> None:
 def _unpickled(
     kind: type[DynamoFileSystem], options: dict[str, Any], local_files: dict[str, Path]
 ) -> DynamoFileSystem:
-    """The file system with the sender's `local_files`, whatever the current folder is. A machine
-    that lacks them uses its own."""
+    """Recreate a pickled file system, using the same cluster.ini and key file if possible.
+
+    `local_files` contains their absolute paths. A machine that lacks them uses its own files.
+    """
     own = kind(**options)._local_files()
     for option, path in local_files.items():
         if path != own[option] and os.access(path, os.R_OK):

@@ -13,11 +13,11 @@ from dynamo.files.paths import check_downloadable
 from dynamo.store import Store
 
 FILES_AT_ONCE = 4
-"""Large files, or batches of small ones, that are copied in parallel."""
+"""The number of parallel downloads, each of one large file or one batch of small files."""
 
 
 def manifests_of(store: Store, pairs: Sequence[Pair]) -> dict[str, files.Manifest]:
-    """Those of the sources, all of which are checked."""
+    """Check that the source files have safe local names, and return their manifests by path."""
     sources = [pair.source for pair in pairs if not pair.is_folder]
     check_downloadable(sources)
     return files.stat_many(store, sources)
@@ -26,7 +26,7 @@ def manifests_of(store: Store, pairs: Sequence[Pair]) -> dict[str, files.Manifes
 def download(
     store: Store, pairs: Sequence[Pair], manifests: Mapping[str, files.Manifest], callback: Callback
 ) -> None:
-    """Create the targets of `pairs`."""
+    """Create the local folders of `pairs`, and download the files in parallel."""
     folders = [pair for pair in pairs if pair.is_folder]
     copies = [pair for pair in pairs if not pair.is_folder]
     callback.set_size(len(pairs))

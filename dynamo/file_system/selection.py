@@ -1,7 +1,7 @@
-"""Which files a call names, and where a copy puts them.
+"""Expands path arguments into source files, and computes the target of each in a copy.
 
-The rules are fsspec's, with one exception: a name that exists is never a pattern. fsspec copies
-while it decides. Here the whole plan comes first, so that a refusal changes nothing.
+The rules are fsspec's, except that an existing name is never treated as a glob pattern. Unlike
+fsspec, this module plans the whole copy first, so that a refused call changes nothing.
 """
 
 import glob
@@ -29,7 +29,7 @@ class Pair(NamedTuple):
 
 @dataclass(frozen=True)
 class Selector:
-    """Finds the sources of one call in `fs`."""
+    """Expands the names and glob patterns of one call into the files and folders of `fs`."""
 
     fs: AbstractFileSystem
     recursive: bool
@@ -42,8 +42,10 @@ class Selector:
             raise RequestError(f"maxdepth must be at least 1, not {self.maxdepth}")
 
     def select(self, given: Any) -> dict[str, str]:
-        """The type of everything that a name, a pattern or a list of them selects, by path. Raises
-        `FileNotFoundError` if that is nothing."""
+        """Expand a name, a glob pattern or a list of them into a dict from path to fsspec type.
+
+        Raises `FileNotFoundError` if nothing matches.
+        """
         paths = self.paths(given)
         found = self._files_among(paths)
         for path in [path for path in paths if path not in found]:
@@ -58,7 +60,10 @@ class Selector:
         return [self.fs._strip_protocol(name) for name in names]
 
     def pattern(self, path: str) -> str:
-        """`path` as a pattern in which an existing folder matches only itself; "" for a name."""
+        """Return `path` as a glob pattern, or "" if it is a literal name.
+
+        Wildcard characters in the name of an existing file or folder are taken literally.
+        """
         if not glob.has_magic(path):
             return ""
         for name in filter(glob.has_magic, (path, *parents(path))):
@@ -68,8 +73,10 @@ class Selector:
         return path
 
     def plan(self, source: Any, target: Any, target_fs: AbstractFileSystem) -> list[Pair]:
-        """What a copy to `target_fs` creates. Raises `RequestError` if two sources would become
-        one file."""
+        """Return the (source, target) pairs of a copy to `target_fs`.
+
+        Raises `RequestError` if two sources would become the same file.
+        """
         if isinstance(target, str | os.PathLike):
             pairs = self._to_one(source, os.fspath(target), target_fs)
         else:
@@ -86,6 +93,7 @@ class Selector:
         return planned
 
     def _to_one(self, source: Any, target: str, target_fs: AbstractFileSystem) -> Iterator[Pair]:
+        """Yield the pairs for a copy whose target is a single path."""
         to = target_fs._strip_protocol(target)
         is_list = not isinstance(source, str)
         if is_list or self.pattern(path := self.fs._strip_protocol(source)):
@@ -102,6 +110,7 @@ class Selector:
         yield from self._renamed(found, path, to)
 
     def _to_each(self, source: Any, targets: list[str]) -> Iterator[Pair]:
+        """Yield the pairs for a copy with one target per source."""
         is_list = not isinstance(source, str)
         sources = self.paths(source) if is_list else list(self._copied(self.select(source)))
         if len(sources) != len(targets):
@@ -119,13 +128,16 @@ class Selector:
             yield Pair(name, copy, kind == "directory")
 
     def _copied(self, found: dict[str, str]) -> dict[str, str]:
-        """A folder itself is copied only together with all that it contains."""
+        """Drop the folders from a selection, unless the copy is recursive without a depth limit."""
         if self.recursive and self.maxdepth is None:
             return found
         return {name: kind for name, kind in found.items() if kind != "directory"}
 
     def _files_among(self, paths: list[str]) -> dict[str, str]:
-        """A shortcut for lists: the store finds their files with one call."""
+        """Look up the types of several files in the store with one call, as an optimization.
+
+        The result is empty for a single path, and for other file systems.
+        """
         if len(paths) > 1 and isinstance(self.fs, FileTree):
             return _types(self.fs.file_infos(paths))
         return {}
@@ -144,7 +156,8 @@ class Selector:
             if self.missing_ok:
                 return {}
             raise
-        if self.recursive:  # for a file too: concurrent writers can make a folder of its name
+        # Search below a file too, because concurrent writers can create a folder of the same name.
+        if self.recursive:
             found |= _types(self.fs.find(path, maxdepth, withdirs=True, detail=True))
         return found
 

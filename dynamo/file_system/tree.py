@@ -1,7 +1,7 @@
 """The paths of a store as a tree of files and folders.
 
-The store has a folder only while it has files. But programs make a folder and then list it, or
-move files into it. So each process remembers the folders that it has made.
+In the store, a folder exists only while it contains files. But programs create a folder and then
+list it, or move files into it. So each process remembers the folders that it has created.
 """
 
 import errno
@@ -19,11 +19,13 @@ from dynamo.files import listing, paths, publishing
 from dynamo.store import Reading, Store
 
 Info = dict[str, Any]
-"""What fsspec says of a file or folder: its name, size, type and others."""
+"""fsspec's description of a file or folder, with its name, size, type and other metadata."""
 
 LISTED_S = 1.0
-"""How long `info` uses what a listing has said of a file. Libraries list a folder, and then ask for
-each of its files, up to four times."""
+"""How long `info` reuses the file metadata from the latest listing.
+
+Libraries often list a folder and then call `info` up to four times for each file.
+"""
 
 _made_folders: WeakKeyDictionary[Store, set[str]] = WeakKeyDictionary()
 
@@ -34,7 +36,7 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
     root_marker = "/"
     _is_strict = False
     _listed: tuple[float, Mapping[str, Info]] = 0.0, {}
-    """When the latest listing began, and its files."""
+    """The start time of the latest listing, and the metadata of its files by path."""
 
     @property
     def store(self) -> Store:
@@ -48,15 +50,15 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         return _made_folders.setdefault(self.store, set())
 
     def mkdir(self, path: str, create_parents: bool = True, **options: Any) -> None:
-        """The same as `makedirs`: parents are always made."""
+        """Create a folder and its parents, like `makedirs`. `create_parents` is ignored."""
         self.makedirs(path)
 
     def makedirs(self, path: str, exist_ok: bool = False) -> None:
-        """Make a folder and its parents. It is never an error that they exist.
+        """Create a folder and its parents. It is never an error if they already exist.
 
-        In the store, a folder exists while it has files. One that was made here also exists while
-        it is empty, but only for this process. `fsspec.open` and pandas make the folder of the file
-        that they write.
+        In the store, a folder exists only while it contains files, so an empty folder is visible
+        only to the process that created it. `fsspec.open` and pandas call this method for the
+        folder of each file that they write.
         """
         path = self._strip_protocol(path)
         if path != "/" and path not in self._made:
@@ -65,14 +67,14 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
             self.invalidate_cache()
 
     def rmdir(self, path: str) -> None:
-        """Remove an empty folder. It may have gone already, with its last file."""
+        """Remove an empty folder. It is no error if the folder has vanished with its last file."""
         path = self._strip_protocol(path)
         if self.isfile(path) or self._children(path):
             raise OSError(errno.ENOTEMPTY, "not an empty folder; use rm(recursive=True)", path)
         self._forget([path])
 
     def _forget(self, folders: Iterable[str]) -> None:
-        """Forget those of `folders` that contain no other made folder."""
+        """Forget that this process created `folders`, except for parents of remaining folders."""
         if gone := self._made.intersection(folders):
             kept = {parent for one in self._made - gone for parent in paths.parents(one)}
             self._made.difference_update(gone - kept)
@@ -81,7 +83,7 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
     # Listings ------------------------------------------------------------------------------------
 
     def info(self, path: str, **options: Any) -> Info:
-        """A dict with the "name", "type" and "size" of a file or folder, and a file's "mtime"."""
+        """Return the "name", "type" and "size" of a file or folder, and a file's "mtime"."""
         path = self._strip_protocol(path)
         if listed := self._just_listed(path):
             return dict(listed)
@@ -93,26 +95,32 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         raise FileMissing(path)
 
     def _just_listed(self, path: str) -> Info | None:
-        """What the latest listing says of a file, if it can't have changed through this process."""
+        """Return a file's metadata from the latest listing, or None.
+
+        The listing is not used after `LISTED_S`, or after this process has changed any file.
+        """
         listed_at, infos = self._listed
         is_new = listed_at > max(files.Changes.latest_at, time.monotonic() - LISTED_S)
         return infos.get(path) if is_new else None
 
     def exists(self, path: str, **options: Any) -> bool:
-        """True for a file or a folder. An unreachable cluster raises an error."""
+        """Return whether `path` is a file or a folder. An unreachable cluster raises an error."""
         return self._type(path) != ""
 
     def isfile(self, path: str) -> bool:
-        """True if `path` is a file."""
+        """Return whether `path` is a file."""
         return self._type(path) == "file"
 
     def isdir(self, path: str) -> bool:
-        """True if `path` is a folder."""
+        """Return whether `path` is a folder."""
         return self._type(path) == "directory"
 
     def _type(self, path: str) -> str:
-        """The type of a file or folder; "" if there is none. fsspec's own methods would also take
-        an unreachable cluster for a missing file."""
+        """Return the fsspec type of `path`, or "" if it does not exist.
+
+        Unlike fsspec's own `exists`, this does not mistake an unreachable cluster for a
+        missing file.
+        """
         try:
             return str(self.info(path)["type"])
         except FileNotFoundError:
@@ -124,11 +132,13 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         detail: bool = True,
         refresh: bool = False,
         *,
-        _in_commit: bool = False,  # the commit of a job must not wait for itself
+        _in_commit: bool = False,  # set by a job's commit, which must not wait for itself
         **options: Any,
     ) -> Any:
-        """The `info` of each entry of a folder, or without `detail` its path. `refresh` bypasses
-        cached listings."""
+        """List a folder, returning the `info` of each entry, or only its path without `detail`.
+
+        `refresh` bypasses cached listings.
+        """
         path = self._strip_protocol(path)
         infos = None if refresh else self.dircache.get(path)
         if infos is None:
@@ -154,8 +164,10 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         detail: bool = False,
         **options: Any,
     ) -> Any:
-        """The paths of all files below `path`, in order. `withdirs` adds folders. With `detail`, a
-        dict from each path to its `info`."""
+        """Return the sorted paths of all files below `path`.
+
+        `withdirs` includes folders. With `detail`, return a dict from each path to its `info`.
+        """
         if maxdepth is not None:
             return super().find(path, maxdepth, withdirs, detail, **options)
         path = self._strip_protocol(path)
@@ -172,7 +184,7 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
     def _settled_listing(
         self, prefix: str, delimiter: str = ""
     ) -> tuple[dict[str, Info], list[str]]:
-        """`_listing`, after a brief wait for the commits of jobs."""
+        """List like `_listing`, but wait briefly if a job is publishing its output there."""
         return publishing.listed(
             self.store,
             lambda: self._listing(prefix, delimiter),
@@ -182,7 +194,7 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         )
 
     def _listing(self, prefix: str, delimiter: str = "") -> tuple[dict[str, Info], list[str]]:
-        """What `info` says of the files with `prefix`, and the groups."""
+        """List `prefix`, and return the files' metadata by path and the subfolders' names."""
         began_at = time.monotonic()
         listed = dict(listing.described(self.store, prefix, "version", delimiter))
         infos = {path: _info(path, summary) for path, summary in listed.items() if summary}
@@ -190,7 +202,7 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         return infos, [name for name in listed if name not in infos]
 
     def file_infos(self, names: Iterable[str]) -> dict[str, Info]:
-        """Internal: what `info` says of those of `names` that are files, in few round trips."""
+        """Internal: return the `info` of those of `names` that are files, in few round trips."""
         began_at = time.monotonic()
         readings = self.store.multi_get(names)
         infos = {path: _file_info(path, one) for path, one in readings.items() if one.values}
@@ -205,13 +217,13 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         withdirs: bool = False,
         **options: Any,
     ) -> Any:
-        """The total size of the files below `path`, or without `total` a dict of their sizes."""
+        """Return the total size of the files below `path`, or without `total` a dict of sizes."""
         found = self.find(path, maxdepth, withdirs, detail=True)
         sizes = {name: info["size"] for name, info in found.items()}
         return sum(sizes.values()) if total else sizes
 
     def modified(self, path: str) -> datetime:
-        """When the file was written, in UTC."""
+        """Return when the file was written, in UTC."""
         return datetime.fromtimestamp(self.info(path)["mtime"], UTC)
 
     def invalidate_cache(self, path: str | None = None) -> None:
@@ -225,7 +237,7 @@ def _file_info(path: str, reading: Reading) -> Info:
 
 
 def _info(path: str, summary: listing.Summary) -> Info:
-    if summary.modified_at is None:  # a plain value under a path
+    if summary.modified_at is None:  # the key looks like a path, but its value is not a manifest
         return {"name": path, "size": summary.size_bytes, "type": "other"}
     return {
         "name": path,
