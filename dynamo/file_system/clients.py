@@ -30,8 +30,8 @@ def address_in(url: str) -> str:
     return address
 
 
-def config_path(given: LocalPath | None) -> Path:
-    return Path(given or os.environ.get(config.ENVIRONMENT) or "cluster.ini").absolute()
+def config_path(path: LocalPath | None) -> Path:
+    return Path(path or os.environ.get(config.ENVIRONMENT) or "cluster.ini").absolute()
 
 
 def client_of_config(path: Path, key: LocalPath | None) -> Client:

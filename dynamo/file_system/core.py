@@ -130,7 +130,7 @@ class DynamoFileSystem(FileTree):
     @classmethod
     def _strip_protocol(cls, path: Any) -> Any:
         if isinstance(path, list):
-            return [cls._strip_protocol(one) for one in path]
+            return [cls._strip_protocol(item) for item in path]
         path = os.fspath(path)
         if path.startswith("dynamo://"):
             path = path.removeprefix("dynamo://").removeprefix(address_in(path))
@@ -154,13 +154,13 @@ class DynamoFileSystem(FileTree):
         if recursive:
             return list(selector.select(path))
         # Missing paths are included, because `cat` reports an error for each of them.
-        found: set[str] = set()
+        expanded: set[str] = set()
         for name in selector.paths(path):
             pattern = selector.pattern(name)
-            found.update(self.glob(pattern, maxdepth=maxdepth) if pattern else [name])
-        if not found:
+            expanded.update(self.glob(pattern, maxdepth=maxdepth) if pattern else [name])
+        if not expanded:
             raise FileMissing(path)
-        return sorted(found)
+        return sorted(expanded)
 
     # Contents ------------------------------------------------------------------------------------
 
@@ -310,7 +310,8 @@ class DynamoFileSystem(FileTree):
         # Delete old `_SUCCESS` files first, except in a transaction, which may be discarded,
         # and in the mode "create", which replaces nothing.
         if not self._intrans and options.get("mode") != "create":
-            outputs.remove_outdated(self.store, (one.target for one in pairs if not one.is_folder))
+            file_targets = (pair.target for pair in pairs if not pair.is_folder)
+            outputs.remove_outdated(self.store, file_targets)
             self.invalidate_cache()
         others, successes = successes_last(pairs, lambda pair: pair.target)
         pairs = others + successes
@@ -365,12 +366,12 @@ class DynamoFileSystem(FileTree):
         """
         source = os.fspath(path1) if isinstance(path1, os.PathLike) else path1
         selector = Selector(self, recursive, maxdepth)
-        found = selector.select(source)
+        selected = selector.select(source)
         if selector.paths(source) == selector.paths(path2):
             return
         if not recursive:
-            _refuse_folders(found)
-        with self._whole_outputs(selector, source, found) as pairs:
+            _refuse_folders(selected)
+        with self._whole_outputs(selector, source, selected) as pairs:
             pairs += self._plan(selector, source, path2)
             folders = {pair.source: pair.target for pair in pairs if pair.is_folder}
             self._check_moved(folders, source)
@@ -389,7 +390,7 @@ class DynamoFileSystem(FileTree):
 
     @contextmanager
     def _whole_outputs(
-        self, selector: Selector, source: Any, found: Collection[str] | None = None
+        self, selector: Selector, source: Any, selected: Collection[str] | None = None
     ) -> Iterator[list[Pair]]:
         """Raise `BeingPublished` if a job commits to a source folder around the `with` block.
 
@@ -397,10 +398,10 @@ class DynamoFileSystem(FileTree):
         the expansion of `source`, if already known. Files named individually are not checked.
         """
         named = set(selector.paths(source))
-        if found is None and (selector.recursive or any(map(glob.has_magic, named))):
+        if selected is None and (selector.recursive or any(map(glob.has_magic, named))):
             with suppress(FileNotFoundError):  # `Selector.plan` decides if that is an error
-                found = selector.select(source)
-        before = Marks(self.store, outputs_of(set(found or ()) - named))
+                selected = selector.select(source)
+        before = Marks(self.store, outputs_of(set(selected or ()) - named))
         before.check()
         planned: list[Pair] = []
         yield planned
@@ -467,23 +468,25 @@ class DynamoFileSystem(FileTree):
         `dynamo undelete` can restore deleted and replaced files. With `purge`, the files are
         deleted permanently, to free their space at once.
         """
-        found = Selector(self, recursive, maxdepth, missing_ok=recursive).select(path)
+        selected = Selector(self, recursive, maxdepth, missing_ok=recursive).select(path)
         if not recursive:
-            _refuse_folders(found)
+            _refuse_folders(selected)
         # A recursive delete skips keys that look like paths but whose values are not files.
-        names = [name for name, kind in found.items() if kind == "file" or not recursive]
+        names = [name for name, kind in selected.items() if kind == "file" or not recursive]
         check_rules(self.store, names, adding=False)
         try:
             readings = Spool(calls.read_all(self.store, names))
-            if readings and "directory" in found.values():
-                self._log_deletion(found, readings, purge)
+            if readings and "directory" in selected.values():
+                self._log_deletion(selected, readings, purge)
             outputs.remove(self.store, readings, purge=purge)
         finally:
-            self._forget(found)
+            self._forget(selected)
 
     def _log_deletion(self, paths: Iterable[str], readings: Spool[Reading], purge: bool) -> None:
         folder = posixpath.commonpath(list(paths))
-        size_bytes = sum(files.newest(path, one).size_bytes for path, one in readings.items())
+        size_bytes = sum(
+            files.newest(path, reading).size_bytes for path, reading in readings.items()
+        )
         store = self.store
         if isinstance(store, Client) and not store.log_deletion(
             folder, len(readings), size_bytes, purge

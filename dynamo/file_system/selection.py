@@ -41,22 +41,22 @@ class Selector:
         if self.maxdepth is not None and self.maxdepth < 1:
             raise RequestError(f"maxdepth must be at least 1, not {self.maxdepth}")
 
-    def select(self, given: Any) -> dict[str, str]:
+    def select(self, source: Any) -> dict[str, str]:
         """Expand a name, a glob pattern or a list of them into a dict from path to fsspec type.
 
         Raises `FileNotFoundError` if nothing matches.
         """
-        paths = self.paths(given)
-        found = self._files_among(paths)
-        for path in [path for path in paths if path not in found]:
+        paths = self.paths(source)
+        types = self._files_among(paths)
+        for path in [path for path in paths if path not in types]:
             pattern = self.pattern(path)
-            found |= self._matches(pattern) if pattern else self._tree(path, self.maxdepth)
-        if not found:
-            raise FileNotFoundError(f"no file matches {given!r}")
-        return dict(sorted(found.items()))
+            types |= self._matches(pattern) if pattern else self._tree(path, self.maxdepth)
+        if not types:
+            raise FileNotFoundError(f"no file matches {source!r}")
+        return dict(sorted(types.items()))
 
-    def paths(self, given: Any) -> list[str]:
-        names = [given] if isinstance(given, str | os.PathLike) else given
+    def paths(self, source: Any) -> list[str]:
+        names = [source] if isinstance(source, str | os.PathLike) else source
         return [self.fs._strip_protocol(name) for name in names]
 
     def pattern(self, path: str) -> str:
@@ -80,7 +80,7 @@ class Selector:
         if isinstance(target, str | os.PathLike):
             pairs = self._to_one(source, os.fspath(target), target_fs)
         else:
-            pairs = self._to_each(source, [target_fs._strip_protocol(one) for one in target])
+            pairs = self._to_each(source, [target_fs._strip_protocol(name) for name in target])
         planned = list(dict.fromkeys(pairs))
         by_target: dict[str, Pair] = {}
         for pair in planned:
@@ -97,17 +97,17 @@ class Selector:
         to = target_fs._strip_protocol(target)
         is_list = not isinstance(source, str)
         if is_list or self.pattern(path := self.fs._strip_protocol(source)):
-            found = self._copied(self.select(source))
-            if found:
-                targets = other_paths(list(found), to, exists=len(found) == 1, flatten=is_list)
-                for name, copy in zip(found, targets):
-                    yield Pair(name, copy or "/", found[name] == "directory")
+            types = self._copied(self.select(source))
+            if types:
+                targets = other_paths(list(types), to, exists=len(types) == 1, flatten=is_list)
+                for name, copy in zip(types, targets):
+                    yield Pair(name, copy or "/", types[name] == "directory")
             return
-        found = self.select(path)
-        only_contents = source.endswith("/") and found.get(path) == "directory"
+        types = self.select(path)
+        only_contents = source.endswith("/") and types.get(path) == "directory"
         if not only_contents and (target.endswith("/") or target_fs.isdir(to)):
             to = posixpath.join(to, posixpath.basename(path))
-        yield from self._renamed(found, path, to)
+        yield from self._renamed(types, path, to)
 
     def _to_each(self, source: Any, targets: list[str]) -> Iterator[Pair]:
         """Yield the pairs for a copy with one target per source."""
@@ -122,16 +122,16 @@ class Selector:
             else:
                 yield from self._renamed(self._tree(path, self.maxdepth), path, to)
 
-    def _renamed(self, found: dict[str, str], old: str, new: str) -> Iterator[Pair]:
-        for name, kind in self._copied(found).items():
+    def _renamed(self, types: dict[str, str], old: str, new: str) -> Iterator[Pair]:
+        for name, kind in self._copied(types).items():
             copy = new if name == old else new.rstrip("/") + name.removeprefix(old.rstrip("/"))
             yield Pair(name, copy, kind == "directory")
 
-    def _copied(self, found: dict[str, str]) -> dict[str, str]:
+    def _copied(self, types: dict[str, str]) -> dict[str, str]:
         """Drop the folders from a selection, unless the copy is recursive without a depth limit."""
         if self.recursive and self.maxdepth is None:
-            return found
-        return {name: kind for name, kind in found.items() if kind != "directory"}
+            return types
+        return {name: kind for name, kind in types.items() if kind != "directory"}
 
     def _files_among(self, paths: list[str]) -> dict[str, str]:
         """Look up the types of several files in the store with one call, as an optimization.
@@ -143,23 +143,23 @@ class Selector:
         return {}
 
     def _matches(self, pattern: str) -> dict[str, str]:
-        found = _types(self.fs.glob(pattern, maxdepth=self.maxdepth, detail=True))
+        types = _types(self.fs.glob(pattern, maxdepth=self.maxdepth, detail=True))
         if self.recursive and self.maxdepth != 1:
-            for folder in [name for name, kind in found.items() if kind == "directory"]:
-                found |= self._tree(folder, self.maxdepth and self.maxdepth - 1)
-        return found
+            for folder in [name for name, kind in types.items() if kind == "directory"]:
+                types |= self._tree(folder, self.maxdepth and self.maxdepth - 1)
+        return types
 
     def _tree(self, path: str, maxdepth: int | None) -> dict[str, str]:
         try:
-            found = {path: self.fs.info(path)["type"]}
+            types = {path: self.fs.info(path)["type"]}
         except FileNotFoundError:
             if self.missing_ok:
                 return {}
             raise
         # Search below a file too, because concurrent writers can create a folder of the same name.
         if self.recursive:
-            found |= _types(self.fs.find(path, maxdepth, withdirs=True, detail=True))
-        return found
+            types |= _types(self.fs.find(path, maxdepth, withdirs=True, detail=True))
+        return types
 
 
 def _types(infos: dict[str, dict[str, Any]]) -> dict[str, str]:

@@ -76,7 +76,7 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
     def _forget(self, folders: Iterable[str]) -> None:
         """Forget that this process created `folders`, except for parents of remaining folders."""
         if gone := self._made.intersection(folders):
-            kept = {parent for one in self._made - gone for parent in paths.parents(one)}
+            kept = {parent for folder in self._made - gone for parent in paths.parents(folder)}
             self._made.difference_update(gone - kept)
         self.invalidate_cache()
 
@@ -152,7 +152,7 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         read = self._listing if at_once else self._settled_listing
         infos, groups = read(path.rstrip("/") + "/", delimiter="/")
         folders = {name[:-1] for name in groups if paths.is_path(name[:-1])}
-        folders |= {one for one in self._made.copy() if self._parent(one) == path} - infos.keys()
+        folders |= {made for made in self._made.copy() if self._parent(made) == path} - infos.keys()
         children = [*infos.values(), *map(_folder_info, folders)]
         return sorted(children, key=lambda info: str(info["name"]))
 
@@ -171,15 +171,17 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         if maxdepth is not None:
             return super().find(path, maxdepth, withdirs, detail, **options)
         path = self._strip_protocol(path)
-        found = self.file_infos([path]) if path != "/" else {}
+        infos = self.file_infos([path]) if path != "/" else {}
         below, _ = self._settled_listing(path.rstrip("/") + "/")
-        found = found | below
+        infos = infos | below
         if withdirs:
-            parents = {one for name in found for one in paths.parents(name)}
+            parents = {folder for name in infos for folder in paths.parents(name)}
             folders = {"/", *self._made, *filter(paths.is_path, parents)}
-            inside = (one for one in folders if one == path or paths.is_below(one, path))
-            found = {name: _folder_info(name) for name in inside} | found
-        return dict(sorted(found.items())) if detail else sorted(found)
+            inside = (
+                folder for folder in folders if folder == path or paths.is_below(folder, path)
+            )
+            infos = {name: _folder_info(name) for name in inside} | infos
+        return dict(sorted(infos.items())) if detail else sorted(infos)
 
     def _settled_listing(
         self, prefix: str, delimiter: str = ""
@@ -188,7 +190,7 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         return publishing.listed(
             self.store,
             lambda: self._listing(prefix, delimiter),
-            lambda found: found[0],
+            lambda result: result[0],
             publishing.above(prefix[:-1]),
             is_strict=self._is_strict,
         )
@@ -205,7 +207,9 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         """Internal: return the `info` of those of `names` that are files, in few round trips."""
         began_at = time.monotonic()
         readings = self.store.multi_get(names)
-        infos = {path: _file_info(path, one) for path, one in readings.items() if one.values}
+        infos = {
+            path: _file_info(path, reading) for path, reading in readings.items() if reading.values
+        }
         self._listed = began_at, infos
         return infos
 
@@ -218,8 +222,8 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         **options: Any,
     ) -> Any:
         """Return the total size of the files below `path`, or without `total` a dict of sizes."""
-        found = self.find(path, maxdepth, withdirs, detail=True)
-        sizes = {name: info["size"] for name, info in found.items()}
+        infos = self.find(path, maxdepth, withdirs, detail=True)
+        sizes = {name: info["size"] for name, info in infos.items()}
         return sum(sizes.values()) if total else sizes
 
     def modified(self, path: str) -> datetime:
