@@ -2,6 +2,8 @@
 
 `load` reads the file into frozen dataclasses and checks it, so no other code has to. It raises
 `ConfigError` with the file, the line and the key of a mistake.
+
+Read `model.py` first for the dataclasses, and then `keys.py` for the table of settings.
 """
 
 from dynamo.config.keys import KEYS as KEYS

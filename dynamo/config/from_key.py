@@ -12,11 +12,11 @@ from dynamo.errors import ConfigError
 from dynamo.keyfiles import Addresses, KeyFile, Place
 
 NO_FOLDER = Path(os.devnull)
-"""For the servers' folders, which such a client does not have."""
+"""A placeholder for the servers' data folders, which a key file does not specify."""
 
 
 def addresses_of(config: ClusterConfig) -> Addresses:
-    """What a new key file takes from `config`."""
+    """Return the cluster name, timeout and server addresses to store in a new key file."""
     return Addresses(
         cluster=config.name,
         timeout_s=config.timeout_s,
@@ -28,8 +28,11 @@ def addresses_of(config: ClusterConfig) -> Addresses:
 def load_for_client(
     path: str | os.PathLike[str], key: str | os.PathLike[str] | None = None
 ) -> ClusterConfig:
-    """Like `load`. But if `path` is cluster.ini in the current folder and there is none, the
-    addresses are those of the key file `key`, by default that of this process."""
+    """Load a cluster.ini, or fall back to the server addresses in a key file.
+
+    The fallback applies only if `path` is cluster.ini in the current folder and does not exist.
+    `key` defaults to this process's key file.
+    """
     is_default = Path(path).absolute() == Path("cluster.ini").absolute()
     found = keyfiles.chosen(key) if is_default and not os.path.lexists(path) else None
     return _config_of(found) if found else load(path)

@@ -18,7 +18,7 @@ from dynamo.config.model import CACHE_DAYS, CACHE_MB, DEFAULT_NAME, LEAST_SIZE
 
 
 def name_of(text: str) -> str:
-    """A name that is also valid for a folder and a log file."""
+    """Validate a name, which must also be usable as the name of a folder and a log file."""
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}", text):
         raise ValueError(
             "a name is 1 to 63 letters, digits, '-', '_' or '.', the first a letter or digit"
@@ -70,7 +70,7 @@ def milliseconds_or_off(text: str) -> float:
 
 
 def percent(text: str) -> float:
-    """The percentage as a fraction, up to 1."""
+    """Parse a percentage from 1% to 100%, and return it as a fraction."""
     match = re.fullmatch(r"([0-9]+(?:\.[0-9]+)?) ?%", text)
     if not match or not 1 <= float(match[1]) <= 100:
         raise ValueError("expected a percentage from 1% to 100%, such as 10%")
@@ -78,14 +78,15 @@ def percent(text: str) -> float:
 
 
 def capacity(text: str) -> float:
-    """A size in bytes, or a weight below `LEAST_SIZE`.
+    """Parse a node's capacity: a size with a unit, in bytes, or a relative weight without one.
 
     >>> capacity("2"), capacity("1.5 GB"), capacity("1GiB")
     (2.0, 1500000000.0, 1073741824.0)
     """
     is_weight = text[-1:].isdigit()
     with contextlib.suppress(ValueError):
-        # Disks are sold in powers of 1000, and existing rings have placed data by that meaning.
+        # A unit such as "G" is a power of 1000 here, as on disk labels. Existing clusters have
+        # distributed their data by this interpretation.
         size_bytes = sizes.parse(text, letter_base=1000)
         value = float(text if is_weight else size_bytes)
         if value > 0 and (value < LEAST_SIZE) == is_weight:
@@ -94,7 +95,7 @@ def capacity(text: str) -> float:
 
 
 def size(text: str) -> int:
-    """An amount of memory in bytes. A small number has lost its unit."""
+    """Parse a memory size into bytes. Less than 1 MB is rejected, as it suggests a missing unit."""
     with contextlib.suppress(ValueError):
         if (size_bytes := sizes.parse(text)) >= LEAST_SIZE:
             return size_bytes
@@ -102,7 +103,7 @@ def size(text: str) -> int:
 
 
 def files(text: str) -> int:
-    """A number of open files that is enough for Python and this package."""
+    """Parse a limit on open files, which must be high enough for Python and this package."""
     if not re.fullmatch(r"[0-9]{2,9}", text) or int(text) < 64:
         raise ValueError("expected a whole number from 64")
     return int(text)
@@ -137,14 +138,14 @@ def file(text: str) -> str:
 
 
 def address(text: str) -> str:
-    """host:port in its shortest form; `localhost` becomes 127.0.0.1."""
+    """Parse host:port and return its shortest form. `localhost` becomes 127.0.0.1."""
     host, port = addresses.split(addresses.check(text))
     host = "127.0.0.1" if host == "localhost" else str(addresses.ip_of(host) or host)
     return addresses.join(host, port)
 
 
 def listen(text: str) -> tuple[str, int]:
-    """An IP address, and a port or 0.
+    """Parse an IP address with an optional port into (ip, port). A missing port is 0.
 
     >>> listen("0.0.0.0"), listen("[::]"), listen("[::1]:7401")
     (('0.0.0.0', 0), ('::', 0), ('::1', 7401))
@@ -157,7 +158,7 @@ def listen(text: str) -> tuple[str, int]:
 
 
 def check_open(address: str, anywhere: bool) -> None:
-    """Raise ValueError if other machines reach `address`, unless `anywhere` allows that."""
+    """Raise ValueError if `address` is not a loopback address, unless `anywhere` is true."""
     if not anywhere and not addresses.is_loopback(address):
         raise ValueError(
             f"{addresses.host_of(address)} is not an IPv{6 if addresses.is_ipv6(address) else 4} "
@@ -167,7 +168,10 @@ def check_open(address: str, anywhere: bool) -> None:
 
 
 def check_reach(address: str, anywhere: bool, *, may_be_name: bool = False) -> None:
-    """Raise ValueError for an address that a server may not have: see `check_open`."""
+    """Raise ValueError unless `address` identifies a single machine and passes `check_open`.
+
+    A host name is accepted instead of an IP address only with `may_be_name`.
+    """
     check_open(address, anywhere)
     host = addresses.host_of(address)
     ip = addresses.ip_of(host)
@@ -179,7 +183,7 @@ def check_reach(address: str, anywhere: bool, *, may_be_name: bool = False) -> N
 
 
 def public_url(text: str) -> str:
-    """A URL as browsers send it, without a slash at its end.
+    """Normalize a URL to the form that browsers send, without a trailing slash.
 
     >>> public_url("https://Example.org:443/mapreduce/")
     'https://example.org/mapreduce'
@@ -199,7 +203,7 @@ def ssh_target(text: str) -> str:
 
 
 def words(text: str) -> tuple[str, ...]:
-    """Words, split as by a shell."""
+    """Split `text` into words as a shell does."""
     try:
         return tuple(shlex.split(text))
     except ValueError as error:
@@ -207,15 +211,15 @@ def words(text: str) -> tuple[str, ...]:
 
 
 REQUIRED = object()
-"""The default of a key that must be given."""
+"""A sentinel for `Key.default`, meaning that cluster.ini must contain the setting."""
 
 
 @dataclass(frozen=True)
 class Key:
-    """One key of cluster.ini.
+    """The definition of one setting in cluster.ini.
 
-    `default` is the text used if the key is missing, or `REQUIRED`, or None if `load` computes it
-    as described in `meaning`.
+    `read` parses the value. `default` is the string used if the setting is missing, or `REQUIRED`,
+    or None if `load` computes the default as described in `meaning`.
     """
 
     name: str

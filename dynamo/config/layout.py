@@ -17,13 +17,13 @@ from dynamo.config.sections import Section
 from dynamo.cpus import usable_cpus
 
 LIMITS = ("cpu_share", "memory_mb", "disk_mb", "open_files", "processes")
-"""The keys that a sandbox enforces."""
+"""The worker settings that only a sandbox can enforce."""
 LEAST_MB = {"memory_mb": 128, "disk_mb": 1}
-"""Minimum for each slot: Python and this package alone use half of that memory."""
+"""The minimum limits per slot, in MiB. Python and this package alone use half of that memory."""
 
 
 class Placement(NamedTuple):
-    """A worker's name, node and host. `section` has its other keys; None if there are none."""
+    """A worker's name, node and host, and the section with its other settings, if any."""
 
     name: str
     node: str
@@ -34,7 +34,7 @@ class Placement(NamedTuple):
 def workers(
     nodes: Sequence[NodeConfig], sections: Sequence[Section], counts: Mapping[str, int]
 ) -> tuple[WorkerConfig, ...]:
-    """The workers of the file; `counts` replaces their number on the hosts that it names."""
+    """Return the configured workers. `counts` overrides the number of workers per host."""
     machines = {node.name: node.host for node in nodes}
     placements = [
         Placement(s.name, s.get("node"), s.get("host") or machines[s.get("node")], s)
@@ -44,7 +44,7 @@ def workers(
     for host, count in counts.items():
         on_host = [node.name for node in nodes if node.host == host]
         if on_host:
-            # Names must be unique in the whole cluster.
+            # Add the host's name, because worker names must be unique in the whole cluster.
             prefix = f"{host.replace(':', '_')}-" if several else ""
             names = (f"{prefix}w{n}" for n in itertools.count(1))
             placements = _with_count(placements, on_host, host, count, names)
@@ -52,8 +52,11 @@ def workers(
 
 
 def _default_slots(placements: Sequence[Placement]) -> Iterator[int]:
-    """Each worker's share of the CPUs. The first workers of a host get those that are left over,
-    unless they have limits: with a further slot, each task would get less of these."""
+    """Yield each worker's default number of slots, which is its share of the CPUs.
+
+    Leftover CPUs go to the first workers of a host, except those with resource limits: an extra
+    slot would reduce each task's share of the limits.
+    """
     cpus = usable_cpus()
     workers_on = Counter(worker.host for worker in placements)
     before: Counter[str] = Counter()
@@ -71,10 +74,11 @@ def _with_count(
     count: int,
     names: Iterator[str],
 ) -> list[Placement]:
-    """The placements with exactly `count` workers on `host`: its first ones, then new ones.
+    """Add or remove workers so that `host` has exactly `count`, and return all placements.
 
-    A new worker gets the first free name, the node with the fewest workers, and the other keys of
-    the host's first worker."""
+    The host's first workers are kept. A new worker takes the first unused name, the node with the
+    fewest workers, and the other settings of the host's first worker.
+    """
     on_host = [worker for worker in placements if worker.host == host]
     elsewhere = [worker for worker in placements if worker.host != host]
     template = on_host[0].section if on_host else placements[0].section if placements else None
@@ -89,12 +93,12 @@ def _with_count(
 
 
 def _worker(placement: Placement, cpus: int) -> WorkerConfig:
-    """The configuration of a worker; by default it has a slot for each of its `cpus`."""
+    """Return a worker's configuration. `cpus` is its default number of slots."""
     if placement.section is None:
         return WorkerConfig(placement.name, placement.node, cpus, placement.host)
     section = placement.section
     slots = section.get("slots") or section.get("cpus") or cpus
-    # A worker that was added has the keys of another's section, but can't share its port.
+    # An added worker copies another worker's settings, but can't share its metrics port.
     metrics = section.get("metrics") if section.name == placement.name else None
     return WorkerConfig(
         placement.name,
@@ -134,8 +138,11 @@ def hosts(
     sections: Iterable[Section],
     folder: str,
 ) -> tuple[HostConfig, ...]:
-    """The machines of the servers. One without a section has its name as address for ssh, and
-    `folder`, the folder of cluster.ini on this machine."""
+    """Return the configuration of each host that runs a server.
+
+    A host without a [host] section is reached by ssh under its own name, and is assumed to have
+    cluster.ini in `folder`, like this machine.
+    """
     described = {section.name: section for section in sections}
     names = dict.fromkeys(server.host for server in servers)
     for name, section in described.items():

@@ -20,14 +20,17 @@ REPLICAS = 3
 def load(path: str | os.PathLike[str], worker_counts: Mapping[str, int] = {}) -> ClusterConfig:
     """Read and check a cluster.ini; raises `ConfigError` with its file, line and key.
 
-    `worker_counts` (host -> number) replaces the number of workers that the file has on a host. It
-    keeps the first ones, and adds new ones to the nodes with the fewest workers.
+    `worker_counts` overrides the number of workers on each host that it names. The first workers
+    are kept, and new workers are assigned to the nodes with the fewest workers.
     """
     return _load(Path(path), worker_counts, gets_keys=False)
 
 
 def load_before_keys(path: str | os.PathLike[str]) -> ClusterConfig:
-    """`load` for a cluster that is about to get keys, and so may have any addresses."""
+    """Load a cluster.ini for which credentials are about to be created.
+
+    Unlike `load`, this accepts non-loopback addresses although the file has no `keys` yet.
+    """
     return _load(Path(path), {}, gets_keys=True)
 
 
@@ -61,7 +64,7 @@ def _load(path: Path, worker_counts: Mapping[str, int], *, gets_keys: bool) -> C
 
 
 def defaults(node_count: int) -> dict[str, Any]:
-    """The values of a section [cluster] without keys."""
+    """Return the default settings of the [cluster] section for this many nodes."""
     return _cluster_values(Section(Path(), "cluster", "", 1, {}), min(node_count, REPLICAS))
 
 
@@ -126,7 +129,7 @@ def _nodes(path: Path, cluster: Section, sections: list[Section]) -> tuple[NodeC
 
 
 def _check_capacities(sections: list[Section]) -> None:
-    """Check that all capacities are sizes, or none: a weight can't be compared with a size."""
+    """Check that either all or no node capacities are sizes, as sizes and weights can't be mixed."""
     sized = [section for section in sections if (section.get("capacity") or 1) >= LEAST_SIZE]
     for section in sections:
         if sized and section not in sized:
@@ -226,7 +229,7 @@ def _check_master_folders(
 
 
 def _check_addresses(sections: Iterable[Section], anywhere: bool) -> None:
-    """Check that all addresses differ, and where they are: see `_check_reach`."""
+    """Check that the servers' addresses are distinct, and loopback unless `anywhere` is true."""
     owners: dict[str, str] = {}
     for section in sections:
         for key in ("address", "election"):
@@ -240,8 +243,11 @@ def _check_addresses(sections: Iterable[Section], anywhere: bool) -> None:
 
 
 def _check_reach(section: Section, key: str, anywhere: bool) -> None:
-    """Check that an address is a loopback one, or with `anywhere` that of one machine. A server
-    that others call at another address may listen on all of its machine."""
+    """Check that an address setting is a loopback address, or with `anywhere` any one machine.
+
+    A wildcard such as 0.0.0.0 is accepted only where callers use a different address: for
+    `listen`, and for `ui` together with `ui_url`.
+    """
     try:
         if key == "listen":
             check_open(_listen(section), anywhere)
@@ -273,5 +279,5 @@ def _check_distinct(places: Iterable[tuple[Section, Hashable]], key: str, otherw
 
 
 def _path(ini: Path, text: str) -> Path:
-    """A path of the file, relative to the file's own folder."""
+    """Resolve a path from cluster.ini, relative to the folder of that file."""
     return Path(os.path.abspath(ini.parent / Path(text).expanduser()))  # noqa: PTH100

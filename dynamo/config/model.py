@@ -12,7 +12,7 @@ CACHE_MB = 10240
 CACHE_DAYS = 30
 DEFAULT_NAME = "dynamo"
 LEAST_SIZE = 1_000_000
-"""A capacity from this number on is a size in bytes; a smaller one is only a weight."""
+"""The smallest node capacity that is a size in bytes. Smaller values are relative weights."""
 
 
 @dataclass(frozen=True)
@@ -24,20 +24,22 @@ class NodeConfig:
     data: Path
     host: str = ""
     engine: str = ""
-    """The storage engine, leveldb or rocksdb; "" for the one installed there, LevelDB first."""
+    """The storage engine, leveldb or rocksdb; "" for whichever is installed, preferring LevelDB."""
     metrics: str = ""
-    """Where it serves metrics (`dynamo.net.server.exporter`); "" for none."""
+    """The host:port at which the node serves Prometheus metrics, or "" for none."""
     zone: str = ""
     capacity: float = 1.0
-    """Its share of the data is in proportion to this: see `LEAST_SIZE`."""
+    """A size in bytes or a relative weight. The node's share of the data is proportional to it."""
     listen: str = ""
-    """The host:port on which it listens; "" for `address`."""
+    """The host:port to listen on, or "" to listen on `address`."""
 
 
 @dataclass(frozen=True)
 class MasterConfig:
-    """A MapReduce master: its address and its folder. `election` is its address for the election of
-    the leader; "" for a single master."""
+    """A MapReduce master: its address and its data folder.
+
+    `election` is its address for leader election, and may be "" if it is the only master.
+    """
 
     name: str
     address: str
@@ -47,11 +49,11 @@ class MasterConfig:
     metrics: str = ""
     zone: str = ""
     listen: str = ""
-    """The host:port on which it listens; "" for `address`."""
+    """The host:port to listen on, or "" to listen on `address`."""
 
     @property
     def election_listen(self) -> str:
-        """Where it listens for the election: the host of `listen`, and the port of `election`."""
+        """The address to listen on for leader election: `election`, with the host of `listen`."""
         if not (self.listen and self.election):
             return self.election
         return addresses.join(addresses.host_of(self.listen), addresses.split(self.election)[1])
@@ -67,15 +69,17 @@ class LimitsConfig:
     memory_mb: int = 0
     disk_mb: int = 0
     open_files: int = 0
-    """Of each process of a task."""
+    """The maximum number of open files in each process of a task."""
     processes: int = 0
-    """Of each task."""
+    """The maximum number of processes of each task."""
 
 
 @dataclass(frozen=True)
 class WorkerConfig:
     """A MapReduce worker: the store node on its machine, and its number of parallel tasks.
-    `cpus`, `memory_bytes` and `gpus` are None where the worker finds them out itself."""
+
+    `cpus`, `memory_bytes` and `gpus` are None if the worker should detect them itself.
+    """
 
     name: str
     node: str
@@ -96,7 +100,7 @@ class GatewayConfig:
     address: str
     host: str = ""
     listen: str = ""
-    """The host:port on which it listens; "" for `address`."""
+    """The host:port to listen on, or "" to listen on `address`."""
     metrics: str = ""
     certificate: Path | None = None
     private_key: Path | None = None
@@ -112,9 +116,9 @@ class GatewayConfig:
 class HostConfig:
     """A machine with servers, and how `mapreduce up --ssh` starts them there.
 
-    `ssh` is its name for ssh, NAME or USER@NAME, and `ssh_options` are further options. `folder` is
-    the folder of cluster.ini there, and `python` a Python with this package; "" to run `mapreduce`
-    from the path.
+    `ssh` is the ssh destination, NAME or USER@NAME, and `ssh_options` are extra ssh options.
+    `folder` contains cluster.ini on that machine. `python` is an interpreter there that has this
+    package installed, or "" to run `mapreduce` from the PATH.
     """
 
     name: str
@@ -129,8 +133,10 @@ Server = TypeVar("Server", NodeConfig, MasterConfig, WorkerConfig, GatewayConfig
 
 @dataclass(frozen=True)
 class ClusterConfig:
-    """A whole cluster.ini, checked. `read_quorum` and `write_quorum` are at most `replicas`, and
-    `replicas` is at most the number of nodes."""
+    """The validated contents of a cluster.ini.
+
+    `read_quorum` and `write_quorum` are at most `replicas`, which is at most the number of nodes.
+    """
 
     path: Path
     name: str
@@ -150,48 +156,55 @@ class ClusterConfig:
     hosts: tuple[HostConfig, ...]
     """The machines with servers, in the order of the servers."""
     engine: str = ""
-    """The engine of nodes whose own section names none."""
+    """The default storage engine, for nodes whose section does not set one."""
     keys: Path | None = None
-    """The folder with the cluster's keys; None if its servers accept everyone."""
+    """The folder with the cluster's key files, or None if its servers accept everyone."""
     ui: str | None = None
     """host:port of the dashboard that `mapreduce up` starts."""
     given: frozenset[str] = frozenset()
-    """The keys that the section [cluster] has. Without them, `replicas` and the quorums follow the
-    running cluster, and the values here are only those of a new one."""
+    """The names of the settings that the [cluster] section sets explicitly.
+
+    If `replicas` or a quorum is not among them, a running cluster uses its own value, and the
+    default in this object applies only to a new cluster.
+    """
     keep_deleted_s: float | None = None
     """How long deleted and replaced files are kept; None for `reap_after_s`."""
     ui_url: str | None = None
     """Where browsers reach the dashboard through a proxy."""
     cache_mb: int = CACHE_MB
+    """The maximum size of the cache of finished work that jobs can reuse, in MiB."""
     cache_days: int = CACHE_DAYS
-    """The limits of the finished work that the cluster keeps for reuse."""
+    """How long finished work stays in the reuse cache after its last use."""
     preempt_after_s: float = 0.0
-    """How long a task waits before it takes a slot from a person above their share; 0: never."""
+    """How long a task waits before preempting a user who exceeds their fair share; 0 for never."""
     is_from_key: bool = False
-    """True if `path` is a key file. Then only the name, the timeout and the places of nodes and
-    masters are the cluster's; all else is a default."""
+    """Whether this configuration came from a key file instead of a cluster.ini.
+
+    If so, only the name, the timeout and the locations of nodes and masters are the cluster's
+    real values. All other fields are defaults.
+    """
     gateways: tuple[GatewayConfig, ...] = ()
     latency_target_ms: float = 100.0
-    """Bulk work yields to keep 99% of an application's requests below this; 0: off."""
+    """The 99th percentile latency for applications that bulk work is throttled to keep; 0: off."""
 
     def node(self, name: str) -> NodeConfig:
-        """The store node `name`; raises `ConfigError` if there is none."""
+        """Return the store node `name`, or raise `ConfigError`."""
         return _named(self.path, "node", self.nodes, name)
 
     def master(self, name: str) -> MasterConfig:
-        """The master `name`; raises `ConfigError` if there is none."""
+        """Return the master `name`, or raise `ConfigError`."""
         return _named(self.path, "master", self.masters, name)
 
     def worker(self, name: str) -> WorkerConfig:
-        """The worker `name`; raises `ConfigError` if there is none."""
+        """Return the worker `name`, or raise `ConfigError`."""
         return _named(self.path, "worker", self.workers, name)
 
     def gateway(self, name: str) -> GatewayConfig:
-        """The S3 gateway `name`; raises `ConfigError` if there is none."""
+        """Return the S3 gateway `name`, or raise `ConfigError`."""
         return _named(self.path, "s3", self.gateways, name)
 
     def host(self, name: str) -> HostConfig:
-        """The host `name`; raises `ConfigError` if there is none."""
+        """Return the host `name`, or raise `ConfigError`."""
         for host in self.hosts:
             if host.name == name:
                 return host
@@ -200,16 +213,22 @@ class ClusterConfig:
 
     @property
     def client_key(self) -> str:
-        """The key file for clients; "" for none. A file without `keys` may be a colleague's list of
-        addresses, so DYNAMO_KEY counts, unless the nodes run from this very file."""
+        """The path of the key file that clients should use, or "" for none.
+
+        A cluster.ini without `keys` may just list the addresses of a secured cluster, so
+        DYNAMO_KEY still applies. It is ignored if a node's data folder exists here, because
+        the nodes then run from this very file, without keys.
+        """
         if self.keys is None and any(node.data.exists() for node in self.nodes):
             return ""
         return keyfiles.of_cluster(self.keys)
 
     @property
     def required_name(self) -> str:
-        """The name that clients require of the cluster. A client's file may list only addresses, so
-        the default name requires none: ""."""
+        """The cluster name that clients insist on, or "" to accept any.
+
+        The default name is not enforced, because a client's cluster.ini may list only addresses.
+        """
         return "" if self.name == DEFAULT_NAME else self.name
 
     @property

@@ -29,7 +29,7 @@ class Section:
         return key in self._entries
 
     def get(self, key: str) -> Any:
-        """The parsed value of `key`, or its default; None if `load` computes the default."""
+        """Return the parsed value of `key` or its default; None if `load` computes the default."""
         row = next(row for row in KEYS[self.kind] if row.name == key)
         if key not in self._entries:
             if row.default is REQUIRED:
@@ -45,7 +45,7 @@ class Section:
             raise self.error(key, f"{error}{hint}") from None
 
     def error(self, key: str, reason: str) -> ConfigError:
-        """An error about `key`, or about the section if the key is missing."""
+        """Return an error that points to the line of `key`, or to the section if `key` is absent."""
         if key not in self._entries:
             return ConfigError(f"{self.path}:{self.line}: {self.title}: {reason}")
         text, line = self._entries[key]
@@ -54,7 +54,7 @@ class Section:
 
 
 def read_sections(path: Path) -> dict[str, list[Section]]:
-    """Kind -> sections in the order of the file. Unknown kinds and keys raise `ConfigError`."""
+    """Return the file's sections, grouped by kind. Unknown kinds and keys raise `ConfigError`."""
     sections: dict[str, list[Section]] = {kind: [] for kind in KEYS}
     keys = {row.name for rows in KEYS.values() for row in rows}
     for header, line, entries in inifile.read(path, keys):
