@@ -34,12 +34,12 @@ def load_for_client(
     `key` defaults to this process's key file.
     """
     is_default = Path(path).absolute() == Path("cluster.ini").absolute()
-    found = keyfiles.chosen(key) if is_default and not os.path.lexists(path) else None
-    return _config_of(found) if found else load(path)
+    key_file = keyfiles.chosen(key) if is_default and not os.path.lexists(path) else None
+    return _config_of(key_file) if key_file else load(path)
 
 
 def _places(servers: Iterable[NodeConfig | MasterConfig]) -> tuple[Place, ...]:
-    return tuple(Place(one.name, one.address, one.host, one.zone) for one in servers)
+    return tuple(Place(server.name, server.address, server.host, server.zone) for server in servers)
 
 
 def _config_of(key: KeyFile) -> ClusterConfig:

@@ -81,7 +81,8 @@ def _with_count(
     """
     on_host = [worker for worker in placements if worker.host == host]
     elsewhere = [worker for worker in placements if worker.host != host]
-    template = on_host[0].section if on_host else placements[0].section if placements else None
+    existing = on_host or placements
+    template = existing[0].section if existing else None
     taken = {worker.name for worker in placements}
     free = (name for name in names if name not in taken)
     workers_of = Counter(worker.node for worker in on_host)
@@ -115,22 +116,22 @@ def _worker(placement: Placement, cpus: int) -> WorkerConfig:
 
 def _limits(section: Section, slots: int) -> LimitsConfig:
     mode = section.get("sandbox")
-    given = {key: section.get(key) for key in LIMITS if section.has(key)}
-    if given and mode == "none":
-        key = next(iter(given))
+    limits = {key: section.get(key) for key in LIMITS if section.has(key)}
+    if limits and mode == "none":
+        key = next(iter(limits))
         raise section.error(key, "it needs a sandbox: add sandbox = limits, or sandbox = bwrap")
-    if mode == "limits" and not given:
+    if mode == "limits" and not limits:
         raise section.error("sandbox", f"there are no limits; add any of {', '.join(LIMITS)}")
-    if section.has("memory") and "memory_mb" in given:
+    if section.has("memory") and "memory_mb" in limits:
         raise section.error("memory", "memory_mb says how much tasks have; leave one of them out")
     if mode == "bwrap" and section.get("gpus"):
         raise section.error("gpus", "tasks in a sandbox see no devices; use sandbox = limits")
-    for key, least in LEAST_MB.items():
-        if key in given and given[key] < least * slots:
+    for key, min_mb in LEAST_MB.items():
+        if key in limits and limits[key] < min_mb * slots:
             raise section.error(
-                key, f"its {slots} slots need at least {least} MiB each; give it fewer slots"
+                key, f"its {slots} slots need at least {min_mb} MiB each; give it fewer slots"
             )
-    return LimitsConfig(mode, **given)
+    return LimitsConfig(mode, **limits)
 
 
 def hosts(
