@@ -1,15 +1,17 @@
 """Backups of a running cluster, in a folder of any file system; see docs/operating/backups.md.
 
-format       what the files of a backup contain
-folder       reads and writes them
+Read `format` first, then `saving` and `restoring`.
+
+format       defines the files that make up a backup
+folder       reads and writes those files
 lock         lets one process at a time change the folder
-quorum       how many replicas a backup reads
+quorum       decides how many replicas a backup reads
 saving       takes a backup
-outputs      outputs of jobs that a backup could not save whole
-inspection   finds the damage in a backup, and what it hurts
+outputs      handles job outputs that changed during a backup
+inspection   finds damage in a backup, and the keys that it affects
 upkeep       verifies and drops backups
 comparing    compares a backup with a store
-space        whether a restore fits on the disks
+space        estimates whether a restore fits on the disks
 restoring    decides what a restore writes, and in which order
-writing      writes entries into a store
+writing      writes saved keys into a store
 """

@@ -1,8 +1,8 @@
-"""Compares the entries of a backup with what a store has at their keys.
+"""Compares the entries of a backup with the current values in a store.
 
-Files are equal by the SHA-256 of their chunks. A CRC-32 can't tell: it is the same for all files of
-one size that end with their own CRC-32. And an equal manifest is no equal file until its chunks
-have been read: they may be lost or corrupt.
+Files are compared by the SHA-256 of their chunks. A CRC-32 is not enough, because it is the same
+for all files of one size that end with their own CRC-32. Even if the manifests are equal, the
+chunks in the store must be read, because they may be lost or corrupt.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -25,23 +25,26 @@ from dynamo.store import Reading, Store
 
 
 class Found(Enum):
-    """What the store has at the key of an entry."""
+    """How a key's value in the store compares with its entry in the backup."""
 
     NOTHING = auto()
-    """Or only a part of the entry."""
+    """The key is missing or incomplete in the store: it lacks some siblings or intact chunks."""
     SAME = auto()
     OTHER = auto()
 
 
 class Compared(NamedTuple):
-    """By key."""
+    """The result of comparing each key with the backup, and the store's reading of each key."""
 
     found: dict[str, Found]
     readings: dict[str, Reading]
 
 
 class Comparison:
-    """`adapt` returns an entry as the store must have it. Thread-safe."""
+    """Compares backup entries with the values in a store. Thread-safe.
+
+    `adapt` converts an entry to the form in which a restore would write it.
+    """
 
     def __init__(self, store: Store, folder: Folder, adapt: Callable[[SavedKey], SavedKey]) -> None:
         self._store = store
@@ -50,10 +53,13 @@ class Comparison:
         self._from_store: index.Load = lambda wanted: damage.read(store, wanted)[0]
         self._from_folder = partial(sections_in, folder)
         self._refuted: dict[tuple[str, bytes], Found] = {}
-        """By path and manifest, the files in the store that only seemed to be the same."""
+        """The results for files whose manifests match the backup but whose chunks don't.
+
+        The keys are (path, encoded manifest).
+        """
 
     def by_contents(self, entries: Sequence[SavedKey]) -> Compared:
-        """Reads the files in the store that seem to be the same."""
+        """Compare entries with the store, reading the chunks of files whose manifests match."""
         found, readings = self.by_manifests(entries)
         same = [entry for entry in entries if found[entry.key] is Found.SAME and entry.manifest]
         present = {one.key: _manifest_in(one.key, readings[one.key]) for one in same}
@@ -62,7 +68,10 @@ class Comparison:
         return Compared(found | verdicts, readings)
 
     def by_manifests(self, entries: Sequence[SavedKey]) -> Compared:
-        """Reads no chunk: relies on what `by_contents` has found for the same entries."""
+        """Compare entries with the store, without reading the contents of files.
+
+        Differences that `by_contents` found earlier are taken into account.
+        """
         readings = self._store.multi_get([entry.key for entry in entries])
         return Compared({one.key: self._found(one, readings[one.key]) for one in entries}, readings)
 
@@ -76,12 +85,13 @@ class Comparison:
             return self._refuted.get((entry.key, reading.values[0]), Found.SAME)
         for form in (entry, self._adapt(entry)):
             values = {value.data for value in form.values}
-            if values.issuperset(reading.values):  # with fewer siblings, a restore was interrupted
+            # If the store has only some of the siblings, an earlier restore was interrupted.
+            if values.issuperset(reading.values):
                 return Found.SAME if len(values) == len(reading.values) else Found.NOTHING
         return Found.OTHER
 
     def _may_be_equal(self, present: Manifest, saved: Manifest) -> bool:
-        """True if nothing in the manifests and their indexes says that the files differ."""
+        """Return False if the manifests or their indexes show that two files differ."""
         if present == saved:
             return True
         pairs = zip_longest(_outline(present, self._from_store), _outline(saved, self._from_folder))
@@ -91,14 +101,16 @@ class Comparison:
         )
 
     def _read(self, present: Mapping[SavedKey, Manifest]) -> dict[str, Found]:
-        """The verdicts on those files in the store that don't have the contents of their entry."""
+        """Read the files in the store, and return a result for each that is damaged or differs."""
         wanted = {}
         differing = set()
         for entry, file in present.items():
             saved = entry.manifest
             assert saved is not None
             wanted[entry.key] = file
-            if not (file.is_sealed and saved.is_sealed):  # else their digests are known to be equal
+            # If both manifests have digests, those were already compared. Otherwise check the
+            # store's chunks against the digests of the backup's chunks.
+            if not (file.is_sealed and saved.is_sealed):
                 flat = _flat(file, self._from_store)
                 digests = self._digests(entry, saved)
                 wanted[entry.key] = msgspec.structs.replace(flat, digests=digests)
@@ -114,7 +126,7 @@ class Comparison:
         return dict.fromkeys(problems, Found.NOTHING) | dict.fromkeys(differing, Found.OTHER)
 
     def _digests(self, entry: SavedKey, saved: Manifest) -> bytes:
-        """Those of all chunks of a file in the backup. They are computed if it has none."""
+        """Return the chunk digests of a file in the backup, computing them if necessary."""
         flat = _flat(saved, self._from_folder)
         if saved.is_sealed:
             return flat.digests
@@ -133,14 +145,14 @@ def _manifest_in(path: str, reading: Reading) -> Manifest | None:
 
 
 def _outline(manifest: Manifest, load: index.Load) -> Iterator[tuple[int, int, bytes | None]]:
-    """The size, the CRC-32 and the digest of each chunk of the contents."""
+    """Yield the size, CRC-32 and digest of each data chunk of a file."""
     leaves = (section for section in index.tree(manifest, load) if not section.depth)
     chunks = (one for leaf in leaves for one in expected_of(leaf))
     return ((chunk.size_bytes, chunk.crc32, digest) for _, chunk, digest in chunks)
 
 
 def _flat(manifest: Manifest, load: index.Load) -> Manifest:
-    """The same file with all its extents in memory, instead of an index."""
+    """Return a manifest that lists all of the file's extents directly, without an index."""
     if not manifest.depth:
         return manifest
     extents = list(index.extents(manifest, load))

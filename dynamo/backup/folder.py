@@ -1,4 +1,4 @@
-"""The folder with the backups of a cluster, in a file system of fsspec."""
+"""Reads and writes the folder that holds a cluster's backups, on any fsspec file system."""
 
 import errno
 import os
@@ -19,7 +19,7 @@ PARTIAL = ".partial"
 """The suffix of a file that is being written."""
 
 _OURS = re.compile(rf"([0-9a-f]{{32,64}}|[0-9]{{6,}}\.json)(\.[0-9a-f]{{8}}\{PARTIAL})?")
-"""Other files are ignored, and never deleted."""
+"""Matches the names of the files that backups create. Other files are never read or deleted."""
 
 Result = TypeVar("Result")
 
@@ -37,10 +37,10 @@ class Damaged(CorruptData):
 
 
 class Folder:
-    """The folder `root` of the file system `fs`; `url` is for messages. Thread-safe.
+    """The backup folder at `root` in the file system `fs`. Thread-safe.
 
-    A file appears whole or not at all. In a `kind` "bucket" that is so for every write; elsewhere a
-    file is written under another name first.
+    `url` is used in messages. Files appear atomically: an object store (`kind` "bucket")
+    guarantees that itself, and elsewhere a file is written under a temporary name and renamed.
     """
 
     def __init__(
@@ -53,7 +53,7 @@ class Folder:
 
     def create(self) -> None:
         with self._explained("created"):
-            if self._kind == "local":  # it has all data of the cluster
+            if self._kind == "local":  # keep the folder private: it holds all the cluster's data
                 Path(self._root).mkdir(mode=0o700, parents=True, exist_ok=True)
             for folder in (BACKUPS, SEGMENTS, EXTENTS, LOCKS) if self._kind != "bucket" else ():
                 self._fs.makedirs(self._path(folder), exist_ok=True)
@@ -61,12 +61,15 @@ class Folder:
     # Backups and their objects -------------------------------------------------------------------
 
     def numbers(self) -> list[int]:
-        """Those of the finished backups, the oldest first."""
+        """Return the numbers of the finished backups, oldest first."""
         names = [name for name in self.names(BACKUPS) if name.endswith(".json")]
         return sorted(int(Path(name).stem) for name in names)
 
     def chosen(self, number: int | None = None) -> int:
-        """`number`, or that of the latest backup. Raises `RequestError` if there is none."""
+        """Return `number`, or by default the latest backup's number.
+
+        Raises `RequestError` if there is no such finished backup.
+        """
         numbers = self.numbers()
         if not numbers and self.names(LOCKS):
             raise RequestError(
@@ -88,7 +91,7 @@ class Folder:
             return format.decode_backup(name, self.read(name))
 
     def add_backup(self, backup: Backup) -> None:
-        """Finish a backup, whose objects have been written."""
+        """Finish a backup by writing its record. Its segments and extents must already exist."""
         self.sync(SEGMENTS, EXTENTS)
         self.write(format.backup_name(backup.number), format.encode_backup(backup))
         self.sync(BACKUPS, "", "..")
@@ -122,7 +125,7 @@ class Folder:
     # Files ---------------------------------------------------------------------------------------
 
     def names(self, folder: str) -> list[str]:
-        """The files in one of the four folders, as FOLDER/NAME."""
+        """List the backup files in a subfolder such as "segments", as FOLDER/NAME."""
         self._fs.invalidate_cache()
         try:
             with self._explained("listed", FileNotFoundError):
@@ -133,7 +136,7 @@ class Folder:
         return [f"{folder}/{name}" for name in names if _OURS.fullmatch(name)]
 
     def read(self, name: str) -> bytes:
-        """Raises `FileNotFoundError` for a missing file."""
+        """Return the contents of a file. Raises `FileNotFoundError` if it is missing."""
         with self._explained("read", FileNotFoundError):
             return bytes(self._fs.cat_file(self._path(name)))
 
@@ -141,7 +144,8 @@ class Folder:
         path = self._path(name)
         partial = f"{path}.{secrets.token_hex(4)}{PARTIAL}"
         with self._explained("written"):
-            # A lock is written again, and some file systems refuse to rename onto a file.
+            # Write lock files in place, because each renewal overwrites them and some file
+            # systems refuse to rename onto an existing file.
             if self._kind == "bucket" or (self._kind == "other" and name.startswith(LOCKS)):
                 self._fs.pipe_file(path, b"".join(parts))
             elif self._kind == "other":
@@ -156,9 +160,9 @@ class Folder:
                 self._fs.rm_file(self._path(name))
 
     def sync(self, *folders: str) -> None:
-        """Make the names in these folders outlast a power failure."""
+        """Sync these local folders to disk, so that their entries survive a power failure."""
         for folder in folders if self._kind == "local" else ():
-            with suppress(PermissionError):  # the folder above may be closed to us
+            with suppress(PermissionError):  # the parent folder may not be readable
                 descriptor = os.open(self._path(folder), os.O_RDONLY)
                 try:
                     os.fsync(descriptor)
@@ -167,7 +171,7 @@ class Folder:
 
     @contextmanager
     def _explained(self, participle: str, *expected: type[Exception]) -> Iterator[None]:
-        """The library of each file system has errors of its own."""
+        """Convert any file system library's errors to `DynamoError`, except those `expected`."""
         try:
             yield
         except expected:

@@ -4,9 +4,9 @@
     segments/NAME           the `SavedKey` of each key in a range, with the contents of small files
     extents/NAME            the chunks of one extent of a larger file, or a section of its index
 
-The NAME of an object follows from what the store says about its contents, without any chunk being
-read. A backup writes only objects that are missing. That makes it incremental, and lets it continue
-after an interruption.
+Segment and extent files are called *objects*. An object's NAME is a hash of values and manifests,
+so it can be computed without reading any chunk. A backup writes only the objects that are
+missing, which makes it incremental and lets it resume after an interruption.
 """
 
 import hashlib
@@ -22,26 +22,28 @@ from dynamo.files.manifest import Extent, Manifest
 from dynamo.files.paths import is_path
 
 VERSION = 2
-"""Version 1 is the same, without files that have an index."""
+"""The version of the backup format. Version 1 only lacks support for large files with an index."""
 BACKUPS = "backups"
 SEGMENTS = "segments"
 EXTENTS = "extents"
 CHECKSUM_BYTES = 32
 
 INLINE_BYTES = 256 << 10
-"""The chunks of a file up to this size are in its segment."""
+"""The maximum size of a file whose chunks are saved inside its segment, not in extent files."""
 SEGMENT_KEYS = 512
+"""The average number of keys in a segment, if the values are small."""
 SEGMENT_BYTES = 2 << 20
+"""The average size of a segment that is filled by values and small files."""
 SEGMENT_EXTENT_BYTES = 64 << 20
-"""The mean size of a segment: in keys, in its own bytes, or in those of its files' extents."""
+"""The average total size of the files in a segment that lists large files."""
 LONGEST_SEGMENT = 8
-"""In multiples of the mean."""
+"""The size at which a segment is always cut, as a multiple of the average size."""
 
 
 class Value(msgspec.Struct, frozen=True, array_like=True, gc=False):
     data: bytes
     expires_at: float = 0.0
-    """Seconds since 1970; 0 for never."""
+    """The Unix time at which the value expires, or 0 for never."""
 
 
 class SavedKey(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -51,16 +53,19 @@ class SavedKey(msgspec.Struct, frozen=True, array_like=True, gc=False):
     values: tuple[Value, ...]
     ephemeral: bool = False
     chunks: tuple[bytes, ...] = ()
-    """Of a file up to `INLINE_BYTES`: its `chunk_keys`, as the store has them."""
+    """The stored bytes of a file's chunks, if the file is no larger than `INLINE_BYTES`."""
 
     @property
     def manifest(self) -> Manifest | None:
-        """None unless this is a file."""
+        """The decoded manifest if this key is a file, and otherwise None."""
         return manifest_of(self.key, self.values[0].data)
 
 
 class Segment(msgspec.Struct, frozen=True, gc=False):
-    """What a backup says about one of its segments. `keys` counts the `files` too."""
+    """The metadata of a segment: a backup file with the sorted keys from `first` to `last`.
+
+    `keys` is the number of all its keys, of which `files` are files.
+    """
 
     name: str
     first: str
@@ -68,10 +73,10 @@ class Segment(msgspec.Struct, frozen=True, gc=False):
     keys: int
     files: int
     size_bytes: int
-    """Of all values and files."""
+    """The total size of the segment's values and file contents."""
 
     def may_have(self, prefixes: Iterable[str]) -> bool:
-        """False if none of its keys can begin with one of `prefixes`."""
+        """Return whether the segment's key range may contain a key with one of `prefixes`."""
         return any(self.first[: len(prefix)] <= prefix <= self.last for prefix in prefixes)
 
 
@@ -85,12 +90,12 @@ class Backup(msgspec.Struct, frozen=True, kw_only=True):
     ended_at: float
     segments: tuple[Segment, ...]
     left_out: tuple[str, ...] = ()
-    """Keys of the segments that are not part of the backup."""
+    """Keys that the segments contain but a restore must skip, from partly published outputs."""
     incomplete: tuple[str, ...] = ()
-    """The folders of outputs that it does not have whole."""
+    """The folders of job outputs that changed or were being published during the backup."""
     warnings: tuple[str, ...] = ()
     disks: tuple[str, ...] = ("",)
-    """The ids of the disks that were read; "" for those of a release without such ids."""
+    """The ids of the node disks that were read. A disk that predates such ids has the id ""."""
 
 
 def manifest_of(key: str, value: bytes) -> Manifest | None:
@@ -105,15 +110,21 @@ def is_inline(manifest: Manifest) -> bool:
 
 
 def own_extents(manifest: Manifest | None) -> list[Extent]:
-    """The extents in a manifest that are objects. Those in its sections are objects too."""
+    """Return the manifest's extents that a backup saves as separate files.
+
+    The index of a large file is not followed; `inspection.saved_extents` does that.
+    """
     if manifest is None or is_inline(manifest):
         return []
     return [extent for extent in manifest.extents if extent.chunk_keys]
 
 
 def in_segments(entries: Iterable[SavedKey]) -> Iterator[list[SavedKey]]:
-    """Cut sorted entries into segments. Whether one ends a segment depends on that entry alone, by
-    the hash of its key, so a change leaves the other segments as they are."""
+    """Cut sorted entries into segments, at content-defined boundaries.
+
+    Whether an entry ends a segment normally depends only on its size and the hash of its key.
+    So changing one key leaves the other segments unchanged, and the next backup can reuse them.
+    """
     segment: list[SavedKey] = []
     length = 0.0
     for entry in entries:
@@ -132,7 +143,7 @@ def in_segments(entries: Iterable[SavedKey]) -> Iterator[list[SavedKey]]:
 
 
 def _share(entry: SavedKey) -> float:
-    """The part of a mean segment that an entry takes."""
+    """Return the fraction of an average segment that an entry fills."""
     share = 1 / SEGMENT_KEYS + sum([len(value.data) for value in entry.values]) / SEGMENT_BYTES
     if manifest := entry.manifest:
         mean_bytes = SEGMENT_BYTES if is_inline(manifest) else SEGMENT_EXTENT_BYTES
@@ -144,7 +155,10 @@ def _share(entry: SavedKey) -> float:
 
 
 def segment_name(entries: Sequence[SavedKey]) -> str:
-    """For entries without `chunks`: these never change, so a manifest stands for them."""
+    """Return a segment's file name, which is a hash of its entries.
+
+    Pass the entries without their `chunks`. Chunks never change, so the manifests identify them.
+    """
     return f"{SEGMENTS}/{hashlib.sha256(msgspec.msgpack.encode(entries)).hexdigest()}"
 
 
@@ -176,15 +190,17 @@ def decode_extent(contents: memoryview) -> list[bytes]:
 
 
 def checksum(name: str, contents: bytes | memoryview) -> bytes:
-    """What follows the contents in an object's file. It covers the name, so that one object can't
-    pass for another."""
+    """Return the checksum of a backup file's name and contents.
+
+    Including the name prevents one file from passing for another.
+    """
     digest = hashlib.sha256(name.encode())
     digest.update(contents)
     return digest.digest()
 
 
 def checked(name: str, stored: bytes) -> memoryview:
-    """The contents of an object's file."""
+    """Verify the checksum at the end of a segment or extent file, and return its contents."""
     contents = memoryview(stored)[:-CHECKSUM_BYTES]
     if checksum(name, contents) != stored[-CHECKSUM_BYTES:]:
         raise CorruptData("fails its checksum")
@@ -229,7 +245,7 @@ def decode_backup(name: str, stored: bytes) -> Backup:
 
 
 _MIX = 2654435761
-"""Knuth's multiplier: the CRCs of numbered keys alone are not spread evenly enough."""
+"""Knuth's hash multiplier, needed because the CRCs of sequentially numbered keys are uneven."""
 _manifest = msgspec.msgpack.Decoder(Manifest)
 _entries = msgspec.msgpack.Decoder(list[SavedKey])
 _chunks = msgspec.msgpack.Decoder(list[bytes])

@@ -1,4 +1,4 @@
-"""Reads the objects of a backup, checks them against the manifests, and notes what damage hurts."""
+"""Checks a backup's segments and extents against the manifests, and reports the affected files."""
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -20,14 +20,14 @@ Choice = Callable[[list[SavedKey]], list[SavedKey]]
 
 @dataclass
 class Damage:
-    """What is wrong with a backup. False if nothing is."""
+    """The damage found in a backup. An instance is falsy if there is none."""
 
     objects: dict[str, str] = field(default_factory=dict)
     """The damaged files in the folder of backups, each with its problem."""
     files: set[str] = field(default_factory=set)
-    """The paths of the files whose contents are lost with them."""
+    """The store paths of the files that can't be restored because of the damage."""
     segments: set[Segment] = field(default_factory=set)
-    """Those that can't be read. Of their keys only the first and the last are known."""
+    """The segments that can't be read. Only the first and last key of each are known."""
 
     def __bool__(self) -> bool:
         return bool(self.objects)
@@ -46,12 +46,12 @@ class Inspected(NamedTuple):
 
 
 class SavedExtent(NamedTuple):
-    """An extent that is an object, with the chunks that it must have."""
+    """An extent (a group of chunks) saved as its own backup file, with its expected chunks."""
 
     extent: Extent
     expected: list[Expected]
     file_bytes: int
-    """How much of the file's contents it has; none if it is a section of an index."""
+    """The bytes of file contents in this extent; 0 if it holds part of a large file's index."""
 
     @property
     def name(self) -> str:
@@ -59,18 +59,24 @@ class SavedExtent(NamedTuple):
 
 
 class Inspector:
-    """Reads each extent once, in the threads of `extents`. Thread-safe."""
+    """Checks the segments of a backup for damage. Thread-safe.
+
+    Each extent file is read only once, in the thread pool `extents`.
+    """
 
     def __init__(self, folder: Folder, extents: Pipeline, progress: Progress) -> None:
         self._folder = folder
         self._extents = extents
         self._progress = progress
         self._sizes: dict[str, int] = {}
-        """The bytes in the chunks of each intact extent."""
+        """The total stored size of the chunks in each intact extent file, by name."""
         self._problems: dict[str, str] = {}
 
     def inspect(self, segment: Segment, chosen: Choice = list) -> Inspected:
-        """Check the `chosen` entries of a segment. The progress is that of the whole segment."""
+        """Check the entries of a segment that the filter `chosen` selects.
+
+        The size of the whole segment is reported as progress, regardless of the filter.
+        """
         try:
             entries = chosen(self._folder.segment(segment.name))
         except Damaged as damaged:
@@ -86,13 +92,13 @@ class Inspector:
         return Inspected([entry for entry in entries if entry.key not in damage.files], damage)
 
     def stored_bytes(self, entry: SavedKey) -> int:
-        """The size of one replica of an entry that `inspect` has returned."""
+        """Return the size of one replica of an entry that `inspect` has found intact."""
         names = (one.name for one in self._extents_of(entry.manifest))
         inline = (*entry.chunks, *(value.data for value in entry.values))
         return len(entry.key) + sum(map(len, inline)) + sum(self._sizes[name] for name in names)
 
     def _extents_of(self, manifest: Manifest | None) -> Iterator[SavedExtent]:
-        """With its damaged sections, but not with what they name."""
+        """Yield a file's saved extents, including damaged index sections but nothing below them."""
 
         def load(wanted: Sequence[Expected]) -> dict[str, bytes]:
             found: dict[str, bytes] = {}
@@ -123,12 +129,12 @@ class Inspector:
 
 
 def keyed_chunks(manifest: Manifest) -> list[Expected]:
-    """The chunks of a file that are not in its manifest."""
+    """Return the chunks of a file that are stored under their own keys, outside its manifest."""
     return [one for one in expected_of(manifest) if not one.chunk.stored]
 
 
 def saved_extents(manifest: Manifest | None, load: index.Load) -> Iterator[SavedExtent]:
-    """The extents of a file and of its index that are objects."""
+    """Yield the extents of a file and of its index that a backup saves as separate files."""
     if manifest is None or format.is_inline(manifest):
         return
     for section in index.tree(manifest, load):
@@ -139,13 +145,13 @@ def saved_extents(manifest: Manifest | None, load: index.Load) -> Iterator[Saved
 
 
 def sections_in(folder: Folder, wanted: Sequence[Expected]) -> dict[str, bytes]:
-    """An `index.Load` for a backup. Raises `Damaged`."""
+    """Read sections of a large file's index from the backup, by key. May raise `Damaged`."""
     extents = {one: Extent(route_of(one.key), 0, 0, False, (one.chunk,)) for one in wanted}
     return {one.key: checked_extent(folder, extents[one], [one])[0] for one in wanted}
 
 
 def checked_extent(folder: Folder, extent: Extent, expected: Sequence[Expected]) -> list[bytes]:
-    """The chunks of an extent. Raises `Damaged`."""
+    """Read an extent's chunks from the backup. Raises `Damaged` unless they match `expected`."""
     name = format.extent_name(extent)
     chunks = folder.extent(name)
     if not _match(expected, chunks):
@@ -154,7 +160,7 @@ def checked_extent(folder: Folder, extent: Extent, expected: Sequence[Expected])
 
 
 def has_intact_chunks(entry: SavedKey) -> bool:
-    """False for a small file whose chunks in the segment are not those of its manifest."""
+    """Return whether the chunks saved inside an entry, if any, match the file's manifest."""
     manifest = entry.manifest
     if manifest is None or not format.is_inline(manifest):
         return True

@@ -1,8 +1,8 @@
 """Lets one process at a time change a folder of backups.
 
-A backup relies on objects that are there already, so nobody may drop them meanwhile. Each process
-writes its own file in locks/, and then looks for others: of two that start together, at least one
-sees the other. The file of a process that has ended is a sign of an unfinished backup; the next
+A backup reuses files of earlier backups, so nobody may delete them while it runs. Each process
+writes its own file in locks/ and then looks for others, so if two start together, at least one
+sees the other. A lock file left by a dead process indicates an unfinished backup, and the next
 process removes it.
 """
 
@@ -23,7 +23,7 @@ from dynamo.errors import UNDECODABLE, DynamoError
 
 RENEW_S = 20.0
 STALE_S = 180.0
-"""A lock that was not renewed for this long is free. Clocks must differ by less."""
+"""How long a lock lasts without renewal. The clocks of the machines must differ by less."""
 REREAD_S = 1.0
 
 
@@ -31,10 +31,13 @@ class Holder(msgspec.Struct, frozen=True):
     host: str
     pid: int
     renewed_at: float
-    """Seconds since 1970; 0 after the holder has given up."""
+    """The Unix time of the lock's last renewal, or 0 if the holder has stopped with an error."""
     pid_namespace: str = ""
-    """Where `pid` has its meaning; "" if that is unknown. A container may have the name of its
-    host, and not see the host's processes."""
+    """Identifies the PID namespace in which `pid` is valid, or "" if that is unknown.
+
+    The host name is not enough, because a container may share it without seeing the host's
+    processes.
+    """
 
     @property
     def is_active(self) -> bool:
@@ -45,8 +48,11 @@ class Holder(msgspec.Struct, frozen=True):
 
 @contextmanager
 def locked(folder: Folder) -> Iterator[Callable[[], None]]:
-    """Hold the lock. Yields a function that raises if the lock was lost, as after a long pause:
-    call it before a step that relies on the lock."""
+    """Hold the backup folder's lock during the `with` block.
+
+    Yields a function that raises if the lock was lost, for example after a long pause. Call it
+    before each step that relies on the lock.
+    """
     name = f"{LOCKS}/{secrets.token_hex(16)}"
     ended = threading.Event()
 
@@ -63,7 +69,7 @@ def locked(folder: Folder) -> Iterator[Callable[[], None]]:
 
     def renew() -> None:
         while not ended.wait(RENEW_S):
-            with suppress(DynamoError):  # the work itself will meet it too
+            with suppress(DynamoError):  # the main thread will run into the same error
                 confirm()
                 write(time.time())
 
@@ -80,15 +86,15 @@ def locked(folder: Folder) -> Iterator[Callable[[], None]]:
     except BaseException:
         try:
             write(0.0)
-        except DynamoError:  # a full disk can still delete
-            with suppress(DynamoError):  # it would hide the first error
+        except DynamoError:  # the disk may be full, but deleting the lock file still works
+            with suppress(DynamoError):  # a cleanup error must not hide the original error
                 folder.delete([name])
         raise
     folder.delete([name])
 
 
 def _take_over(folder: Folder, own: str) -> None:
-    """Remove the other locks, or if one is active the own one, and raise."""
+    """Remove stale lock files. If another lock is active, remove the lock `own` and raise."""
     others = [name for name in folder.names(LOCKS) if name != own and not name.endswith(PARTIAL)]
     for name in others:
         if (holder := _holder_of(folder, name)) and holder.is_active:
@@ -101,8 +107,10 @@ def _take_over(folder: Folder, own: str) -> None:
 
 
 def _holder_of(folder: Folder, name: str) -> Holder | None:
-    """None if the lock is gone, or stays unreadable: on some file systems a lock is incomplete
-    while it is renewed."""
+    """Read a lock file, and return None if it is missing or can't be decoded.
+
+    Decoding is retried once, because on some file systems the file is incomplete during renewal.
+    """
     for wait_s in (0.0, REREAD_S):
         time.sleep(wait_s)
         try:
@@ -125,7 +133,7 @@ def _pid_namespace() -> str:
 
 
 def _exists(pid: int) -> bool:
-    """Asks the kernel: /proc may hide the processes of other users."""
+    """Return whether a process exists. Uses signal 0, as /proc may hide other users' processes."""
     try:
         os.kill(pid, 0)
     except OSError as error:

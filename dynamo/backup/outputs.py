@@ -1,8 +1,9 @@
-"""Outputs of jobs that a backup could not save whole (`dynamo.files.publishing`).
+"""Handles job outputs that a backup could not save consistently (`dynamo.files.publishing`).
 
-One that a job was publishing is left out. One that was whole, but was replaced or updated while the
-backup read it, may have files of two runs. These stay in the backup, because a table that grows all
-day would else be in none. But it loses its `_SUCCESS` and gets the mark, so readers refuse it.
+An output that a job was still publishing is left out. An output that was replaced or updated
+while the backup read it may mix the files of two runs. Its files are kept, because a table that
+grows all day would otherwise never be backed up. But its `_SUCCESS` is replaced by a
+`_PUBLISHING` marker, so that readers refuse a restored copy.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -18,7 +19,7 @@ from dynamo.files.publishing import PUBLISHING, SUCCESS, Marks, is_unfinished
 
 
 class Incomplete(NamedTuple):
-    """What a backup does about such an output in the folder `path`."""
+    """An inconsistent job output at `path`, with the keys that the backup omits and adds for it."""
 
     path: str
     left_out: Sequence[str]
@@ -33,8 +34,11 @@ def incomplete(
     after: Marks,
     changed: Collection[str],
 ) -> list[Incomplete]:
-    """The outputs in `segments` that are not whole. They were read between `before` and `after`,
-    and in that time the outputs `changed` have changed."""
+    """Return the job outputs in `segments` that were not saved consistently.
+
+    `before` and `after` are snapshots of the `_SUCCESS` and `_PUBLISHING` files from before and
+    after the segments were read. `changed` names the output folders that changed in between.
+    """
     unfinished = before.unfinished | after.unfinished
     found = []
     for path in sorted({*unfinished, *changed}):
@@ -45,7 +49,7 @@ def incomplete(
                 f"has died, run it again, or delete {path}/{PUBLISHING}"
             )
             found.append(Incomplete(path, keys, (), warning))
-        elif keys or f"{path}/{SUCCESS}" in after.values:  # else it was deleted
+        elif keys or f"{path}/{SUCCESS}" in after.values:  # otherwise the output was deleted
             found.append(_of_two_runs(path, keys))
     return found
 
@@ -63,8 +67,10 @@ def _of_two_runs(path: str, keys: Collection[str]) -> Incomplete:
 
 
 def has_whole(folder: Folder, backup: Backup, path: str) -> bool:
-    """True if `backup` has a whole output in the folder `path`. Backups of earlier releases don't
-    say which of their outputs are incomplete, so this looks at the keys."""
+    """Return whether `backup` contains a complete job output in the folder `path`.
+
+    The keys are examined too, because backups of earlier releases don't list incomplete outputs.
+    """
     with suppress(Damaged):
         keys = set(_keys_in(folder, backup.segments, path))
         lacks_keys = path in backup.incomplete or f"{path}/{SUCCESS}" in backup.left_out

@@ -1,4 +1,4 @@
-"""Runs the steps of a long stream in threads, in bounded memory."""
+"""A thread pool that maps a function over a long stream of items in bounded memory."""
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
@@ -10,12 +10,15 @@ Item = TypeVar("Item")
 Result = TypeVar("Result")
 
 Progress = Callable[[int], object]
-"""Called with the bytes just done, from any thread."""
+"""A callback that takes the number of bytes just processed. It may be called from any thread."""
 
 
 class Pipeline(AbstractContextManager["Pipeline"]):
-    """Leaving the block waits for running calls, and starts no others. If the calls of one pipeline
-    use another, enter that one last: then they end soon after an error or Ctrl-C.
+    """A thread pool with a lazy, ordered `map`.
+
+    Leaving the `with` block waits for running calls and cancels the rest. If the calls of one
+    pipeline use a second pipeline, enter the second last. It then shuts down first, so that those
+    calls end quickly after an error or Ctrl-C.
 
     >>> with Pipeline(2) as pipeline:
     ...     list(pipeline.map(len, ["a", "bc", "def"]))
@@ -30,7 +33,7 @@ class Pipeline(AbstractContextManager["Pipeline"]):
         self._pool.shutdown(cancel_futures=True)
 
     def map(self, function: Callable[[Item], Result], items: Iterable[Item]) -> Iterator[Result]:
-        """Like `map`; it takes an item only when a thread is about to be free."""
+        """Yield `function(item)` in order, reading only enough items to keep the threads busy."""
         under_way: deque[Future[Result]] = deque()
         for item in items:
             under_way.append(self._pool.submit(function, item))

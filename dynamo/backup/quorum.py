@@ -1,4 +1,4 @@
-"""How many replicas a backup reads, so that it has every acknowledged write.
+"""Decides how many replicas a backup must read to include every acknowledged write.
 
 An ordinary get can miss a write that fallback nodes have accepted for its owners. So a backup waits
 until the hints for live owners are delivered, and then reads all live owners. Of two acknowledged
@@ -19,14 +19,17 @@ Status = Mapping[str, Any]
 
 class Quorum(NamedTuple):
     r: int | None
-    """None for the cluster's own."""
+    """The number of replicas to read, or None for the cluster's default."""
     warnings: tuple[str, ...]
     disks: tuple[str, ...]
-    """The ids of the disks that are read."""
+    """The disk ids of the nodes that are up."""
 
 
 def settle(ask: Callable[[], Mapping[str, Status | str]], wait_s: float = HINTS_WAIT_S) -> Quorum:
-    """`ask` returns the status of each member, or a text if it does not answer."""
+    """Wait up to `wait_s` for existing hints to be delivered, and return the backup's quorum.
+
+    `ask` returns each member's status, or an error string if the member does not answer.
+    """
     began_at = time.monotonic()
     while True:
         waited_s = time.monotonic() - began_at

@@ -1,11 +1,11 @@
 """Writes a backup into a store, as a client: the cluster may have any size and engine.
 
-`Restore.check` reads all that `Restore.write` will read, and compares it with the store. What the
-store has already is not written again, so an interrupted restore can be repeated.
+`Restore.check` reads everything that `Restore.write` will need, and compares it with the store.
+Values that the store already has are not written again, so an interrupted restore can be repeated.
 
-Damage costs more than the keys that it hurts, because some keys form a *unit*: a job, or a folder
-with `_SUCCESS`. A hurt unit is restored without the key which says that it is complete. If the
-store has a complete one in its place, that stays as it is.
+Some keys belong together and form a *unit*: the records of a job, or an output folder. One key
+declares the unit complete: the job's status, or `_SUCCESS`. If a unit is damaged in the backup, it
+is restored without that key. If the store has a complete version of the unit, it is left alone.
 """
 
 import hashlib
@@ -34,7 +34,10 @@ from dynamo.store import Reading, Store
 
 GROUP_KEYS = 4000
 GROUP_BYTES = 8 << 20
-"""Segments are restored in groups of this size: one alone has too few keys for each partition."""
+"""The size of a group of segments that are restored together.
+
+A single segment has too few keys per partition for efficient batches.
+"""
 
 
 @dataclass
@@ -43,28 +46,30 @@ class Plan:
 
     damage: Damage = field(default_factory=Damage)
     held_back: set[str] = field(default_factory=set)
-    """The intact keys that would call a hurt unit complete."""
+    """The `_SUCCESS` and job status keys to skip, because their output or job is damaged."""
     spared: tuple[str, ...] = ()
-    """The prefixes of the hurt units in whose place the store has complete ones."""
+    """The prefixes of jobs and outputs to skip: damaged in the backup, complete in the store."""
     originals: dict[str, str] = field(default_factory=dict)
     """For each copy of a large file, the path of the file whose chunks it will share."""
     stored_bytes: Counter[Found] = field(default_factory=Counter)
-    """The size of one replica of the entries, by what the store has in their place."""
+    """The total size of one replica of the entries, by how they compare with the store."""
 
 
 class _Checked(NamedTuple):
-    """What `Restore.check` keeps of an entry."""
+    """The result of checking one backup entry, without its values."""
 
     key: str
     found: Found
     stored_bytes: int
     chunks: bytes
-    """The same for large files that share their chunks; empty for other keys."""
+    """A digest that is equal for large files that share their chunks; empty for other keys."""
 
 
 class Restore:
-    """The restore of those keys of `backup` that begin with one of `prefixes`. `adapt` returns an
-    entry as the store must have it."""
+    """Restores the keys of `backup` that begin with one of `prefixes`.
+
+    `adapt` converts each entry to the form in which it is written.
+    """
 
     def __init__(
         self,
@@ -82,15 +87,18 @@ class Restore:
         self._left_out = frozenset(backup.left_out)
         successes = store.multi_get(path + SUCCESS for path in backup.incomplete)
         self._whole = tuple(_unit_of(key) for key, one in successes.items() if one.values)
-        """The outputs that the store has whole, and the backup has not. They stay as they are."""
+        """The output folders to skip: complete in the store, but incomplete in the backup."""
         segments = [one for one in backup.segments if one.may_have(self._prefixes)]
         self._groups = list(_in_groups(segments))
         self.size_bytes = _size_bytes(segments)
-        """What `check` and `write` each report as progress."""
+        """The total number of bytes that `check` and `write` each report as progress."""
 
     def check(self, seen: Callable[[str, Found], object], progress: Progress = int) -> Plan:
-        """Call `seen` for each key that can be restored; change nothing. Raises `RequestError` if
-        a file of the backup is a folder in the store, or the reverse."""
+        """Verify the backup and compare it with the store, without changing anything.
+
+        `seen` is called with each restorable key and the result of its comparison. Raises
+        `RequestError` if a file in the backup is a folder in the store, or the reverse.
+        """
         plan = Plan()
         first_paths = dict[bytes, str]()
         completing = dict[str, Found]()
@@ -99,7 +107,9 @@ class Restore:
                 plan.originals[key] = first_paths[chunks]
             else:
                 plan.stored_bytes[found] += stored_bytes
-                if chunks and found is not Found.OTHER:  # that one may stay as the store has it
+                # A file that differs in the store may not be overwritten, so copies can't rely
+                # on sharing its chunks.
+                if chunks and found is not Found.OTHER:
                     first_paths[chunks] = key
             if _unit_of(key):
                 completing[key] = found
@@ -113,7 +123,7 @@ class Restore:
         return plan
 
     def _check_all(self, damage: Damage, progress: Progress) -> Iterator[_Checked]:
-        """The intact entries, in order. The others are added to `damage`."""
+        """Yield a result for each intact entry in order, and record the rest in `damage`."""
         is_empty = self._is_store_empty()
 
         def check_group(group: Sequence[Segment]) -> tuple[list[_Checked], list[Damage]]:
@@ -141,7 +151,7 @@ class Restore:
     def _is_store_empty(self) -> bool:
         try:
             return not any(map(is_saved, self._store.list("")))
-        except DynamoError:  # perhaps for a corrupt chunk, whose file this restore can mend
+        except DynamoError:  # the cause may be a corrupt chunk that this restore will replace
             return False
 
     def _compare(self, entries: Sequence[SavedKey]) -> dict[str, Found]:
@@ -151,7 +161,11 @@ class Restore:
         return found
 
     def _protect_units(self, plan: Plan, completing: Mapping[str, Found]) -> None:
-        """`completing` has the intact keys that complete a unit."""
+        """Update `plan` so that damaged jobs and outputs are not restored as if complete.
+
+        They also must not overwrite complete versions in the store. `completing` contains the
+        backup's intact `_SUCCESS` and job status keys.
+        """
         files = plan.damage.files
         segments = plan.damage.segments
         folders = {f"{folder}/" for path in files for folder in ("", *parents(path))}
@@ -168,7 +182,7 @@ class Restore:
         plan.spared = tuple(filter(None, map(_unit_of, in_store)))
 
     def _keys_in_range(self, segment: Segment) -> Iterator[str]:
-        """The keys of the store from the first to the last of a segment."""
+        """Yield the store's keys that lie within the key range of a segment."""
         first = segment.first
         last = segment.last
         listed = self._store.list(first[:1] if first[0] == last[0] else "", after=first[:-1])
@@ -177,8 +191,11 @@ class Restore:
     def write(
         self, plan: Plan, is_wanted: Callable[[str, Found], bool], progress: Progress = int
     ) -> Counter[str]:
-        """Write the intact keys that differ, if `is_wanted`. Returns how many "files" and other
-        "keys" were written, were the "same", and were "kept" as the store has them."""
+        """Write the intact entries that differ from the store and that `is_wanted` accepts.
+
+        Returns the numbers of "files" and other "keys" written, of entries that were already the
+        "same", and of differing entries for which the store's value was "kept".
+        """
         copies: list[SavedKey] = []
         completing: list[SavedKey] = []
 
@@ -222,8 +239,11 @@ class Restore:
         originals: Mapping[str, str],
         before: Mapping[str, Reading],
     ) -> set[str]:
-        """Write the copies among `entries` whose originals the store has, and return their paths.
-        They take no space, as in the cluster of the backup."""
+        """Restore file copies by sharing the chunks of their originals, and return their paths.
+
+        Only copies whose originals are already in the store are written. They take no extra
+        space, as in the cluster that was backed up.
+        """
         copies = {
             entry.key: entry
             for entry in entries
@@ -281,8 +301,9 @@ def _extent_bytes(entries: Iterable[SavedKey]) -> int:
 
 
 def _unit_of(key: str) -> str:
-    """The prefix of the job or the output of which `key` says that it is complete; "" for all other
-    keys. Such keys are written last.
+    """Return the key prefix of the job or output that `key` declares complete, or "".
+
+    Only `_SUCCESS` files and job status keys have such a prefix. They are restored last.
 
     >>> _unit_of("/out/_SUCCESS"), _unit_of("job:wc:status"), _unit_of("/out/part-00000")
     ('/out/', 'job:wc:', '')
@@ -300,7 +321,7 @@ def _chunks_of(entry: SavedKey) -> bytes:
 
 
 def _link_to(source: str, reading: Reading, copy: SavedKey) -> moves.Link:
-    """`copy` with the chunks of the file that was read at `source`."""
+    """Return a link that restores `copy` using the chunks of the file read at `source`."""
     file, saved = (
         msgspec.msgpack.decode(value, type=Manifest)
         for value in (reading.values[0], copy.values[0].data)
@@ -312,7 +333,7 @@ def _link_to(source: str, reading: Reading, copy: SavedKey) -> moves.Link:
 
 
 def _as_of(entry: SavedKey, now: float) -> SavedKey:
-    """Without the values that have expired."""
+    """Return `entry` without the values that have expired by `now`."""
     live: list[Value] = [value for value in entry.values if not 0 < value.expires_at <= now]
     if len(live) == len(entry.values):
         return entry

@@ -1,13 +1,13 @@
-"""Takes a backup while clients work.
+"""Takes a backup of a running cluster.
 
-It is no snapshot: each key is read at some moment after the backup began. Three rules keep keys
-together that belong together:
+A backup is not a snapshot: each key is read at some moment after the backup began. Three rules
+keep related keys consistent:
 
-- Jobs are read before files, so the output of a job that has succeeded is there.
-- After the jobs and after the files, a second listing adds the keys that are new. A file that was
-  moved to a path already read would else be in neither place.
-- If the `_SUCCESS` of an output has changed meanwhile, the files are read again. If that goes on,
-  the backup says that it lacks this output: see `outputs`.
+- Jobs are read before files, so the backup contains the output of each job that has succeeded.
+- Jobs and files are each listed a second time, to add new keys. Otherwise a file that was moved
+  to a part of the listing already read would be missed in both places.
+- If an output's `_SUCCESS` has changed in the meantime, the files are read again. If it keeps
+  changing, the backup records the output as incomplete: see `outputs`.
 """
 
 import tempfile
@@ -42,16 +42,16 @@ SUCCESS = f"/{publishing.SUCCESS}"
 _MARKS = (publishing.SUCCESS, publishing.PUBLISHING)
 FILE_PASSES = 3
 REREADS = 20
-"""How often the files of a segment are read again because one was replaced meanwhile."""
+"""The maximum number of attempts to save a segment whose files keep being replaced."""
 
 BATCH_KEYS = 4096
 BATCH_BYTES = 16 << 20
 SAMPLE_EACH = 128
-"""Listings have no sizes, so one of this many values is read ahead to choose a batch's size."""
+"""One in this many values is sampled to choose a batch size, because listings have no sizes."""
 
 
 class Source(NamedTuple):
-    """The cluster of a backup."""
+    """The cluster that is being backed up."""
 
     store: Store
     name: str
@@ -65,11 +65,14 @@ class Saved(NamedTuple):
 
 
 class _Unreadable(Exception):
-    """A chunk of a file can't be read. The arguments are its entry and the reason."""
+    """A chunk of a file can't be read. The arguments are the file's `SavedKey` and the reason."""
 
 
 def is_saved(key: str) -> bool:
-    """False for the cluster's own keys. Chunks are saved through the files that name them."""
+    """Return whether a backup has an entry for `key`.
+
+    The cluster's transient keys are left out. So are chunks, which are saved with their files.
+    """
     return not (own_keys.is_transient(key) or catalog_keys.upload_of(key))
 
 
@@ -81,8 +84,11 @@ def save(
     *,
     repair: bool = False,
 ) -> Saved:
-    """Add a backup to `folder`, whose lock the caller holds. It relies on the objects that are
-    there; with `repair` it reads them first, and writes the damaged ones again."""
+    """Add a backup to `folder`, whose lock the caller must hold.
+
+    Existing segment and extent files are reused without being read. With `repair`, they are
+    verified first, and rewritten if they are damaged.
+    """
     began_at = time.time()
     with Pipeline(2) as reading, Pipeline(4) as segments, Pipeline(4) as extents:
         saver = _Saver(source, folder, (reading, segments, extents), progress, repair)
@@ -122,27 +128,29 @@ class _Saver:
         self._progress = progress
         self._present = {*folder.names(SEGMENTS), *folder.names(EXTENTS)}
         self._doubted = set(self._present) if repair else set()
-        """The objects that must be read before this backup relies on them."""
+        """The existing backup files that must be verified before they are reused."""
         self.written: dict[str, int] = {}
-        """The size of each object that this backup has added."""
+        """The size of each segment and extent file that this backup has written, by name."""
         self._saved_marks: dict[str, bytes] = {}
-        """What this pass has saved of each `_SUCCESS` and `_PUBLISHING`."""
+        """The manifest of each `_SUCCESS` and `_PUBLISHING` file saved in the current pass."""
 
     # Which keys ----------------------------------------------------------------------------------
 
     def jobs(self) -> list[Segment]:
-        # The record of a job that is new since the first listing may come without its code.
+        # Skip status records that appear only in the second listing, because the backup may have
+        # missed the code of such a new job.
         return self._save_twice(JOBS, lambda key: not key.endswith(":status"))
 
     def files(self) -> tuple[list[Segment], list[outputs.Incomplete]]:
-        """Their segments, and the outputs in them that are not whole."""
+        """Save all files, and return their segments and the job outputs that are inconsistent."""
         after = self._marks()
         for _ in range(FILE_PASSES):
             before = after
             self._saved_marks = {}
             segments = self._save_twice(FILES, lambda key: True)
             after = self._marks()
-            # A commit that was undone leaves the same `_SUCCESS`, but the pass has met its mark.
+            # A commit that was rolled back leaves `_SUCCESS` unchanged. Detect it by a saved
+            # marker that no longer matches the store.
             stale = (key for key, _ in self._saved_marks.items() - after.values.items())
             changed = after.changed_since(before) | publishing.marked(stale, *_MARKS)
             if not changed and before.unfinished == after.unfinished:
@@ -152,7 +160,7 @@ class _Saver:
         return segments + [self._write_segment([entry])[0] for entry in added], incomplete
 
     def _marks(self) -> publishing.Marks:
-        """Those of all outputs, after a brief wait for commits."""
+        """Read all `_SUCCESS` and `_PUBLISHING` files, waiting briefly for commits in progress."""
         folders = publishing.marked(self._list(FILES), *_MARKS)
         marks = publishing.Marks(self._store, folders, self._r)
         if marks.unfinished:
@@ -185,7 +193,7 @@ class _Saver:
     # Values --------------------------------------------------------------------------------------
 
     def _save(self, keys: Iterator[str]) -> Iterator[tuple[Segment, list[str]]]:
-        """Each segment, with its keys."""
+        """Save `keys` in segments, and yield each segment with the keys that it contains."""
         entries = chain.from_iterable(self._reading.map(self._entries, self._batches(keys)))
         return filter(None, self._segments.map(self._save_segment, format.in_segments(entries)))
 
@@ -201,7 +209,10 @@ class _Saver:
         return list(filter(None, map(entry_of, copies, copies.values())))
 
     def _save_segment(self, entries: list[SavedKey]) -> tuple[Segment, list[str]] | None:
-        """None if all its keys are gone by now."""
+        """Save a segment, rereading its entries if one of its files is replaced meanwhile.
+
+        Returns the segment and its keys, or None if all the keys have been deleted.
+        """
         for _ in range(REREADS):
             try:
                 return self._write_segment(entries) if entries else None
@@ -256,7 +267,7 @@ class _Saver:
         return [msgspec.structs.replace(one, chunks=stored.get(one, ())) for one in entries]
 
     def _save_extent(self, entry: SavedKey, saved: SavedExtent) -> int:
-        """Returns the bytes that it has reported as progress."""
+        """Save an extent unless the backup folder has it, and return its bytes of file contents."""
         name = saved.name
         (extent, expected, file_bytes) = saved
         if not self._has(name, lambda: inspection.checked_extent(self._folder, extent, expected)):
@@ -274,7 +285,7 @@ class _Saver:
     def _read_chunks(
         self, wanted: Mapping[SavedKey, Sequence[Expected]]
     ) -> dict[SavedKey, tuple[bytes, ...]]:
-        """The chunks of each file as the store has them, checked against its manifest."""
+        """Return the stored bytes of each file's chunks, verified against its manifest."""
         found, problems = damage.read(self._store, [*chain(*wanted.values())], self._r)
         for entry, chunks in wanted.items():
             for key in (one.key for one in chunks if one.key in problems):
@@ -284,7 +295,7 @@ class _Saver:
     # Objects -------------------------------------------------------------------------------------
 
     def _has(self, name: str, is_intact: Callable[[], object]) -> bool:
-        """True if this backup can rely on an object in the folder."""
+        """Return whether the backup file `name` exists and, when repairing, is also intact."""
         if name in self._doubted:
             with suppress(Damaged):
                 if is_intact():
@@ -301,7 +312,10 @@ class _Saver:
 
 
 def entry_of(key: str, copy: versions.Siblings) -> SavedKey | None:
-    """None if the key has no value. Of files that were written at once, readers see the newest."""
+    """Convert a key's versions to a backup entry, or return None if the key has no value.
+
+    If a file has siblings, only the newest is saved, because readers see only that one.
+    """
     live = [version for version in copy.versions if version.value is not None]
     if not live:
         return None
@@ -313,7 +327,7 @@ def entry_of(key: str, copy: versions.Siblings) -> SavedKey | None:
 
 
 def _end_of(prefix: str) -> str:
-    """A key so late among those with `prefix` that a listing from there has few of them."""
+    """Return a key that sorts after practically all keys with `prefix`, to skip them in listings."""
     return prefix + chr(0x10FFFF)
 
 
@@ -324,7 +338,7 @@ def _keys_in(file: IO[bytes]) -> Iterator[str]:
 
 
 def _without(keys: Iterable[str], known: Iterator[str]) -> Iterator[str]:
-    """The difference of two sorted streams.
+    """Yield the `keys` that are not in `known`. Both must be sorted.
 
     >>> list(_without("abde", iter("bcd")))
     ['a', 'e']

@@ -1,7 +1,7 @@
-"""Whether new data fits on the disks of a cluster.
+"""Estimates whether restored data will fit on the disks of a cluster.
 
-It is an estimate: the data is taken to spread evenly over the partitions, and the engines' own
-compression and overhead are left out.
+The estimate assumes that data spreads evenly over the partitions, and ignores the compression
+and overhead of the storage engines.
 """
 
 from collections import Counter, defaultdict
@@ -14,9 +14,9 @@ class Volume(NamedTuple):
 
     nodes: tuple[str, ...]
     copies: float
-    """The bytes that it gets for each byte of new data."""
+    """The bytes that this volume stores for each byte written to the cluster."""
     room_bytes: int
-    """What is free above the reserve."""
+    """The volume's free space, minus the reserve that nodes keep free."""
 
     def needed_bytes(self, new_bytes: int) -> int:
         return round(self.copies * new_bytes)
@@ -27,7 +27,7 @@ def volumes(
     preference_lists: Sequence[Sequence[str]],
     reserve_bytes: int,
 ) -> list[Volume]:
-    """The volumes of the nodes that have these `statuses`."""
+    """Group the nodes by the file system that they use, based on their `statuses`."""
     partitions = Counter(node for nodes in preference_lists for node in nodes)
     free_bytes: dict[str, dict[str, int]] = defaultdict(dict)
     for status in statuses:

@@ -37,24 +37,25 @@ def verify(folder: Folder, numbers: Iterable[int], progress: Progress = int) -> 
 
 
 def _extents_in(folder: Folder, segment: str) -> list[str]:
-    """The names of the extents that a segment needs. Raises `Damaged`."""
+    """Return the names of the extent files that a segment refers to. May raise `Damaged`."""
     load = partial(sections_in, folder)
     manifests = (entry.manifest for entry in folder.segment(segment))
     return [one.name for manifest in manifests for one in saved_extents(manifest, load)]
 
 
 def readable(folder: Folder) -> Iterator[Backup]:
-    """The backups whose records are whole, the latest first."""
+    """Yield the backups whose records are intact, latest first."""
     for number in reversed(folder.numbers()):
         with suppress(Damaged):
             yield folder.backup(number)
 
 
 def by_cluster(backups: Iterable[Backup]) -> tuple[list[Backup], list[Backup]]:
-    """Of `backups`, the latest first: those of the cluster of the latest, and the others.
+    """Split backups into those from the same cluster as the latest backup, and all others.
 
-    A cluster that was built again at the same addresses has the id of the lost one, but none of its
-    disks. A cluster that replaces its disks one by one shares some with each earlier backup.
+    `backups` must be ordered latest first. Disk ids are compared too, because a cluster rebuilt
+    at the same addresses has the old cluster id but none of the old disks. A cluster that replaces
+    its disks one by one still shares some disks between consecutive backups.
     """
     own: list[Backup] = []
     others: list[Backup] = []
@@ -69,16 +70,20 @@ def by_cluster(backups: Iterable[Backup]) -> tuple[list[Backup], list[Backup]]:
 
 
 def surplus(own: Sequence[Backup], keep: int) -> list[int]:
-    """The numbers of all but the `keep` latest backups of one cluster. Empty ones push out no
-    others: they may follow a loss."""
+    """Return the numbers of one cluster's backups that are older than the `keep` latest.
+
+    The `keep` latest non-empty backups are kept too, because an empty backup may follow data loss.
+    """
     kept = {one.number for one in own[:keep]}
     kept.update([one.number for one in own if one.segments][:keep])
     return [one.number for one in own if one.number not in kept]
 
 
 def last_whole(folder: Folder, own: Sequence[Backup]) -> dict[str, int]:
-    """For each output that the latest of the backups `own` lacks, the number of the last one that
-    has it whole, if any."""
+    """Find earlier copies of the job outputs that are incomplete in the latest backup.
+
+    Returns, by output folder, the number of the newest backup in `own` with a complete copy.
+    """
     found = {}
     for path in own[0].incomplete:
         if whole := next((one for one in own if outputs.has_whole(folder, one, path)), None):
@@ -87,8 +92,10 @@ def last_whole(folder: Folder, own: Sequence[Backup]) -> dict[str, int]:
 
 
 def is_safe_to_drop(folder: Folder, numbers: Collection[int], latest: int) -> bool:
-    """False if the backup `latest` has damage that the backups `numbers` may be free of. Segments
-    that all of them share are not read: damage there hurts each alike."""
+    """Return False if the backup `latest` has damage that the backups `numbers` may not have.
+
+    Segments that all these backups share are not read, because damage there affects them equally.
+    """
     shared = set.intersection(*({one.name for one in folder.backup(n).segments} for n in numbers))
     own = [segment for segment in folder.backup(latest).segments if segment.name not in shared]
     with Pipeline(4) as extents:
@@ -97,10 +104,13 @@ def is_safe_to_drop(folder: Folder, numbers: Collection[int], latest: int) -> bo
 
 
 def drop(folder: Folder, numbers: Collection[int], confirm_lock: Callable[[], None]) -> None:
-    """Delete these backups, and all objects that no other one needs. Raises `Damaged`, and deletes
-    nothing, if it can't tell what the others need."""
+    """Delete these backups, and all segment and extent files that no remaining backup needs.
+
+    Raises `Damaged`, and deletes nothing, if it can't tell what the remaining backups need.
+    """
     listed = folder.numbers()
-    if unlisted := sorted(set(numbers).difference(listed)):  # then others may be hidden too
+    # An incomplete listing may also hide backups whose files must be kept.
+    if unlisted := sorted(set(numbers).difference(listed)):
         raise DynamoError(f"{folder.url} no longer lists backup {unlisted[0]}; nothing was dropped")
     kept = [number for number in listed if number not in numbers]
     segments = {segment.name for number in kept for segment in folder.backup(number).segments}
@@ -108,7 +118,8 @@ def drop(folder: Folder, numbers: Collection[int], confirm_lock: Callable[[], No
     with Pipeline(4) as pipeline:
         for extents in pipeline.map(partial(_extents_in, folder), segments):
             needed.update(extents)
-        for kind in (BACKUPS, SEGMENTS, EXTENTS):  # in this order no backup loses an object
+        # Delete the backup records first, so that an interruption leaves no backup without data.
+        for kind in (BACKUPS, SEGMENTS, EXTENTS):
             unneeded = [name for name in folder.names(kind) if name not in needed]
             confirm_lock()
             pipeline.run(lambda name: folder.delete([name]), unneeded)

@@ -28,7 +28,7 @@ NOTHING = Reading((), NOTHING_SEEN)
 
 
 class Writer:
-    """Writes entries in the place of what the store has."""
+    """Writes backup entries into a store, replacing the existing values."""
 
     def __init__(
         self, store: Store, folder: Folder, puts: Pipeline, extents: Pipeline, progress: Progress
@@ -40,7 +40,7 @@ class Writer:
         self._progress = progress
 
     def write(self, entries: Sequence[SavedKey], before: Mapping[str, Reading]) -> int:
-        """Returns how many of them are files."""
+        """Write the entries, and return how many of them are files."""
         manifests = {entry.key: manifest for entry in entries if (manifest := entry.manifest)}
         if manifests:
             chunks = {entry.key: entry.chunks for entry in entries}
@@ -79,7 +79,7 @@ class Writer:
             calls.raise_failed("restore", new, naming.publish(self._store, new, replaced))
 
     def _write_indexed(self, saved: Manifest, upload: str) -> Manifest:
-        """Upload a file that has an index. Sections name routes, so the index is made anew."""
+        """Upload a large file and rebuild its index, which must refer to the new chunk keys."""
         routes = (f"{upload}:{number:05d}" for number in count())
 
         def keep(section: bytes) -> str:
@@ -105,7 +105,10 @@ class Writer:
         self._progress(saved.size_bytes)
 
     def _write_values(self, entries: Iterable[SavedKey]) -> None:
-        """The oldest value of each key replaces what is there; its siblings replace nothing."""
+        """Write entries that are not files.
+
+        Each key's oldest value replaces what the store has. The others are added as siblings.
+        """
         alike: dict[tuple[float, bool], dict[str, bytes]] = defaultdict(dict)
         with_siblings = []
         for entry in entries:
@@ -118,7 +121,9 @@ class Writer:
 
     def _put_alike(self, items: Mapping[str, bytes], expires_at: float, ephemeral: bool) -> None:
         if ephemeral:
-            with suppress(RequestError, BatchFailed):  # refused for a key that had a lasting value
+            # An ephemeral put is refused if the key has had a non-ephemeral value. In that
+            # case, fall back to an ordinary put.
+            with suppress(RequestError, BatchFailed):
                 self._store.multi_put(items, ttl_s=_ttl_s(expires_at), ephemeral=True, durable=True)
                 return
         self._store.multi_put(items, ttl_s=_ttl_s(expires_at))
@@ -134,7 +139,7 @@ def _ttl_s(expires_at: float) -> float | None:
 
 
 def _renamed(manifest: Manifest, upload: str) -> Manifest:
-    """The same file with the chunks of another upload."""
+    """Return a copy of `manifest` whose chunk keys use the new upload id `upload`."""
     extents = (
         msgspec.structs.replace(extent, route=f"{upload}:{number:05d}")
         for number, extent in enumerate(manifest.extents)
@@ -143,5 +148,5 @@ def _renamed(manifest: Manifest, upload: str) -> Manifest:
 
 
 def _files_in(path: str, reading: Reading) -> Reading:
-    """What `dynamo undelete` can keep of a reading: files, not plain values."""
+    """Return `reading` if all its values are files, which the trash can keep, or else `NOTHING`."""
     return reading if all(format.manifest_of(path, one) for one in reading.values) else NOTHING
