@@ -60,12 +60,12 @@ class Comparison:
 
     def by_contents(self, entries: Sequence[SavedKey]) -> Compared:
         """Compare entries with the store, reading the chunks of files whose manifests match."""
-        found, readings = self.by_manifests(entries)
-        same = [entry for entry in entries if found[entry.key] is Found.SAME and entry.manifest]
-        present = {one.key: _manifest_in(one.key, readings[one.key]) for one in same}
-        verdicts = self._read({one: file for one in same if (file := present[one.key])})
+        results, readings = self.by_manifests(entries)
+        same = [entry for entry in entries if results[entry.key] is Found.SAME and entry.manifest]
+        present = {entry.key: _manifest_in(entry.key, readings[entry.key]) for entry in same}
+        verdicts = self._read({entry: file for entry in same if (file := present[entry.key])})
         self._refuted |= {(path, readings[path].values[0]): verdicts[path] for path in verdicts}
-        return Compared(found | verdicts, readings)
+        return Compared(results | verdicts, readings)
 
     def by_manifests(self, entries: Sequence[SavedKey]) -> Compared:
         """Compare entries with the store, without reading the contents of files.
@@ -73,7 +73,9 @@ class Comparison:
         Differences that `by_contents` found earlier are taken into account.
         """
         readings = self._store.multi_get([entry.key for entry in entries])
-        return Compared({one.key: self._found(one, readings[one.key]) for one in entries}, readings)
+        return Compared(
+            {entry.key: self._found(entry, readings[entry.key]) for entry in entries}, readings
+        )
 
     def _found(self, entry: SavedKey, reading: Reading) -> Found:
         if not reading.values:
@@ -94,11 +96,16 @@ class Comparison:
         """Return False if the manifests or their indexes show that two files differ."""
         if present == saved:
             return True
+        if present.headers != saved.headers:
+            return False
         pairs = zip_longest(_outline(present, self._from_store), _outline(saved, self._from_folder))
-        return present.headers == saved.headers and all(
-            one and other and one[:2] == other[:2] and (one == other or not (one[2] and other[2]))
-            for one, other in pairs
-        )
+        for in_store, in_backup in pairs:
+            if in_store is None or in_backup is None or in_store[:2] != in_backup[:2]:
+                return False
+            # Compare the digests too, unless a file is from a release without them.
+            if in_store[2] and in_backup[2] and in_store[2] != in_backup[2]:
+                return False
+        return True
 
     def _read(self, present: Mapping[SavedKey, Manifest]) -> dict[str, Found]:
         """Read the files in the store, and return a result for each that is damaged or differs."""
@@ -130,7 +137,7 @@ class Comparison:
         flat = _flat(saved, self._from_folder)
         if saved.is_sealed:
             return flat.digests
-        objects = [] if format.is_inline(saved) else [one for one in flat.extents if one.chunk_keys]
+        objects = [] if format.is_inline(saved) else [e for e in flat.extents if e.chunk_keys]
         extents = map(self._folder.extent, map(format.extent_name, objects))
         stored = chain(entry.chunks, chain.from_iterable(extents))
         return b"".join(
@@ -147,7 +154,7 @@ def _manifest_in(path: str, reading: Reading) -> Manifest | None:
 def _outline(manifest: Manifest, load: index.Load) -> Iterator[tuple[int, int, bytes | None]]:
     """Yield the size, CRC-32 and digest of each data chunk of a file."""
     leaves = (section for section in index.tree(manifest, load) if not section.depth)
-    chunks = (one for leaf in leaves for one in expected_of(leaf))
+    chunks = (chunk for leaf in leaves for chunk in expected_of(leaf))
     return ((chunk.size_bytes, chunk.crc32, digest) for _, chunk, digest in chunks)
 
 

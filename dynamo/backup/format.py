@@ -131,10 +131,8 @@ def in_segments(entries: Iterable[SavedKey]) -> Iterator[list[SavedKey]]:
         segment.append(entry)
         share = _share(entry)
         length += share
-        if (
-            zlib.crc32(entry.key.encode()) * _MIX % 2**32 < share * 2**32
-            or length > LONGEST_SEGMENT
-        ):
+        is_boundary = zlib.crc32(entry.key.encode()) * _MIX % 2**32 < share * 2**32
+        if is_boundary or length > LONGEST_SEGMENT:
             yield segment
             segment = []
             length = 0.0

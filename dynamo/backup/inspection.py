@@ -83,7 +83,7 @@ class Inspector:
             self._progress(segment.size_bytes)
             return Inspected([], Damage({damaged.name: damaged.problem}, segments={segment}))
         manifests = {entry.key: manifest for entry in entries if (manifest := entry.manifest)}
-        extents = (one for manifest in manifests.values() for one in self._extents_of(manifest))
+        extents = (saved for file in manifests.values() for saved in self._extents_of(file))
         self._progress(segment.size_bytes - sum(self._extents.map(self._read_extent, extents)))
         damage = Damage()
         for entry in entries:
@@ -93,7 +93,7 @@ class Inspector:
 
     def stored_bytes(self, entry: SavedKey) -> int:
         """Return the size of one replica of an entry that `inspect` has found intact."""
-        names = (one.name for one in self._extents_of(entry.manifest))
+        names = (saved.name for saved in self._extents_of(entry.manifest))
         inline = (*entry.chunks, *(value.data for value in entry.values))
         return len(entry.key) + sum(map(len, inline)) + sum(self._sizes[name] for name in names)
 
@@ -101,27 +101,27 @@ class Inspector:
         """Yield a file's saved extents, including damaged index sections but nothing below them."""
 
         def load(wanted: Sequence[Expected]) -> dict[str, bytes]:
-            found: dict[str, bytes] = {}
-            for one in wanted:
+            stored: dict[str, bytes] = {}
+            for section in wanted:
                 with suppress(Damaged):
-                    found |= sections_in(self._folder, [one])
-            return found
+                    stored |= sections_in(self._folder, [section])
+            return stored
 
         return saved_extents(manifest, load)
 
-    def _read_extent(self, one: SavedExtent) -> int:
-        name = one.name
+    def _read_extent(self, saved: SavedExtent) -> int:
+        name = saved.name
         if name not in self._sizes and name not in self._problems:
             try:
-                chunks = checked_extent(self._folder, one.extent, one.expected)
+                chunks = checked_extent(self._folder, saved.extent, saved.expected)
                 self._sizes[name] = sum(map(len, chunks))
             except Damaged as damaged:
                 self._problems[name] = damaged.problem
-        self._progress(one.file_bytes)
-        return one.file_bytes
+        self._progress(saved.file_bytes)
+        return saved.file_bytes
 
     def _damage_of(self, segment: Segment, entry: SavedKey, manifest: Manifest) -> Damage:
-        names = (one.name for one in self._extents_of(manifest))
+        names = (saved.name for saved in self._extents_of(manifest))
         objects = {name: self._problems[name] for name in names if name in self._problems}
         if not has_intact_chunks(entry):
             objects[segment.name] = OTHER_CONTENTS
@@ -130,7 +130,7 @@ class Inspector:
 
 def keyed_chunks(manifest: Manifest) -> list[Expected]:
     """Return the chunks of a file that are stored under their own keys, outside its manifest."""
-    return [one for one in expected_of(manifest) if not one.chunk.stored]
+    return [entry for entry in expected_of(manifest) if not entry.chunk.stored]
 
 
 def saved_extents(manifest: Manifest | None, load: index.Load) -> Iterator[SavedExtent]:
@@ -138,7 +138,7 @@ def saved_extents(manifest: Manifest | None, load: index.Load) -> Iterator[Saved
     if manifest is None or format.is_inline(manifest):
         return
     for section in index.tree(manifest, load):
-        by_key = {one.key: one for one in expected_of(section)}
+        by_key = {entry.key: entry for entry in expected_of(section)}
         for extent in section.extents:
             if expected := [by_key[key] for key in extent.chunk_keys]:
                 yield SavedExtent(extent, expected, 0 if section.depth else extent.size_bytes)
@@ -146,8 +146,11 @@ def saved_extents(manifest: Manifest | None, load: index.Load) -> Iterator[Saved
 
 def sections_in(folder: Folder, wanted: Sequence[Expected]) -> dict[str, bytes]:
     """Read sections of a large file's index from the backup, by key. May raise `Damaged`."""
-    extents = {one: Extent(route_of(one.key), 0, 0, False, (one.chunk,)) for one in wanted}
-    return {one.key: checked_extent(folder, extents[one], [one])[0] for one in wanted}
+    stored = {}
+    for section in wanted:
+        extent = Extent(route_of(section.key), 0, 0, False, (section.chunk,))
+        stored[section.key] = checked_extent(folder, extent, [section])[0]
+    return stored
 
 
 def checked_extent(folder: Folder, extent: Extent, expected: Sequence[Expected]) -> list[bytes]:

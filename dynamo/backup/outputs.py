@@ -40,7 +40,7 @@ def incomplete(
     after the segments were read. `changed` names the output folders that changed in between.
     """
     unfinished = before.unfinished | after.unfinished
-    found = []
+    outputs = []
     for path in sorted({*unfinished, *changed}):
         keys = _keys_in(folder, segments, path)
         if path in unfinished:
@@ -48,22 +48,22 @@ def incomplete(
                 f"{path} is left out, because a job was publishing its output there; if that job "
                 f"has died, run it again, or delete {path}/{PUBLISHING}"
             )
-            found.append(Incomplete(path, keys, (), warning))
+            outputs.append(Incomplete(path, keys, (), warning))
         elif keys or f"{path}/{SUCCESS}" in after.values:  # otherwise the output was deleted
-            found.append(_of_two_runs(path, keys))
-    return found
+            outputs.append(_of_two_runs(path, keys))
+    return outputs
 
 
 def _of_two_runs(path: str, keys: Collection[str]) -> Incomplete:
-    mark = f"{path}/{PUBLISHING}"
+    marker = f"{path}/{PUBLISHING}"
     success = f"{path}/{SUCCESS}"
-    entry = SavedKey(mark, (Value(msgspec.msgpack.encode(of_small_file(b""))),))
+    entry = SavedKey(marker, (Value(msgspec.msgpack.encode(of_small_file(b""))),))
     warning = (
         f"{success} is left out, because a job wrote that folder during the backup; its files may "
-        f"be of two runs, so readers refuse a restored copy until you delete {mark}"
+        f"be of two runs, so readers refuse a restored copy until you delete {marker}"
     )
     left_out = [success] if success in keys else []
-    return Incomplete(path, left_out, [entry] if keys and mark not in keys else [], warning)
+    return Incomplete(path, left_out, [entry] if keys and marker not in keys else [], warning)
 
 
 def has_whole(folder: Folder, backup: Backup, path: str) -> bool:

@@ -33,7 +33,7 @@ def settle(ask: Callable[[], Mapping[str, Status | str]], wait_s: float = HINTS_
     began_at = time.monotonic()
     while True:
         waited_s = time.monotonic() - began_at
-        live = {one["name"]: one for one in ask().values() if not isinstance(one, str)}
+        live = {status["name"]: status for status in ask().values() if not isinstance(status, str)}
         if not live:
             raise Unreachable("no node of the cluster answers; see `dynamo status`")
         behind = _awaiting_hints(live, waited_s)

@@ -86,9 +86,9 @@ class Restore:
         self._comparison = Comparison(store, folder, adapt)
         self._left_out = frozenset(backup.left_out)
         successes = store.multi_get(path + SUCCESS for path in backup.incomplete)
-        self._whole = tuple(_unit_of(key) for key, one in successes.items() if one.values)
+        self._whole = tuple(_unit_of(key) for key, reading in successes.items() if reading.values)
         """The output folders to skip: complete in the store, but incomplete in the backup."""
-        segments = [one for one in backup.segments if one.may_have(self._prefixes)]
+        segments = [segment for segment in backup.segments if segment.may_have(self._prefixes)]
         self._groups = list(_in_groups(segments))
         self.size_bytes = _size_bytes(segments)
         """The total number of bytes that `check` and `write` each report as progress."""
@@ -102,24 +102,24 @@ class Restore:
         plan = Plan()
         first_paths = dict[bytes, str]()
         completing = dict[str, Found]()
-        for key, found, stored_bytes, chunks in self._check_all(plan.damage, progress):
+        for key, verdict, stored_bytes, chunks in self._check_all(plan.damage, progress):
             if chunks in first_paths:
                 plan.originals[key] = first_paths[chunks]
             else:
-                plan.stored_bytes[found] += stored_bytes
+                plan.stored_bytes[verdict] += stored_bytes
                 # A file that differs in the store may not be overwritten, so copies can't rely
                 # on sharing its chunks.
-                if chunks and found is not Found.OTHER:
+                if chunks and verdict is not Found.OTHER:
                     first_paths[chunks] = key
             if _unit_of(key):
-                completing[key] = found
+                completing[key] = verdict
             else:
-                seen(key, found)
+                seen(key, verdict)
         if plan.damage:
             self._protect_units(plan, completing)
-        for key, found in completing.items():
+        for key, verdict in completing.items():
             if key not in plan.held_back and not key.startswith(plan.spared):
-                seen(key, found)
+                seen(key, verdict)
         return plan
 
     def _check_all(self, damage: Damage, progress: Progress) -> Iterator[_Checked]:
@@ -128,24 +128,24 @@ class Restore:
 
         def check_group(group: Sequence[Segment]) -> tuple[list[_Checked], list[Damage]]:
             inspected = [inspector.inspect(segment, self._chosen) for segment in group]
-            entries = [entry for one in inspected for entry in one.entries]
-            found = {} if is_empty else self._compare(entries)
+            entries = [entry for result in inspected for entry in result.entries]
+            verdicts = {} if is_empty else self._compare(entries)
             checked = [
                 _Checked(
                     entry.key,
-                    found.get(entry.key, Found.NOTHING),
+                    verdicts.get(entry.key, Found.NOTHING),
                     inspector.stored_bytes(entry),
                     _chunks_of(entry),
                 )
                 for entry in entries
             ]
-            return checked, [one.damage for one in inspected]
+            return checked, [result.damage for result in inspected]
 
         with Pipeline(4) as groups, Pipeline(4) as extents:
             inspector = Inspector(self._folder, extents, progress)
             for checked, damages in groups.map(check_group, self._groups):
-                for one in damages:
-                    damage.add(one)
+                for segment_damage in damages:
+                    damage.add(segment_damage)
                 yield from checked
 
     def _is_store_empty(self) -> bool:
@@ -155,10 +155,10 @@ class Restore:
             return False
 
     def _compare(self, entries: Sequence[SavedKey]) -> dict[str, Found]:
-        found, readings = self._comparison.by_contents(entries)
-        new = {one.key for one in entries if not readings[one.key].values and one.manifest}
+        verdicts, readings = self._comparison.by_contents(entries)
+        new = {entry.key for entry in entries if not readings[entry.key].values and entry.manifest}
         check_writable(self._store, new.difference(*map(parents, new)))
-        return found
+        return verdicts
 
     def _protect_units(self, plan: Plan, completing: Mapping[str, Found]) -> None:
         """Update `plan` so that damaged jobs and outputs are not restored as if complete.
@@ -172,7 +172,8 @@ class Restore:
         plan.held_back = {
             key
             for key in completing
-            if _unit_of(key) in folders or any(one.may_have([_unit_of(key)]) for one in segments)
+            if _unit_of(key) in folders
+            or any(segment.may_have([_unit_of(key)]) for segment in segments)
         }
         in_store = [key for key in plan.held_back if completing[key] is Found.OTHER]
         lost = self._store.multi_get(filter(_unit_of, files))
@@ -200,12 +201,13 @@ class Restore:
         completing: list[SavedKey] = []
 
         def write(entries: Sequence[SavedKey]) -> Counter[str]:
-            found, readings = self._comparison.by_manifests(entries)
-            differing = [entry for entry in entries if found[entry.key] is not Found.SAME]
+            verdicts, readings = self._comparison.by_manifests(entries)
+            differing = [entry for entry in entries if verdicts[entry.key] is not Found.SAME]
             wanted = [
                 self._adapt(entry)
                 for entry in differing
-                if is_wanted(entry.key, found[entry.key]) and not entry.key.startswith(plan.spared)
+                if is_wanted(entry.key, verdicts[entry.key])
+                and not entry.key.startswith(plan.spared)
             ]
             linked = self._link(wanted, plan.originals, readings)
             uploaded = [entry for entry in wanted if entry.key not in linked]
@@ -219,8 +221,12 @@ class Restore:
             entries = self._restorable(group, plan)
             now: list[SavedKey] = []
             for entry in entries:
-                is_copy = entry.key in plan.originals
-                (completing if _unit_of(entry.key) else copies if is_copy else now).append(entry)
+                if _unit_of(entry.key):
+                    completing.append(entry)
+                elif entry.key in plan.originals:
+                    copies.append(entry)
+                else:
+                    now.append(entry)
             counts = write(now)
             progress(_size_bytes(group) - _extent_bytes(entries))
             return counts
@@ -251,14 +257,14 @@ class Restore:
             if len(among(before[entry.key].values)) == len(before[entry.key].values)
         }
         sources = {originals[path]: entry for path, entry in copies.items()}
-        found, readings = self._comparison.by_manifests(
+        verdicts, readings = self._comparison.by_manifests(
             [msgspec.structs.replace(entry, key=source) for source, entry in sources.items()]
         )
-        links = {
-            path: _link_to(source, readings[source], entry)
-            for path, entry in copies.items()
-            if found[source := originals[path]] is Found.SAME
-        }
+        links = {}
+        for path, entry in copies.items():
+            source = originals[path]
+            if verdicts[source] is Found.SAME:
+                links[path] = _link_to(source, readings[source], entry)
         moves.link(self._store, links)
         return set(links)
 
@@ -275,7 +281,7 @@ class Restore:
         now = time.time()
         return [
             entry
-            for entry in (_as_of(one, now) for one in entries)
+            for entry in (_as_of(saved, now) for saved in entries)
             if entry.values and entry.key.startswith(self._prefixes)
             if entry.key not in self._left_out and not entry.key.startswith(self._whole)
         ]
@@ -285,7 +291,7 @@ def _in_groups(segments: Iterable[Segment]) -> Iterator[list[Segment]]:
     group: list[Segment] = []
     for segment in segments:
         group.append(segment)
-        if sum(one.keys for one in group) >= GROUP_KEYS or _size_bytes(group) >= GROUP_BYTES:
+        if sum(member.keys for member in group) >= GROUP_KEYS or _size_bytes(group) >= GROUP_BYTES:
             yield group
             group = []
     if group:
@@ -297,7 +303,9 @@ def _size_bytes(segments: Iterable[Segment]) -> int:
 
 
 def _extent_bytes(entries: Iterable[SavedKey]) -> int:
-    return sum(extent.size_bytes for one in entries for extent in format.own_extents(one.manifest))
+    return sum(
+        extent.size_bytes for entry in entries for extent in format.own_extents(entry.manifest)
+    )
 
 
 def _unit_of(key: str) -> str:

@@ -93,8 +93,8 @@ def save(
     with Pipeline(2) as reading, Pipeline(4) as segments, Pipeline(4) as extents:
         saver = _Saver(source, folder, (reading, segments, extents), progress, repair)
         saved = saver.jobs()
-        of_files, incomplete = saver.files()
-        saved += of_files + saver.other_keys()
+        file_segments, incomplete = saver.files()
+        saved += file_segments + saver.other_keys()
     backup = Backup(
         number=max(folder.numbers(), default=0) + 1,
         cluster=source.name,
@@ -102,9 +102,9 @@ def save(
         began_at=began_at,
         ended_at=time.time(),
         segments=tuple(saved),
-        left_out=tuple(dict.fromkeys(key for one in incomplete for key in one.left_out)),
-        incomplete=tuple(one.path for one in incomplete),
-        warnings=(*source.quorum.warnings, *(one.warning for one in incomplete)),
+        left_out=tuple(dict.fromkeys(key for output in incomplete for key in output.left_out)),
+        incomplete=tuple(output.path for output in incomplete),
+        warnings=(*source.quorum.warnings, *(output.warning for output in incomplete)),
         disks=source.quorum.disks,
     )
     confirm_lock()
@@ -156,17 +156,17 @@ class _Saver:
             if not changed and before.unfinished == after.unfinished:
                 break
         incomplete = outputs.incomplete(self._folder, segments, before, after, changed)
-        added = (entry for one in incomplete for entry in one.added)
+        added = (entry for output in incomplete for entry in output.added)
         return segments + [self._write_segment([entry])[0] for entry in added], incomplete
 
     def _marks(self) -> publishing.Marks:
         """Read all `_SUCCESS` and `_PUBLISHING` files, waiting briefly for commits in progress."""
         folders = publishing.marked(self._list(FILES), *_MARKS)
-        marks = publishing.Marks(self._store, folders, self._r)
-        if marks.unfinished:
-            publishing.await_commits(self._store, marks)
-            marks = publishing.Marks(self._store, folders, self._r)
-        return marks
+        markers = publishing.Marks(self._store, folders, self._r)
+        if markers.unfinished:
+            publishing.await_commits(self._store, markers)
+            markers = publishing.Marks(self._store, folders, self._r)
+        return markers
 
     def other_keys(self) -> list[Segment]:
         keys = chain(
@@ -232,18 +232,18 @@ class _Saver:
     def _write_segment(self, entries: list[SavedKey]) -> tuple[Segment, list[str]]:
         manifests = {entry: manifest for entry in entries if (manifest := entry.manifest)}
         extents = (
-            (entry, one)
+            (entry, extent)
             for entry, manifest in manifests.items()
-            for one in inspection.saved_extents(manifest, partial(self._read_sections, entry))
+            for extent in inspection.saved_extents(manifest, partial(self._read_sections, entry))
         )
-        extent_bytes = sum(self._extents.map(lambda each: self._save_extent(*each), extents))
+        extent_bytes = sum(self._extents.map(lambda pair: self._save_extent(*pair), extents))
         name = format.segment_name(entries)
         if not self._has(
             name, lambda: all(map(inspection.has_intact_chunks, self._folder.segment(name)))
         ):
             self._add(name, format.encode_segment(self._with_chunks(entries, manifests)))
-        marks = (entry for entry in manifests if entry.key.endswith(_MARKS))
-        self._saved_marks.update({entry.key: entry.values[0].data for entry in marks})
+        markers = (entry for entry in manifests if entry.key.endswith(_MARKS))
+        self._saved_marks.update({entry.key: entry.values[0].data for entry in markers})
         size_bytes = sum(manifest.size_bytes for manifest in manifests.values())
         plain = [entry for entry in entries if entry not in manifests] if manifests else entries
         size_bytes += sum([len(value.data) for entry in plain for value in entry.values])
@@ -264,7 +264,7 @@ class _Saver:
         if not any(wanted.values()):
             return entries
         stored = self._read_chunks(wanted)
-        return [msgspec.structs.replace(one, chunks=stored.get(one, ())) for one in entries]
+        return [msgspec.structs.replace(entry, chunks=stored.get(entry, ())) for entry in entries]
 
     def _save_extent(self, entry: SavedKey, saved: SavedExtent) -> int:
         """Save an extent unless the backup folder has it, and return its bytes of file contents."""
@@ -280,17 +280,17 @@ class _Saver:
         return file_bytes
 
     def _read_sections(self, entry: SavedKey, wanted: Sequence[Expected]) -> dict[str, bytes]:
-        return dict(zip((one.key for one in wanted), self._read_chunks({entry: wanted})[entry]))
+        return dict(zip((chunk.key for chunk in wanted), self._read_chunks({entry: wanted})[entry]))
 
     def _read_chunks(
         self, wanted: Mapping[SavedKey, Sequence[Expected]]
     ) -> dict[SavedKey, tuple[bytes, ...]]:
         """Return the stored bytes of each file's chunks, verified against its manifest."""
-        found, problems = damage.read(self._store, [*chain(*wanted.values())], self._r)
+        stored, problems = damage.read(self._store, [*chain(*wanted.values())], self._r)
         for entry, chunks in wanted.items():
-            for key in (one.key for one in chunks if one.key in problems):
+            for key in (chunk.key for chunk in chunks if chunk.key in problems):
                 raise _Unreadable(entry, f"its chunk {key} {problems[key]}")
-        return {entry: tuple(found[one.key] for one in wanted[entry]) for entry in wanted}
+        return {entry: tuple(stored[chunk.key] for chunk in wanted[entry]) for entry in wanted}
 
     # Objects -------------------------------------------------------------------------------------
 

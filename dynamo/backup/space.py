@@ -44,4 +44,4 @@ def volumes(
 
 
 def too_small(volumes: Iterable[Volume], new_bytes: int) -> list[Volume]:
-    return sorted(one for one in volumes if one.needed_bytes(new_bytes) > one.room_bytes)
+    return sorted(v for v in volumes if v.needed_bytes(new_bytes) > v.room_bytes)

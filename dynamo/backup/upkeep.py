@@ -14,12 +14,12 @@ from dynamo.errors import DynamoError
 
 def verify(folder: Folder, numbers: Iterable[int], progress: Progress = int) -> dict[int, Damage]:
     """Read all files of these backups, each once. Returns the damage of each backup."""
-    of_segment: dict[str, Damage] = {}
+    by_segment: dict[str, Damage] = {}
 
     def check_segment(segment: Segment) -> Damage:
-        if segment.name not in of_segment:
-            of_segment[segment.name] = inspector.inspect(segment).damage
-        return of_segment[segment.name]
+        if segment.name not in by_segment:
+            by_segment[segment.name] = inspector.inspect(segment).damage
+        return by_segment[segment.name]
 
     def check_backup(number: int) -> Damage:
         try:
@@ -27,8 +27,8 @@ def verify(folder: Folder, numbers: Iterable[int], progress: Progress = int) -> 
         except Damaged as damaged:
             return Damage({damaged.name: damaged.problem})
         damage = Damage()
-        for found in segments.map(check_segment, backup.segments):
-            damage.add(found)
+        for segment_damage in segments.map(check_segment, backup.segments):
+            damage.add(segment_damage)
         return damage
 
     with Pipeline(4) as segments, Pipeline(4) as extents:
@@ -40,7 +40,7 @@ def _extents_in(folder: Folder, segment: str) -> list[str]:
     """Return the names of the extent files that a segment refers to. May raise `Damaged`."""
     load = partial(sections_in, folder)
     manifests = (entry.manifest for entry in folder.segment(segment))
-    return [one.name for manifest in manifests for one in saved_extents(manifest, load)]
+    return [saved.name for manifest in manifests for saved in saved_extents(manifest, load)]
 
 
 def readable(folder: Folder) -> Iterator[Backup]:
@@ -74,9 +74,9 @@ def surplus(own: Sequence[Backup], keep: int) -> list[int]:
 
     The `keep` latest non-empty backups are kept too, because an empty backup may follow data loss.
     """
-    kept = {one.number for one in own[:keep]}
-    kept.update([one.number for one in own if one.segments][:keep])
-    return [one.number for one in own if one.number not in kept]
+    kept = {backup.number for backup in own[:keep]}
+    kept.update([backup.number for backup in own if backup.segments][:keep])
+    return [backup.number for backup in own if backup.number not in kept]
 
 
 def last_whole(folder: Folder, own: Sequence[Backup]) -> dict[str, int]:
@@ -84,11 +84,13 @@ def last_whole(folder: Folder, own: Sequence[Backup]) -> dict[str, int]:
 
     Returns, by output folder, the number of the newest backup in `own` with a complete copy.
     """
-    found = {}
+    numbers = {}
     for path in own[0].incomplete:
-        if whole := next((one for one in own if outputs.has_whole(folder, one, path)), None):
-            found[path] = whole.number
-    return found
+        for backup in own:
+            if outputs.has_whole(folder, backup, path):
+                numbers[path] = backup.number
+                break
+    return numbers
 
 
 def is_safe_to_drop(folder: Folder, numbers: Collection[int], latest: int) -> bool:
@@ -96,7 +98,7 @@ def is_safe_to_drop(folder: Folder, numbers: Collection[int], latest: int) -> bo
 
     Segments that all these backups share are not read, because damage there affects them equally.
     """
-    shared = set.intersection(*({one.name for one in folder.backup(n).segments} for n in numbers))
+    shared = set.intersection(*({s.name for s in folder.backup(n).segments} for n in numbers))
     own = [segment for segment in folder.backup(latest).segments if segment.name not in shared]
     with Pipeline(4) as extents:
         inspector = Inspector(folder, extents, int)

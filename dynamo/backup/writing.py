@@ -58,7 +58,9 @@ class Writer:
         numbers = count()
         uploads = {path: keys.upload_name(lease, next(numbers)) for path in manifests}
         new = {
-            path: _renamed(one, uploads[path]) for path, one in manifests.items() if not one.depth
+            path: _renamed(file, uploads[path])
+            for path, file in manifests.items()
+            if not file.depth
         }
         with ExitStack() as stack:
             if keys.uploads_in(manifests.values()):
@@ -83,12 +85,14 @@ class Writer:
         routes = (f"{upload}:{number:05d}" for number in count())
 
         def keep(section: bytes) -> str:
-            self._store.put(chunk_key(route := next(routes), 0), shortened(section))
+            route = next(routes)
+            self._store.put(chunk_key(route, 0), shortened(section))
             return route
 
         def pairs() -> Iterator[tuple[Extent, Extent]]:
             for extent, digests in index.extents(saved, partial(sections_in, self._folder)):
-                builder.add(new := msgspec.structs.replace(extent, route=next(routes)), digests)
+                new = msgspec.structs.replace(extent, route=next(routes))
+                builder.add(new, digests)
                 if extent.chunk_keys:
                     yield extent, new
 
@@ -149,4 +153,4 @@ def _renamed(manifest: Manifest, upload: str) -> Manifest:
 
 def _files_in(path: str, reading: Reading) -> Reading:
     """Return `reading` if all its values are files, which the trash can keep, or else `NOTHING`."""
-    return reading if all(format.manifest_of(path, one) for one in reading.values) else NOTHING
+    return reading if all(format.manifest_of(path, value) for value in reading.values) else NOTHING
