@@ -327,7 +327,7 @@ def entry_of(key: str, copy: versions.Siblings) -> SavedKey | None:
 
 
 def _end_of(prefix: str) -> str:
-    """Return a key that sorts after practically all keys with `prefix`, to skip them in listings."""
+    """Return a key that sorts after almost all keys with `prefix`, to skip them in listings."""
     return prefix + chr(0x10FFFF)
 
 

@@ -129,7 +129,7 @@ def _nodes(path: Path, cluster: Section, sections: list[Section]) -> tuple[NodeC
 
 
 def _check_capacities(sections: list[Section]) -> None:
-    """Check that either all or no node capacities are sizes, as sizes and weights can't be mixed."""
+    """Check that either all or no node capacities are sizes rather than relative weights."""
     sized = [section for section in sections if (section.get("capacity") or 1) >= LEAST_SIZE]
     for section in sections:
         if sized and section not in sized:

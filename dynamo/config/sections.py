@@ -45,7 +45,7 @@ class Section:
             raise self.error(key, f"{error}{hint}") from None
 
     def error(self, key: str, reason: str) -> ConfigError:
-        """Return an error that points to the line of `key`, or to the section if `key` is absent."""
+        """Return an error with the line number of `key`, or of the section if `key` is absent."""
         if key not in self._entries:
             return ConfigError(f"{self.path}:{self.line}: {self.title}: {reason}")
         text, line = self._entries[key]

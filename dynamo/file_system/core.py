@@ -394,7 +394,7 @@ class DynamoFileSystem(FileTree):
     ) -> Iterator[list[Pair]]:
         """Raise `BeingPublished` if a job commits to a source folder around the `with` block.
 
-        The block must add its (source, target) pairs to the yielded list. The last argument is
+        The block must add its (source, target) pairs to the yielded list. `selected` is
         the expansion of `source`, if already known. Files named individually are not checked.
         """
         named = set(selector.paths(source))
