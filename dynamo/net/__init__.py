@@ -1,4 +1,6 @@
-"""Sockets: the only part of the store that knows zerorpc and gevent.
+"""The network layer: the only part of the store that uses zerorpc and gevent.
+
+Read `transport/link.py` first, then `server/loop.py` and `client/client.py`.
 
 transport   connections, encryption and queues, for both sides
 client      what programs use: `Client`, and the administration of a cluster

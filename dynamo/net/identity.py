@@ -1,9 +1,9 @@
 """The identity of a cluster, which keeps its clients and servers away from other clusters.
 
-Each call names the cluster that it is meant for, in its header (`dynamo.net.transport.rpc`); a
-server of another one refuses it. This guards against mistakes, such as an address that another
-cluster uses by now. It does not authenticate anybody: keys do that, but a copy of a cluster has the
-same keys.
+Each call's header names the cluster that it is meant for (`dynamo.net.transport.rpc`), and
+servers of other clusters refuse it. This guards against mistakes, such as an address that
+another cluster has taken over. It is not authentication. Key files provide that, but they
+can't tell a cluster from its copy, which has the same keys.
 """
 
 import re
@@ -14,16 +14,19 @@ import dynamo.release as release
 from dynamo.errors import Unreachable
 
 _OTHER_VERSION = re.compile(r"uses version (\d+) of the protocol, this one (\d+)")
-"""How nodes refuse a frame by its first byte; see `dynamo.net.wire.decode`."""
+"""Matches the error from `wire.decode` for a frame with a different protocol version."""
 
 
 class Incompatible(Unreachable):
-    """The server is up, but is another node than the caller means, belongs to another cluster, or
-    has another number for a protocol (`dynamo.release`). It has not carried out the call."""
+    """The server is up, but has refused the call without executing it.
+
+    It is not the node that the caller meant, belongs to another cluster, or uses a different
+    protocol version (`dynamo.release`).
+    """
 
 
 class Identity(NamedTuple):
-    """What a process knows of its cluster. A part that it does not know is "", and matches all.
+    """The name and id of a cluster. An unknown field is "", and matches any value.
 
     >>> shop = Identity("shop", "5f0c")
     >>> [shop.matches(other) for other in (Identity(), Identity("shop"), Identity("shop", "77aa"))]
@@ -31,9 +34,9 @@ class Identity(NamedTuple):
     """
 
     name: str = ""
-    """As in cluster.ini."""
+    """The cluster's name in cluster.ini."""
     id: str = ""
-    """`RingState.cluster_id`. Nodes have it on their disks, and clients learn it with the ring."""
+    """The cluster's id from the ring state, which nodes store and clients learn with the ring."""
 
     def matches(self, other: "Identity") -> bool:
         return self == other or all(a == b for a, b in zip(self, other) if a and b)
@@ -55,12 +58,12 @@ def check(own: Identity, wanted: Identity) -> None:
 
 
 def other_node(own: str, wanted: str) -> str:
-    """Why the node `own` is `Incompatible` with a call for `wanted`."""
+    """Return the error message for a call that was meant for node `wanted` but reached `own`."""
     return f"it is the node {own}, not {wanted}; check where the addresses in cluster.ini lead"
 
 
 def check_release(version: str, protocols: Mapping[str, int]) -> None:
-    """Raise `Incompatible` if a server must refuse a caller that needs these `protocols`."""
+    """Raise `Incompatible` if the caller's protocol versions differ from this server's."""
     if reason := release.mismatch("the caller", version, protocols, "the server"):
         raise Incompatible(reason)
 
@@ -70,11 +73,13 @@ def refused(address: str, reason: str) -> Incompatible:
 
 
 def refusal(address: str, error_name: str, text: str) -> Incompatible | None:
-    """The caller's error if an error of the server at `address` says that they are incompatible."""
+    """Convert a remote error to `Incompatible` if it reports an incompatibility; else None."""
     if error_name == Incompatible.__name__:
         return refused(address, text)
     if error_name == "CorruptData" and (numbers := _OTHER_VERSION.search(text)):
-        theirs = {"client": int(numbers[2])}  # a later release would have refused the header
+        # Only an old server gets as far as decoding the frame. Newer releases check the protocol
+        # versions in the call's header first.
+        theirs = {"client": int(numbers[2])}
         who = f"the server at {address}"
         return Incompatible(release.mismatch(who, release.BEFORE_NUMBERS, theirs, "its caller"))
     return None

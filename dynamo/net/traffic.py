@@ -1,6 +1,6 @@
-"""Which requests are an application's, and which are bulk work: see `dynamo.protocol.admission`.
+"""Classifies requests as application traffic or bulk work, for `dynamo.protocol.admission`.
 
-Only their sender can tell. To a node, a hundred coalesced puts look like a batch of `multi_put`.
+Only the sender can do this, because to a node a hundred coalesced puts look like one `multi_put`.
 """
 
 import os
@@ -10,10 +10,11 @@ from enum import IntEnum, auto
 from dynamo.own_keys import DATA, NOT_OF_APPLICATIONS, RECORDS
 
 BULK_KEYS = 100
+"""The number of keys from which a multi-key call is bulk work."""
 BULK_BYTES = 1 << 20
-"""A multi-key call that reaches one of these is bulk work."""
+"""The total size of values from which a multi-key call is bulk work."""
 TASK_VARIABLE = "MAPREDUCE_TASK_PROCESS"
-"""The processes of tasks have this in their environment, and so has all that they start."""
+"""An environment variable that identifies MapReduce task processes and their subprocesses."""
 
 
 class Traffic(IntEnum):
@@ -27,7 +28,9 @@ def is_in_task() -> bool:
 
 
 def of_key(key: str, in_task: bool = False) -> Traffic:
-    """The kind of a single get, put, delete or compare-and-set. A job must not slow itself.
+    """Classify a single-key get, put, delete or compare-and-set.
+
+    A task's requests are never application traffic, or its job's bulk work would yield to them.
 
     >>> [of_key(key).name for key in ("cart:7", "file:{4f2a:00000}:00003", "/logs/monday")]
     ['APPLICATION', 'BULK', 'OTHER']
@@ -38,8 +41,10 @@ def of_key(key: str, in_task: bool = False) -> Traffic:
 
 
 def of_keys(keys: Collection[str], size_bytes: int = 0, in_task: bool = False) -> Traffic:
-    """The kind of a multi-key call, with the size of the values that it writes. A small one is
-    an application's if a single call for each of its keys would be."""
+    """Classify a multi-key call that writes `size_bytes` of values.
+
+    A small call is application traffic if a single-key call for each of its keys would be.
+    """
     if all(key.startswith(RECORDS) for key in keys):
         return Traffic.OTHER
     if len(keys) >= BULK_KEYS or size_bytes >= BULK_BYTES:
@@ -51,5 +56,5 @@ def of_keys(keys: Collection[str], size_bytes: int = 0, in_task: bool = False) -
 
 
 def of_page(prefix: str, is_first: bool) -> Traffic:
-    """The kind of a page of a listing."""
+    """Classify the request for one page of a listing. Only later pages can be bulk work."""
     return Traffic.OTHER if is_first or prefix.startswith(RECORDS) else Traffic.BULK

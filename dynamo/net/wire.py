@@ -1,4 +1,4 @@
-"""The bytes on the network, and their limits.
+"""The encoding and size limits of frames, which carry batches of requests or replies.
 
     frame := the number of the client protocol, 1 byte
            | msgpack array [address, unanswered, [envelope, ...], [incarnation, number]]
@@ -36,35 +36,40 @@ from dynamo.protocol.messages import (
 from dynamo.values.versions import values_bytes
 
 VERSION = bytes([release.PROTOCOLS["client"]])
-"""The first byte. Releases before 0.2.0 compare only this, not the numbers in a call's header."""
+"""The protocol version, which is the first byte of each frame.
+
+Releases before 0.2.0 check only this byte, and not the versions in a call's header.
+"""
 FRAME_LIMIT_BYTES = 8 << 20
 """Maximum size of a frame with several envelopes; a single envelope may be larger."""
 REFUSED_BYTES = 64 << 20
 """Larger frames are refused without decoding them."""
 ENVELOPE_BYTES = 2048
-"""Estimated size of an envelope without its values. It is more than the real size, because handling
-an envelope takes as long as a value of about this size. This limits a frame, and a step of the
-node, to a few thousand envelopes."""
+"""The size attributed to an envelope, in addition to its values.
+
+It exceeds the real size, because handling an envelope takes about as long as handling a value
+of this size. This limits a frame, and a step of the node, to a few thousand envelopes.
+"""
 KEY_BYTES = 1024
-"""Estimated size of each further key in a batch without its value, for the same reason."""
+"""The size attributed to each additional key in a batch, which reflects its processing cost."""
 
 _encoder = msgspec.msgpack.Encoder()
 
 
 class ConnectionId(NamedTuple):
-    """Identifies a connection of a link. A link has one at a time, and numbers them."""
+    """Identifies one of the successive connections that a `Link` opens to a node."""
 
     incarnation: int
-    """A random number for each link: after a restart of its process the numbers start again."""
+    """A random id of the `Link`, needed because connection numbers restart with its process."""
     number: int
 
 
 NO_CONNECTION = ConnectionId(0, 0)
-"""For callers that send a single request."""
+"""The connection id of callers that send a single request without a `Link`."""
 
 
 class Frame(msgspec.Struct, frozen=True, array_like=True):
-    """The message of one side in an exchange."""
+    """A batch of requests or replies: the argument or the result of an `exchange` call."""
 
     address: str
     unanswered: int
@@ -76,7 +81,7 @@ _decoder = msgspec.msgpack.Decoder(Frame)
 
 
 def encode(frame: Frame) -> bytearray:
-    """The bytes of `frame`. Returns the buffer itself, without a copy: a frame may be large."""
+    """Encode a frame. The result is a bytearray, to avoid copying a large frame into bytes."""
     encoded = bytearray(VERSION)
     _encoder.encode_into(frame, encoded, len(VERSION))
     return encoded
@@ -91,7 +96,7 @@ def decode(frame: object) -> Frame:
     if frame[:1] != VERSION:
         theirs = frame[0] if frame else 0
         ours = VERSION[0]
-        raise CorruptData(  # callers of earlier releases recognize the first line
+        raise CorruptData(  # keep the first line's wording: clients of earlier releases match it
             f"the other side uses version {theirs} of the protocol, this one {ours}: "
             f"install dynamo-mapreduce {release.VERSION} on both"
         )
@@ -115,11 +120,11 @@ _VALUE_SIZES: dict[type, Callable[[Any], list[int]]] = {
     Vote: lambda vote: [values_bytes(vote.copy) + values_bytes(vote.accepted.copy)],
     FetchHintsReply: lambda reply: [values_bytes(hint) for hint in reply.hints.values()],
 }
-"""For messages with keys or values: the size of the value of each key."""
+"""For each message type that carries keys or values, a function that lists the value sizes."""
 
 
 def estimated_bytes(envelope: Envelope) -> int:
-    """Estimated size of the envelope on the network and in a queue."""
+    """Return the estimated size of an envelope, for the limits of frames and queues."""
     sizes_of = _VALUE_SIZES.get(type(envelope.message))
     if sizes_of is None:
         return ENVELOPE_BYTES

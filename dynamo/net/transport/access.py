@@ -1,8 +1,8 @@
-"""Who may connect to the server of this process, and what each may do.
+"""Authenticates the callers of this process's server by their public keys.
 
-ZeroMQ asks for each new connection whether its public key is accepted (ZAP, ZeroMQ RFC 27). It has
-then proved that the other side has the secret key, and nothing of a message has been read. Accepted
-are the key of the cluster's servers, and those of `dynamo.people`.
+For each new connection, ZeroMQ asks this module whether to accept its public key (ZAP, ZeroMQ
+RFC 27). By then the peer has proved that it holds the secret key, and no message has been read.
+The accepted keys are those of the cluster's servers and of the users in `dynamo.people`.
 """
 
 import logging
@@ -29,14 +29,14 @@ from dynamo.net.transport.sockets import SocketContext
 log = logging.getLogger("dynamo.access")
 
 REFRESH_S = 2.0
-"""How often the list of people is read, and how soon a revoked key is refused."""
+"""How often the list of users is reloaded, which is how soon a revoked key is refused."""
 REPORT_S = 10.0
 """Refusals are counted, and logged at most this often."""
 ZAP = "inproc://zeromq.zap.01"
 
 
 _refused: Counter[str] = Counter()
-"""What was refused since the last report."""
+"""The number of refusals by reason, since they were last logged."""
 
 
 def note_refusal(reason: str) -> None:
@@ -45,13 +45,13 @@ def note_refusal(reason: str) -> None:
 
 
 class Caller(NamedTuple):
-    """Who makes a call. `name` is "" for one without a key, at a server that needs none."""
+    """The name and role of a caller. `name` is "" if the server accepts callers without a key."""
 
     name: str
     role: Role
 
     def refusal(self, role: Role, what: str) -> str:
-        """Why this caller may not do `what`, which needs `role`; "" if it may."""
+        """Return why this caller may not do `what`, which requires `role`, or "" if it may."""
         if self.role.includes(role):
             return ""
         reason = f"{self.name} ({self.role}) may not {what}: that needs the role {role}"
@@ -59,25 +59,25 @@ class Caller(NamedTuple):
         return reason
 
     def require(self, role: Role, what: str) -> None:
-        """Raise `NotPermitted` if there is a `refusal`."""
+        """Raise `NotPermitted` if this caller lacks `role`. `what` describes the action."""
         if refusal := self.refusal(role, what):
             raise NotPermitted(refusal)
 
 
 SERVER = Caller("server", Role.SERVER)
 ANYONE = Caller("", Role.SERVER)
-"""A server without keys lets everyone do everything."""
+"""The anonymous caller of a server without authentication, who is allowed to do everything."""
 caller: ContextVar[Caller] = ContextVar("caller", default=ANYONE)
-"""The caller of the current call, in its greenlet."""
+"""The caller of the call that the current greenlet is handling."""
 connection: ContextVar[int] = ContextVar("connection", default=-1)
-"""The connection of the current call: the number of its file."""
+"""The file descriptor of the connection on which the current call arrived."""
 
 
 class AccessControl:
-    """Accepts connections by their keys, in the hub and with the sockets of `context`.
+    """Accepts or refuses connections to the sockets of `context` by their public keys.
 
-    `read` returns the values of `people.KEY`, or raises `DynamoError`. The last known ones are in
-    a file too, as a server that has just started may not reach the store.
+    `read` returns the stored list of users (`people.KEY`), or raises `DynamoError`. The list is
+    also cached in a local file, because a server that has just started may not reach the store.
     """
 
     def __init__(
@@ -87,7 +87,7 @@ class AccessControl:
         self._context = context
         self._read = read
         self.on_new_key: Callable[[], None] = lambda: None
-        """Called when the server must listen with another key."""
+        """A callback that makes the server listen again after its key file has changed."""
         self._file = Path(key.path).with_name("people.json")
         self._people: people.People = {}
         with suppress(OSError, DynamoError):
@@ -103,8 +103,11 @@ class AccessControl:
         self._socket.close()
 
     def caller_of(self, frame: Any) -> Caller | None:
-        """Who sent a message, by one of its frames. None if the key was revoked meanwhile: then
-        this ends the connection, and the next one is refused."""
+        """Return the caller who sent a ZeroMQ message frame.
+
+        If the caller's key has been revoked since it connected, close the connection and
+        return None.
+        """
         try:
             known = self._known(frame.get("User-Id"))
         except ZMQError:  # the connection has no key
@@ -113,7 +116,7 @@ class AccessControl:
             return known
         _refused["calls with a revoked key"] += 1
         with suppress(OSError), tcp.duplicate(frame.get(SRCFD)) as connection:
-            connection.shutdown(socket.SHUT_RDWR)  # ZeroMQ has no call for that
+            connection.shutdown(socket.SHUT_RDWR)  # ZeroMQ has no API to close one connection
         return None
 
     def _known(self, public: str) -> Caller | None:
@@ -123,7 +126,7 @@ class AccessControl:
         return Caller(person.name, person.role) if person and not person.revoked_at else None
 
     def _decide(self) -> None:
-        """Answer ZeroMQ's questions."""
+        """Answer ZeroMQ's authentication (ZAP) requests forever."""
         while True:
             version, request, _, address, _, mechanism, *credentials = self._socket.recv_multipart()
             public = z85.encode(credentials[0]).decode() if mechanism == b"CURVE" else ""
@@ -154,7 +157,7 @@ class AccessControl:
             gevent.sleep(REFRESH_S)
 
     def _save(self) -> None:
-        with suppress(OSError):  # the file only helps the next start
+        with suppress(OSError):  # the file is only a cache for the next start
             atomic.write(self._file, people.encode(self._people))
 
     def _report(self) -> None:
@@ -180,5 +183,5 @@ def _listens_with(key: KeyFile) -> tuple[object, ...]:
 def access_control(
     context: SocketContext, read: Callable[[], Iterable[bytes]]
 ) -> AccessControl | None:
-    """Control access to the servers of `context`; None if it has no key: they accept everyone."""
+    """Start authenticating the callers of `context`, or return None if it has no key."""
     return None if context.key is None else AccessControl(context.key, context, read)

@@ -30,14 +30,17 @@ from dynamo.net.transport.rpc_client import ROUND_TRIPS, Client, no_socket
 from dynamo.net.transport.sockets import SocketContext
 
 GONE = Event.DISCONNECTED | Event.CLOSED
-"""A connection was closed, or an attempt to connect failed."""
+"""The socket events for a closed connection and for a failed attempt to connect."""
 REFUSED = Event.HANDSHAKE_FAILED_AUTH
-"""The server does not accept the key."""
+"""The socket event for a server that does not accept the client's key."""
 OTHER_KEY = Event.HANDSHAKE_FAILED_NO_DETAIL | Event.HANDSHAKE_FAILED_PROTOCOL
-"""The connection was closed during the handshake: the server has another key, or no key."""
+"""The socket events for a failed handshake, as when the server has a different key or none."""
 SET_UP = Event.CONNECTED | Event.HANDSHAKE_SUCCEEDED
 LOOKUP_POLL_S = (0.001, 0.05)
-"""First and longest interval. A lookup's thread can't wake a hub, which may be gone by then."""
+"""The initial and maximum interval for polling a DNS lookup.
+
+The lookup's thread can't notify the gevent hub instead, because the hub may be gone by then.
+"""
 
 _numbers = count()
 
@@ -49,12 +52,14 @@ class ConnectionLost(Unreachable):
 
 
 class HandshakeFailed(ConnectionLost):
-    """The connection was closed before any call: the server may have another key, and the next
-    connection tries that."""
+    """The connection was closed during the handshake.
+
+    The server may use a different key, so the next connection tries the next known server key.
+    """
 
 
 class KeyRefused(ConnectionLost):
-    """The server does not accept the key of this connection, or has none that it knows."""
+    """The server refuses the client's key, or uses no server key that the client knows."""
 
 
 class Unresolved(ConnectionLost):
@@ -62,7 +67,10 @@ class Unresolved(ConnectionLost):
 
 
 def resolve(address: str, timeout_s: float) -> str:
-    """The IP address of the host in "host:port". Blocks only its greenlet. Raises `Unresolved`."""
+    """Return the IP address of the host in "host:port", or raise `Unresolved`.
+
+    Only the calling greenlet is blocked.
+    """
     ip = look_up(address)
     deadline = time.monotonic() + timeout_s
     wait_s, longest_s = LOOKUP_POLL_S
@@ -81,7 +89,7 @@ def on_connection(
     work: "Callable[[Connection], Result]",
     relay: str = "",
 ) -> Result:
-    """Call `work` with a new connection, for which it tries all keys that the server may have."""
+    """Call `work` with a temporary connection, trying each known server key until one fits."""
     while True:
         with closing(Connection(address, timeout_s, context, relay)) as connection:
             try:
@@ -91,11 +99,11 @@ def on_connection(
 
 
 class Connection:
-    """A connection to the server at `address` ("host:port"), for any number of greenlets.
-    If the host has a name, it connects at its first use.
+    """A connection to the server at `address` ("host:port"), which greenlets may share.
 
-    `on_progress` is called in the hub whenever a part of a large call or answer has arrived. Raises
-    `Unreachable` if this process can have no further socket.
+    If the host is a name rather than an IP address, connecting is deferred until the first use.
+    `on_progress` is called in the gevent hub whenever a part of a large call or answer has
+    arrived. Raises `Unreachable` if this process can't open another socket.
     """
 
     def __init__(
@@ -112,19 +120,23 @@ class Connection:
         self._context = context
         self._rpc = Client(timeout_s, context)
         self._rpc.on_progress = on_progress
-        # A tunnel accepts connections at once, so only an earlier handshake tells its delay.
+        # Estimate the latency from the previous handshake with this address. The time to connect
+        # may be misleading, because a tunnel accepts connections at once.
         self._rpc.allow_delay(context.handshake_s.pop(address, 0.0))
         self._began_at = 0.0
-        """When it began to connect."""
+        """The monotonic time at which connecting began, or 0 before that."""
         self._is_reached = gevent.event.Event()
         """Set when the other machine has accepted or refused the connection."""
         self._callers: set[gevent.Greenlet] = set()
         """The greenlets that wait for an answer."""
         self.lost: tuple[type[ConnectionLost], str] | None = None
-        """The error of all further calls, once the other end has closed the connection. It is not
-        kept as an exception: that would be a reference cycle."""
+        """The error class and message for all further calls, once the connection is lost.
+
+        Storing an exception object instead would create a reference cycle.
+        """
         self._monitored = self._rpc.socket
-        monitor = f"inproc://connection-{next(_numbers)}"  # names stay in use for a while
+        # Use a new name each time, because ZeroMQ does not release a closed name at once.
+        monitor = f"inproc://connection-{next(_numbers)}"
         try:
             self._monitored.monitor(monitor, GONE | REFUSED | OTHER_KEY | SET_UP)
             self._events = Socket(context, PAIR)
@@ -132,7 +144,8 @@ class Connection:
             self._monitored.disable_monitor()
             self._rpc.close()
             raise no_socket(error) from error
-        # No limit: a full queue would block ZeroMQ's thread, and so all sockets of the context.
+        # Don't limit the event queue: a full queue would block ZeroMQ's I/O thread, and with it
+        # all sockets of the context.
         self._events.rcvhwm = 0
         self._events.connect(monitor)
         self._ready = get_hub().loop.io(self._events.FD, 1)
@@ -149,7 +162,7 @@ class Connection:
 
     @property
     def fd(self) -> int:
-        """The number of its file, once the server has answered."""
+        """The connection's file descriptor, or -1 until the server has answered."""
         return self._rpc.fd
 
     @property
@@ -157,11 +170,13 @@ class Connection:
         return self._rpc.pace
 
     def reach(self, timeout_s: float) -> None:
-        """Raise `Unreachable` unless the other machine reacts in time. That takes one round trip,
-        however busy its server is."""
+        """Raise `Unreachable` unless the other machine accepts or refuses the connection in time.
+
+        Its kernel does that within one round trip, however busy the server process is.
+        """
         self._connect(timeout_s)
         if not self._is_reached.wait(timeout_s) and self.lost is None:
-            self._read_events()  # this process may have been busy
+            self._read_events()  # this process may have been too busy to notice the event
         if not self._is_reached.is_set():
             raise Unreachable(f"{self._address} can't be reached from here")
 
@@ -172,7 +187,7 @@ class Connection:
         timeout_s: float | None = None,
         protocols: Iterable[str] = (),
     ) -> Any:
-        """Call a method of the server, which must have our numbers for `protocols`.
+        """Call a method of the server, which must use the same versions of `protocols`.
 
         Raises `ConnectionLost` as soon as the connection is closed, `zerorpc.TimeoutExpired` after
         a silence of `timeout_s` (default: that of the connection), `Incompatible`, and
@@ -202,8 +217,10 @@ class Connection:
             self._close_sockets()
 
     def leave_to_parent(self) -> None:
-        """`close` in a forked child, which must not touch the monitor: ZeroMQ's thread may have
-        held its lock at the fork."""
+        """Close the connection in a forked child, without touching the socket monitor.
+
+        ZeroMQ's I/O thread may have held the monitor's lock at the time of the fork.
+        """
         self.lost = ConnectionLost, f"the connection to {self._address} is of the parent process"
         self._close_sockets()
 
@@ -225,8 +242,10 @@ class Connection:
             self._rpc.connect(self._address, self._relay, ip)
 
     def _read_events(self) -> None:
-        """Read the monitor's events, in the hub. If the connection is closed, interrupt the callers
-        that wait for an answer, as a timeout would."""
+        """Process the socket monitor's events.
+
+        If the connection is lost, raise the error in all greenlets that wait for an answer.
+        """
         with suppress(Again):
             while self.lost is None:
                 event, _ = self._events.recv_multipart(NOBLOCK)

@@ -1,4 +1,4 @@
-"""The messages of zerorpc's protocol, which it calls events, and two of our own for parts."""
+"""Encodes zerorpc's messages ("events"), and our two extensions for splitting large messages."""
 
 import logging
 from collections.abc import Iterator, Sequence
@@ -16,13 +16,13 @@ log = logging.getLogger("dynamo.rpc")
 
 HEARTBEAT = "_zpc_hb"
 PART = "_part"
-"""A part of a call or of its answer; see `dynamo.net.transport.parts`."""
+"""The name of an event that carries one part of a large call or answer; see `parts`."""
 PART_ARRIVED = "_part_arrived"
-"""The server's answer to each part of a call."""
+"""The name of the event with which the server acknowledges each part of a large call."""
 
 
 class Header(msgspec.Struct):
-    """A call has a `message_id`; later messages about it have this id in `response_to`."""
+    """The header of a zerorpc message. `response_to` is the `message_id` of the related call."""
 
     message_id: msgspec.Raw = msgspec.Raw()
     response_to: msgspec.Raw = msgspec.Raw()
@@ -30,15 +30,15 @@ class Header(msgspec.Struct):
     cluster: Identity = ANY_CLUSTER
     """The sender's cluster. Plain zerorpc clients send none, and ignore that of the server."""
     part_bytes: int = 0
-    """In a call: the size of the parts of a large answer; 0 for a whole one."""
+    """In a call: the part size into which to split a large answer, or 0 for no splitting."""
     release: str = ""
     """In a call: the version of the caller."""
     protocols: dict[str, int] = {}
-    """In a call: the numbers that the server must have too; see `dynamo.release`."""
+    """In a call: the protocol versions that the server must match; see `dynamo.release`."""
 
 
 class Event(msgspec.Struct, array_like=True):
-    """A message of the protocol, with `args` still packed."""
+    """A zerorpc message whose `args` have not been decoded yet."""
 
     header: Header
     name: str
@@ -56,7 +56,7 @@ def encode(header: dict[str, Any], name: str, args: Sequence[Any]) -> bytes:
 
 
 def decode(data: bytearray | memoryview) -> Event | None:
-    """The event in a message; None if that is invalid."""
+    """Decode a zerorpc message, or return None if it is invalid."""
     try:
         return _event.decode(data)
     except UNDECODABLE as error:
@@ -65,26 +65,33 @@ def decode(data: bytearray | memoryview) -> Event | None:
 
 
 def unpacked(method: str, args: msgspec.Raw) -> list[Any]:
-    """The arguments or the result of a call. The frames of `exchange`, which may be large, are
-    views of the message instead of copies."""
+    """Decode the arguments or the result of a call.
+
+    For `exchange`, whose frames may be large, return views of the message instead of copies.
+    """
     try:
         return (_frames if method == "exchange" else _args).decode(args)
-    except msgspec.ValidationError:  # no frame: the method reports it
+    except msgspec.ValidationError:  # the argument is not bytes; `exchange` will report that
         return _args.decode(args)
 
 
 def part_in(event: Event) -> tuple[int, int, memoryview]:
-    """The offset, the size of the whole message, and the data. Raises one of `UNDECODABLE`."""
+    """Decode one part of a large message into (offset, total size, data).
+
+    Raises one of `UNDECODABLE` if the part is invalid.
+    """
     return _part.decode(event.args)
 
 
 @contextmanager
 def until_closed(socket: Any) -> Iterator[None]:
-    """End the block when the socket is closed, or the greenlet killed."""
+    """Leave the `with` block silently when the socket is closed or the greenlet is killed."""
     try:
         yield
     except ZMQError:
         if not socket.closed:
             raise
     except gevent.GreenletExit:
-        return  # else it would be the greenlet's result, whose traceback refers to the reader
+        # gevent would store the exception as the greenlet's result, and its traceback would keep
+        # the socket's reader in memory.
+        return

@@ -21,7 +21,7 @@ _REFUSALS = {kind.__name__: kind for kind in (NotPermitted, OverQuota)}
 
 
 def failure(failed: ErrorReply, operation: str, key: str) -> DynamoError:
-    """The exception of `dynamo.errors` for an error reply."""
+    """Return the exception from `dynamo.errors` that corresponds to an error reply."""
     what = f"{operation} of {key!r}"
     match failed.reason:
         case ErrorReason.QUORUM:
@@ -58,7 +58,9 @@ def failure(failed: ErrorReply, operation: str, key: str) -> DynamoError:
 
 
 def closest(before: ErrorReply | None, latest: ErrorReply, after_s: float) -> ErrorReply:
-    """The quorum error to report after several attempts: that with the most replies from replicas,
-    or else with the fewest silent ones."""
+    """Return the quorum error of the attempt that came closest to success, with the total time.
+
+    That is the attempt with the most answers from replicas, and then with the fewest silent ones.
+    """
     best = max(latest, before or latest, key=lambda one: (len(one.answered), -len(one.silent)))
     return msgspec.structs.replace(best, after_s=after_s)

@@ -1,7 +1,7 @@
 """A ZeroMQ socket for greenlets.
 
-zerorpc has one too, but there a message costs more processor time for timers and for questions to
-ZeroMQ than for the message itself.
+It replaces zerorpc's own socket class, which spends more CPU time on timers and on polling
+ZeroMQ than on the message itself.
 """
 
 from collections.abc import Sequence
@@ -14,7 +14,7 @@ from zmq.constants import DONTWAIT, EVENTS, FD, POLLIN, POLLOUT, SNDMORE
 from zmq.error import Again
 from zmq.sugar.socket import Socket
 
-# As plain numbers: an operator of pyzmq's enumerations takes longer than a call of ZeroMQ.
+# Use plain ints, because an operation on pyzmq's enums takes longer than a call to ZeroMQ.
 _IN = int(POLLIN)
 _OUT = int(POLLOUT)
 _NOW = int(DONTWAIT)
@@ -22,8 +22,9 @@ _MORE = int(DONTWAIT | SNDMORE)
 
 
 class GreenSocket(Socket):  # type: ignore[misc]
-    """`recv_multipart` and `send_multipart` block only the greenlet that calls them. They raise
-    `ZMQError` when the socket is closed.
+    """A socket whose `recv_multipart` and `send_multipart` block only the calling greenlet.
+
+    Both raise `ZMQError` when the socket is closed.
 
     Several greenlets may wait for messages: the next one goes to the greenlet that began to wait
     last.
@@ -43,7 +44,7 @@ class GreenSocket(Socket):  # type: ignore[misc]
 
     def recv_multipart(self, flags: int = 0, copy: bool = True, track: bool = False) -> Any:
         if self.get(EVENTS) & _IN:
-            gevent.sleep(0)  # or one busy socket could occupy the hub
+            gevent.sleep(0)  # yield, so that one busy socket can't starve other greenlets
         if not self.get(EVENTS) & _IN:
             _wait(self._receivers)
         parts = [Backend.recv(self, _NOW, copy=False)]
@@ -62,7 +63,9 @@ class GreenSocket(Socket):  # type: ignore[misc]
                 for number, part in enumerate(others, 1):
                     Backend.send(self, part, _MORE if number < len(others) else _NOW, copy=copy)
                 break
-            except Again:  # or the connection has ended before the last part: then none was sent
+            except Again:
+                # The send queue is full, or the connection ended before the last frame. Either
+                # way nothing was sent, so retry the whole message.
                 _wait(self._senders)
         self._check()
 
@@ -75,17 +78,19 @@ class GreenSocket(Socket):  # type: ignore[misc]
                 get_hub().loop.run_callback(waiter.switch, None)
 
     def _check(self) -> None:
-        """Continue greenlets that can receive or send. ZeroMQ signals each change only once, and
-        any call may have consumed the signal."""
+        """Schedule a wake-up if a waiting greenlet can now receive or send.
+
+        ZeroMQ's notification is edge-triggered, and any call on the socket may have consumed it.
+        """
         if self._receivers or self._senders:
             events = self.get(EVENTS)
             if (events & _IN and self._receivers) or (events & _OUT and self._senders):
                 get_hub().loop.run_callback(self._wake)
 
     def _wake(self) -> None:
-        """Continue one greenlet that can receive, and one that can send; runs in the hub."""
+        """Resume one greenlet that can receive and one that can send. Runs in the event loop."""
         if not (self._receivers or self._senders or self.closed):
-            self.get(EVENTS)  # consumes the signal, or the hub would call this without a pause
+            self.get(EVENTS)  # clear the notification, or the event loop would spin on it
         for event, waiting in (_IN, self._receivers), (_OUT, self._senders):
             if waiting and not self.closed and self.get(EVENTS) & event:
                 waiting.pop().switch(None)
@@ -97,5 +102,5 @@ def _wait(waiting: list[Waiter]) -> None:
     try:
         waiter.get()
     finally:
-        if waiter in waiting:  # else it was woken
+        if waiter in waiting:  # `_wake` removes the waiters that it resumes
             waiting.remove(waiter)

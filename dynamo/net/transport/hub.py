@@ -1,9 +1,10 @@
-"""A gevent hub in its own thread, for programs that don't use gevent.
+"""Runs a gevent hub (event loop) in its own thread, for programs that don't use gevent.
 
     open ── stop() ──▶ finishing ── its work is done, or Ctrl-C ──▶ ended
 
-Only the hub's own thread takes these steps and closes the sockets. Other threads ask for the end,
-and may wait for it. So any thread, callback or finalizer can stop a hub, any number of times.
+Only the hub's own thread changes this state and closes the sockets. Other threads just request
+the shutdown, and may wait for it. So any thread, callback or finalizer can safely stop a hub,
+any number of times.
 """
 
 import atexit
@@ -34,16 +35,17 @@ CLOSED = "this client is closed: make a new one"
 FORKED = "this client was made before a fork; make a new one in this process"
 INTERRUPTED = "this client was closed after Ctrl-C, and so did not wait for its puts"
 BLOCKED_S = 10.0
-"""Nobody waits longer for a hub that does not move: a callback of the program may block it."""
+"""How long `close` waits for an event loop that is stuck, for example in a user's callback."""
 POLL_S = 0.002
-"""How often a hub that is finishing asks whether its work is done."""
+"""How often a stopping `HubThread` checks whether its remaining work is done."""
 
 _running: set["HubThread"] = set()
 
 
 class HubThread:
-    """Runs functions in its hub, in the order in which threads posted them. At its end it closes
-    `context`.
+    """A thread with a gevent hub that runs the functions posted by other threads, in order.
+
+    The thread closes `context` when it ends.
 
     A posted function must not block; for long work it spawns a greenlet. In a program with patched
     threads (`gevent.monkey`) this thread is a greenlet of the program's own hub.
@@ -54,11 +56,11 @@ class HubThread:
 
     def __init__(self, name: str, context: SocketContext | None = None) -> None:
         self.at_stop: Callable[[str], object] = lambda reason: None
-        """Called in the hub when it begins to finish, with the message for those that wait."""
+        """A callback for the start of the shutdown. It takes an error message for waiting calls."""
         self.has_work: Callable[[], bool] = lambda: False
-        """Asked in the hub while it is finishing."""
+        """A callback that delays the shutdown for as long as it returns True."""
         self.at_end: Callable[[str], object] = lambda reason: None
-        """Called in the hub when it ends, with the message for those that still wait."""
+        """A callback for the end of the shutdown. It takes an error message for waiting calls."""
         self.at_fork: Callable[[], object] = lambda: None
         """Called in a forked child that has inherited the hub's greenlets. Must not block."""
         self._context = context
@@ -68,13 +70,13 @@ class HubThread:
         self._posting = _native_lock()
         self._pid = os.getpid()
         self._closed = ""
-        """Why it is closed, as the message of an error; "" while it is open."""
+        """The error message for calls after the hub has been closed, or "" while it is open."""
         self._may_finish = True
         self._polls = 0
         self._started = threading.Event()
         self._ended = threading.Event()
         self._thread: threading.Thread | None = None
-        """None if threads are patched."""
+        """The hub's thread, or None if gevent has patched `threading` and a greenlet is used."""
         if is_module_patched("threading"):
             gevent.spawn(self._main)
         else:
@@ -84,7 +86,7 @@ class HubThread:
 
     @property
     def is_usable(self) -> bool:
-        """False after `stop`, and in a forked child, where the thread does not run."""
+        """Whether functions can be posted: False after `stop`, and in a forked child."""
         return not self._closed and self._pid == os.getpid()
 
     def post(self, function: Callable[[], object]) -> None:
@@ -101,7 +103,7 @@ class HubThread:
             self._wake.send()
 
     def check_may_wait(self) -> None:
-        """Raise `RequestError` in the hub's own thread, which would wait for itself for ever."""
+        """Raise `RequestError` if called in the hub's own thread, where waiting would deadlock."""
         if self._thread and self._thread.ident == threading.get_ident() and self.is_usable:
             raise RequestError(
                 "a future's callback runs in the client's thread, and can't wait for that client: "
@@ -132,8 +134,11 @@ class HubThread:
         return answer.result(timeout_s)
 
     def stop(self) -> None:
-        """Refuse further functions; returns immediately. The hub runs those that it has, finishes
-        its work, and ends. No effect in a forked child."""
+        """Request the shutdown, without waiting for it.
+
+        The hub refuses new functions, runs those already posted, finishes its work and ends.
+        In a forked child this does nothing.
+        """
         if self._pid == os.getpid():
             with self._posting:
                 if not self._closed:
@@ -141,14 +146,18 @@ class HubThread:
                     self._wake.send()
 
     def close(self) -> None:
-        """`stop`, and wait for the end, unless the caller is `in_a_hub`. The hub does not finish
-        its work if the caller is handling Ctrl-C, or gets one meanwhile."""
+        """Stop the hub and wait until it has ended, unless called from inside a hub.
+
+        Pending work is abandoned if the caller is handling Ctrl-C, or receives one while waiting.
+        """
         _close([self], sys.exception())
 
     def _join(self) -> None:
         if self._pid != os.getpid() or in_a_hub():
             return
-        if self._posting._is_owned():  # a signal handler has interrupted `post`, which must go on
+        # If a signal handler has interrupted `post`, this thread holds a lock that the hub needs
+        # in order to end, so waiting would deadlock.
+        if self._posting._is_owned():
             return
         polls = self._polls
         while not self._ended.wait(BLOCKED_S):
@@ -160,8 +169,11 @@ class HubThread:
             self._thread.join()
 
     def _leave_to_parent(self) -> None:
-        """In a forked child. Unlike a thread, greenlets survive a fork: they would repeat the
-        parent's requests, on the parent's sockets."""
+        """Shut down the inherited hub in a forked child, if it runs as a greenlet.
+
+        Unlike threads, greenlets survive a fork, and would repeat the parent's requests on the
+        parent's sockets.
+        """
         if self._thread is None:
             self._posting = _native_lock()
             self._closed = FORKED
@@ -176,7 +188,8 @@ class HubThread:
 
     def _main(self) -> None:
         hub = get_hub()
-        gevent.getcurrent().spawn_tree_locals = {HubThread: True}  # see `in_a_hub`
+        # Tag this greenlet and all that it spawns, so that `in_a_hub` recognizes them.
+        gevent.getcurrent().spawn_tree_locals = {HubThread: True}
         self._work = gevent.event.Event()
         self._wake = hub.loop.async_()
         self._wake.start(self._work.set)
@@ -202,7 +215,8 @@ class HubThread:
             self._work.wait()
             self._work.clear()
             self._run_posted()
-        with self._posting:  # after this, no thread posts, or wakes the hub
+        # Wait for any `post` or `stop` in progress. Later calls see that the hub is closed.
+        with self._posting:
             pass
         self._run_posted()
 
@@ -219,7 +233,7 @@ class HubThread:
             gevent.sleep(POLL_S)
 
     def _end(self) -> None:
-        """Fail all calls that still wait. After an error, that includes the one that caused it."""
+        """Fail all waiting calls, including any that crashed the hub, and close the sockets."""
         self.at_end(self._closed if self._may_finish else INTERRUPTED)
         while self._posted:
             with suppress(Exception):
@@ -227,7 +241,7 @@ class HubThread:
         self._fail_calls()
         if self._context:
             self._context.close()
-        gevent.sleep(0)  # killed greenlets end now; a suspended one is never freed
+        gevent.sleep(0)  # let killed greenlets exit, because suspended greenlets are never freed
         self._wake.stop()
         self._wake.close()
 
@@ -239,15 +253,21 @@ class HubThread:
 
 
 def in_a_hub() -> bool:
-    """True where nothing may wait for a client: in gevent's event loop, in a `HubThread`, and in
-    the greenlets that it has spawned. Callbacks and finalizers may run there."""
+    """Return whether the caller runs where waiting for a client could deadlock.
+
+    That is in gevent's event loop, in a `HubThread`, and in the greenlets that it has spawned.
+    Users' callbacks and finalizers may run in these places.
+    """
     current = gevent.getcurrent()
     inherited = getattr(current, "spawn_tree_locals", None) or ()
     return isinstance(current, Hub) or HubThread in inherited
 
 
 def _destroy(hub: Hub) -> None:
-    """`Hub.destroy` leaves the hub's greenlet suspended, and so all of the client in memory."""
+    """Destroy a gevent hub and end its greenlet.
+
+    `Hub.destroy` alone leaves the greenlet suspended, which keeps the whole client in memory.
+    """
     loop = hub.loop
     hub.destroy(destroy_loop=False)
     hub.throw(gevent.GreenletExit)
@@ -255,13 +275,15 @@ def _destroy(hub: Hub) -> None:
 
 
 def _native_lock() -> Any:
-    """For short sections in which no greenlet switches. It is reentrant, because a finalizer or a
-    signal handler may interrupt its holder."""
+    """Return an unpatched thread lock, for short sections that don't switch greenlets.
+
+    The lock is reentrant, because a finalizer or a signal handler may interrupt its holder.
+    """
     return get_original("_thread", "RLock")()
 
 
 def _close(hubs: Sequence[HubThread], cause: BaseException | None) -> None:
-    """The hubs finish side by side."""
+    """Stop the hubs in parallel and wait for them. After Ctrl-C they abandon their work."""
     for hub in hubs:
         if is_interrupt(cause):
             hub._may_finish = False
@@ -276,15 +298,17 @@ def _close(hubs: Sequence[HubThread], cause: BaseException | None) -> None:
 
 
 class _ClosesHubs:
-    """Closes all hubs before Python ends its daemon threads: ending a thread in the middle of a
-    greenlet causes a segmentation fault.
+    """An object whose finalizer closes all hubs just before Python ends its daemon threads.
 
-    An exit handler would be too early. Those that a program has registered before it run after it,
-    and may use a client. `atexit` releases the arguments of its handlers when all of them have run.
+    Ending a thread in the middle of a greenlet would cause a segmentation fault. An `atexit`
+    handler would close the hubs too early, because handlers registered before it run after it and
+    may use a client. So this object is only an argument of a handler: `atexit` releases the
+    arguments after all handlers have run.
     """
 
     def __del__(self) -> None:
-        is_interactive = hasattr(sys, "ps1")  # then the last error has not ended the program
+        # In an interactive session, `sys.last_value` is not the reason for the exit.
+        is_interactive = hasattr(sys, "ps1")
         with suppress(KeyboardInterrupt):
             _close(list(_running), None if is_interactive else getattr(sys, "last_value", None))
 

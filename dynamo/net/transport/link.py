@@ -1,20 +1,21 @@
-"""A link carries requests from one process to one node, and the replies back. `Links` has all links
-of a node to the other members.
+"""A link carries requests from one process to one node, and the replies back.
 
 A link makes one zerorpc call at a time, an *exchange*. Requests that arrive meanwhile travel
 together in the next one. This batching makes the store fast: a zerorpc call costs a quarter of a
 millisecond, with one request or five hundred. A single request does not wait.
 
-An exchange returns when the node has answered all requests of this link, or after a short hold, so
-a slow request does not delay the others. The next exchange fetches the remaining replies.
+An exchange returns when the node has answered all requests of this link, or at the latest after
+`HOLD_S`, so a slow request does not delay the others. The next exchange fetches the remaining
+replies.
 
 An exchange therefore also shows whether the node is up, however long its requests take. If its
 process has exited, the link notices immediately (`dynamo.net.transport.connection`); if it is
 silent, after a timeout that adapts to slow exchanges (`Patience`). The link then accepts no
 requests and probes the node with empty exchanges until it answers.
 
-A slow link is not silent: its exchanges travel in parts (`dynamo.net.transport.parts`). While they
-do, each request that the link holds gets a `Progress` now and then, so that nobody gives it up.
+On a slow network, large exchanges travel in parts (`dynamo.net.transport.parts`), so the node
+does not seem silent. Meanwhile the link reports `Progress` for its pending requests, so that
+they don't time out.
 """
 
 import math
@@ -39,26 +40,29 @@ from dynamo.protocol.messages import Envelope, Pong, Progress
 HOLD_S = 0.05
 """How long a node holds an exchange open for replies that are not ready."""
 POLL_S = 0.01
-"""Least time from an exchange without replies to one without requests. A node does not always hold
-them for bulk work: see `dynamo.net.server.session`."""
+"""The minimum interval between exchanges that only poll for outstanding replies.
+
+It prevents a busy loop, because a node does not always hold an exchange open for bulk requests:
+see `dynamo.net.server.session`.
+"""
 FRAME_S = 1.0
-"""The requests of one exchange should take at most this long: all others wait meanwhile."""
+"""The target maximum time for sending one batch of requests, during which all others wait."""
 SMALLEST_FRAME_BYTES = 1 << 20
-"""A slow link may still send so much at once."""
+"""The lower bound of a frame's size limit, however slow the connection is."""
 PROGRESS_S = 0.25
-"""Interval between two reports of progress. Shorter exchanges have none."""
+"""The interval between `Progress` reports for the pending requests during a slow transfer."""
 PROGRESS_REQUESTS = 2000
-"""Only the oldest requests get one: to report on a full queue would take all of the processor."""
+"""How many of the oldest requests receive a `Progress` report. A full queue would cost too much."""
 IN_FLIGHT_LIMIT_BYTES = 128 << 20
 """Size of the unanswered requests above which no more are sent."""
 SILENCE_S = 2.0
-"""Minimum time after the hold before a silent node counts as down."""
+"""The minimum time, in addition to `HOLD_S`, before a silent node is considered down."""
 RETRY_S = (0.1, 1.0)
-"""First and longest interval between probes of a node that is down; it doubles each time."""
+"""The initial and maximum interval between probes of a node that is down. It doubles each time."""
 LONGEST_S = 10.0
 """Maximum of the adaptive timeout."""
 MEMBER_SILENCE_S = 1.0
-"""As `SILENCE_S`, for links between members: fallbacks can replace one that is down."""
+"""Replaces `SILENCE_S` between nodes. It is shorter because a fallback node can step in."""
 
 Prepare = Callable[[Envelope], Envelope | None]
 OnReplies = Callable[[list[Envelope]], None]
@@ -74,7 +78,7 @@ class PeerStopped(Unreachable):
 
 
 class NotSent(Unreachable):
-    """The first connection of a link with `reach_s` has failed, so no request has left."""
+    """A link's first attempt to connect has failed, so its requests were certainly not sent."""
 
 
 class Patience:
@@ -108,13 +112,19 @@ class Patience:
 class Link:
     """Sends requests from `me` to the node at `address` ("host:port"), in one greenlet.
 
-    `on_replies` receives the node's replies. `on_lost` receives requests that will get no reply,
-    and the reason; the node may have carried them out. `prepare` is called immediately before a
-    request is sent, which may be long after `send`: it returns the request to send, or None if its
-    caller no longer waits. All three run in the hub and must not block. With `relay` the link uses
-    a socket in that folder (`dynamo.net.server.proxy`). `silence_s` replaces `SILENCE_S`. With
-    `reach_s` the node counts as down if its machine takes longer to accept the first connection.
-    With `peer` it counts as down while a node of another name answers at the address.
+    The three callbacks run in the gevent hub and must not block.
+
+    Args:
+        on_replies: Receives the node's replies.
+        on_lost: Receives the requests that will get no reply, and the reason. The node may
+            still have executed them.
+        prepare: Called just before a request is sent, which may be long after `send`. Returns
+            the request to send, or None if its caller no longer waits.
+        relay: The socket folder of a proxy to connect through (`dynamo.net.server.proxy`).
+        silence_s: Overrides `SILENCE_S`.
+        reach_s: If set, the node is considered down if its machine takes longer than this to
+            accept the first connection.
+        peer: If set, the node is considered down while a node with another name answers.
     """
 
     def __init__(
@@ -139,7 +149,7 @@ class Link:
         self._reach_s = reach_s
         self._patience = Patience()
         self._heard_at = self._reported_at = self._longest_silence_s = 0.0
-        """Of the current exchange."""
+        """The current exchange's last activity, last progress report and longest silence."""
         self._me = me
         self._on_replies = on_replies
         self._on_lost = on_lost
@@ -151,13 +161,13 @@ class Link:
         self._open: dict[int, Envelope] = {}
         """Unanswered requests, by id."""
         self._open_bytes = 0
-        """Their estimated size."""
+        """The estimated total size of the requests that were sent and are unanswered."""
         self._connection: Connection | None = None
         self._connection_id = wire.ConnectionId(incarnation=secrets.randbits(53), number=0)
         self.up = True
         """False after the node did not answer, until it answers a probe or calls this process."""
         self.refusal = ""
-        """Why the node is `Incompatible` or `Unresolved`, as of the last exchange; or ""."""
+        """The error message if the last exchange raised `Incompatible` or `Unresolved`, or ""."""
         self._is_back = gevent.event.Event()
         """Set when a node that was down calls this process."""
         self._greenlet = gevent.spawn(self._run)
@@ -196,12 +206,12 @@ class Link:
             self._waiting.update([(request.message.id, request) for request in requests])
 
     def heard(self) -> None:
-        """The node has called this process, so it is up."""
+        """Mark the node as up, because it has just called this process."""
         self.up = True
         self._is_back.set()
 
     def has_queued(self, id: int) -> bool:
-        """True if this request has not been sent yet."""
+        """Return whether the request with this id is still waiting to be sent."""
         return id in self._waiting
 
     def close(self) -> None:
@@ -238,7 +248,10 @@ class Link:
             wait_s = min(wait_s * 2, longest_s)
 
     def _try(self, batch: list[Envelope]) -> wire.Frame | None:
-        """The node's answer to a frame, or None: then all unanswered requests are lost."""
+        """Send a batch and return the node's answer.
+
+        On failure, mark the node down, report all pending requests as lost, and return None.
+        """
         try:
             return self._exchange(batch)
         except ConnectionLost as error:
@@ -297,11 +310,13 @@ class Link:
         self._longest_silence_s = 0.0
         try:
             answer = connection("exchange", encoded, timeout_s=timeout_s, protocols=self._protocols)
-        finally:  # count timeouts too: those silences would have lasted even longer
+        finally:  # record timeouts too, so that the adaptive timeout grows after them
             self._end_silence()
             self._patience.took(self._longest_silence_s)
         frame = wire.decode(answer)
-        if self._peer and frame.address != self._peer:  # a probe names no receiver, so it passes
+        # Check who answered, because the wrong node can't refuse an empty probe, which names no
+        # receiver.
+        if self._peer and frame.address != self._peer:
             raise refused(self.address, other_node(frame.address, self._peer))
         self.refusal = ""
         return frame
@@ -329,7 +344,10 @@ class Link:
             self._lose(PeerRestarted(f"the node at {self.address} restarted and lost its requests"))
 
     def _fail(self, reason: Unreachable) -> None:
-        """Mark the node down and reconnect: a zerorpc client may hang after a timeout."""
+        """Mark the node down, and report all pending requests as lost.
+
+        The connection is closed too, because a zerorpc client may hang after a timeout.
+        """
         self._disconnect()
         self.up = False
         self.refusal = str(reason) if isinstance(reason, Incompatible | Unresolved) else ""
@@ -381,14 +399,14 @@ class Links:
             link.send(requests)
 
     def heard(self, peer: str) -> None:
-        """A member has called this node. If it was down, it is up again; the node learns it."""
+        """Record a call from `peer`. If its link was down, tell the node with a synthetic `Pong`."""
         link = self._links.get(peer)
         if link is not None and not link.up:
             link.heard()
             self._on_replies([Envelope(peer, self._me, Pong(0))])
 
     def refusals(self) -> dict[str, str]:
-        """Member -> why the server at its address is `Incompatible` or `Unresolved`."""
+        """Return an error message for each member that is incompatible or can't be resolved."""
         members = self._addresses()
         return {
             peer: link.refusal
@@ -397,7 +415,7 @@ class Links:
         }
 
     def backlogs(self) -> dict[str, int]:
-        """Member -> number of requests queued for it."""
+        """Return the number of requests queued for each member."""
         return {peer: link.backlog for peer, link in self._links.items()}
 
     def close(self) -> None:

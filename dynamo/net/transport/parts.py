@@ -1,8 +1,8 @@
-"""Over a slow link a large message travels in parts, so that the caller can tell slow from silent.
+"""Splits large messages into parts, so that a caller can tell a slow network from a dead server.
 
-ZeroMQ delivers whole messages, and says nothing while one is on its way. Parts are sent without
-waiting, and are as large as the link carries in a moment: a fast link has none. Unlike the counters
-of TCP, they show progress through tunnels and proxies too.
+ZeroMQ delivers only whole messages, and reports no progress in between. Each part is sized to
+take about `PART_S`, so messages on a fast network are not split. Parts are sent without waiting
+for acknowledgements. Unlike TCP's counters, they show progress through tunnels and proxies too.
 """
 
 import math
@@ -10,19 +10,19 @@ import time
 from collections.abc import Iterator
 
 PART_S = 0.1
-"""How long a part should take."""
+"""The target transfer time of one part of a large message."""
 WHOLE_PARTS = 3
-"""A message up to the size of so many parts is not cut."""
+"""A message is split only if it is larger than this many parts."""
 SMALLEST_BYTES = 32 << 10
-"""The size of parts until the link's rate is known, and their minimum."""
+"""The minimum size of a message part, which is also used until the throughput is known."""
 MOST_PARTS = 256
-"""Of one message; ZeroMQ queues 1,000 messages for a connection."""
+"""The maximum number of parts per message, well below ZeroMQ's queue limit of 1,000."""
 MEASURED_BYTES = 256 << 10
-"""Smaller calls say nothing about the rate: links let short bursts through."""
+"""The minimum size of a call that measures throughput. Even slow networks pass short bursts."""
 
 
 class Pace:
-    """The rate of one connection, as its large calls have shown it.
+    """Estimates a connection's throughput from its large calls, and derives the part size.
 
     >>> pace = Pace()
     >>> pace.took(2.0, size_bytes=4_000_000)
@@ -35,7 +35,7 @@ class Pace:
         self.part_bytes = SMALLEST_BYTES
 
     def took(self, for_s: float, size_bytes: int) -> None:
-        """Record a call, with the size of both directions."""
+        """Record a call's duration and the combined size of its request and its answer."""
         if size_bytes < MEASURED_BYTES or for_s <= 0:
             return
         rate = size_bytes / for_s
@@ -45,17 +45,17 @@ class Pace:
         self.part_bytes = max(SMALLEST_BYTES, int(self._bytes_per_s * PART_S))
 
     def bytes_in(self, for_s: float) -> float:
-        """How much the link carries in this time; infinite if that is not known."""
+        """Return how many bytes the connection carries in `for_s`, or infinity if not yet known."""
         return self._bytes_per_s * for_s or math.inf
 
 
 def needs_parts(message: bytes, part_bytes: int) -> bool:
-    """`part_bytes` is the caller's wish; 0 for whole messages."""
+    """Return whether `message` is large enough to split. A `part_bytes` of 0 disables splitting."""
     return part_bytes > 0 and len(message) > WHOLE_PARTS * max(part_bytes, SMALLEST_BYTES)
 
 
 def cut(message: bytes, part_bytes: int) -> Iterator[tuple[int, int, memoryview]]:
-    """Each part of a message, after its offset and the size of the whole.
+    """Split a message, yielding (offset, total size, data) for each part.
 
     >>> [(offset, len(data)) for offset, _, data in cut(bytes(100_000), 40_000)]
     [(0, 40000), (40000, 40000), (80000, 20000)]
@@ -67,7 +67,7 @@ def cut(message: bytes, part_bytes: int) -> Iterator[tuple[int, int, memoryview]
 
 
 class Assembly:
-    """The parts of one message that have arrived on a connection.
+    """Reassembles a large message from the parts that arrive on one connection.
 
     >>> assembly = Assembly()
     >>> assembly.add(0, 4, b"ab"), assembly.add(2, 4, b"cd")
@@ -79,8 +79,11 @@ class Assembly:
         self.added_at = time.monotonic()
 
     def add(self, offset: int, size_bytes: int, data: bytes | memoryview) -> bytearray | None:
-        """The message, if this was its last part. A first part replaces an unfinished message.
-        Raises `ValueError` for a part that does not follow the one before."""
+        """Add a part, and return the whole message if it is now complete.
+
+        A part at offset 0 discards any unfinished message. Raises `ValueError` if the part does
+        not follow the previous part.
+        """
         self.added_at = time.monotonic()
         if offset == 0:
             self._data = bytearray()

@@ -1,4 +1,4 @@
-"""Asks nodes without a link: for inspection, and before the ring is known."""
+"""One-off requests to nodes on temporary connections, for inspection and to discover the ring."""
 
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -31,12 +31,12 @@ def ask(
     *,
     pin: bool = False,
 ) -> Message | DynamoError:
-    """The reply of the node at `address` ("host:port"), or an error.
+    """Send one request to the node at `address`, and return its reply or an error object.
 
-    With `relay` it uses a socket in that folder (`dynamo.net.server.proxy`). Blocks its greenlet
-    for at most about `timeout_s`, or while the node reports progress; returns immediately if
-    nothing listens at the address. With `pin`, all later calls of `context` are meant for the
-    cluster of this node only.
+    The calling greenlet waits for about `timeout_s`, or longer while the node reports progress.
+    The call returns at once if nothing listens at the address. `relay` is the socket folder of a
+    proxy (`dynamo.net.server.proxy`). With `pin`, a `context` without a cluster id adopts this
+    node's, so that other clusters refuse its later calls.
     """
     deadline = time.monotonic() + timeout_s
 
@@ -62,14 +62,16 @@ def ask(
 def ask_each(
     addresses: Mapping[str, str], request: Request, timeout_s: float, context: SocketContext
 ) -> dict[str, Message | DynamoError]:
-    """`ask` several nodes in parallel. Addresses and replies are by the nodes' names."""
+    """Send a request to several nodes in parallel. Addresses and results are keyed by node name."""
     replies = in_parallel(lambda at: ask(at, request, timeout_s, context), addresses.values())
     return dict(zip(addresses, replies))
 
 
 def in_parallel(ask_at: Callable[[str], Answer], addresses: Iterable[str]) -> list[Answer]:
-    """The answer for each address, from a greenlet each. None of them outlives the caller, which is
-    killed when its client closes."""
+    """Call `ask_at` for each address in its own greenlet, and return the results in order.
+
+    If the caller is killed, as happens when its client closes, these greenlets are killed too.
+    """
     asking = Group()
     try:
         greenlets = [asking.spawn(ask_at, address) for address in addresses]
@@ -83,8 +85,7 @@ def _reply_of(
 ) -> Message | None:
     """Exchange frames until the node has answered `request`; None if it doesn't in time.
 
-    An exchange returns after a short hold (see `dynamo.net.transport.link`), so a slow request
-    needs several.
+    A slow request needs several exchanges, because each returns after at most `link.HOLD_S`.
     """
     sender = f"asking-{uuid4().hex}"
     sent = [Envelope(sender, address, request)]
@@ -106,16 +107,19 @@ def _reply_of(
 def statuses_of(
     addresses: Sequence[str], timeout_s: float, context: SocketContext, call: str = "status"
 ) -> dict[str, Any]:
-    """What each node answers to `call`, or a string with the reason if it does not answer.
+    """Call the method `call` on all nodes in parallel, and return the answers by address.
 
-    Asks all nodes in parallel, in the hub of this greenlet."""
+    For a node that does not answer, the value is a string with the reason.
+    """
     answers = in_parallel(lambda at: _answer_of(at, timeout_s, context, call), addresses)
     return dict(zip(addresses, answers))
 
 
 def note_other_versions(statuses: StatusByAddress) -> None:
-    """Add this process to "incompatible" in the status of each node that would refuse its frames.
-    `status` is a plain call, which all releases answer."""
+    """Add an "incompatible" entry to the status of each node whose client protocol differs.
+
+    Such nodes still report their status, because that call does not check protocol versions.
+    """
     for address, status in statuses.items():
         if isinstance(status, dict):
             version = status.get("process", {}).get("version", release.BEFORE_NUMBERS)
@@ -131,7 +135,7 @@ def _answer_of(address: str, timeout_s: float, context: SocketContext, call: str
             return asked()
         except Unresolved:
             raise
-        except ConnectionLost:  # a server that changes its key closes its connections
+        except ConnectionLost:  # retry once: a server closes connections when it changes its key
             return asked()
     except Incompatible as error:
         return str(error)

@@ -1,4 +1,4 @@
-"""A bounded queue of envelopes, for greenlets of one hub. It is emptied in batches."""
+"""A size-limited queue of envelopes for the greenlets of one thread, consumed in batches."""
 
 import time
 from collections import deque
@@ -10,7 +10,7 @@ from dynamo.net import wire
 from dynamo.protocol.messages import Envelope
 
 LIMIT_BYTES = 128 << 20
-"""Limit for one queue."""
+"""The maximum estimated size of the envelopes in one queue."""
 
 
 class Budget:
@@ -22,7 +22,7 @@ class Budget:
 
 
 class EnvelopeQueue:
-    """First in, first out. `put` never blocks; it returns False if the queue is full.
+    """A FIFO queue of envelopes, whose `put` returns False instead of blocking when it is full.
 
     A queue has its own limit, `LIMIT_BYTES`, and may share a `budget` with others.
     """
@@ -30,13 +30,13 @@ class EnvelopeQueue:
     def __init__(self, budget: Budget | None = None) -> None:
         self._budget = budget or Budget(LIMIT_BYTES)
         self._items: deque[tuple[int, float, Envelope]] = deque()
-        """(estimated size, time of arrival, envelope)"""
+        """The queued entries, as (estimated size, arrival time, envelope)."""
         self.bytes = 0
         """Estimated size of all envelopes."""
         self._filled = gevent.event.Event()
 
     def put(self, envelopes: Sequence[Envelope]) -> bool:
-        """Add all of `envelopes` and return True; if there is no room, add none, return False."""
+        """Add all `envelopes` and return True, or add none and return False if they don't fit."""
         sizes = [wire.estimated_bytes(envelope) for envelope in envelopes]
         added = sum(sizes)
         budget = self._budget
@@ -50,8 +50,10 @@ class EnvelopeQueue:
         return True
 
     def force(self, envelopes: Sequence[Envelope]) -> None:
-        """Add envelopes at the front, even if the queue is full. Only for envelopes whose number is
-        bounded elsewhere, such as replies."""
+        """Add envelopes at the front, even if the queue is full.
+
+        Use this only for envelopes whose number is bounded elsewhere, such as replies.
+        """
         sizes = [wire.estimated_bytes(envelope) for envelope in envelopes]
         now = time.monotonic()
         items = [(size, now, envelope) for size, envelope in zip(sizes, envelopes)]
@@ -79,7 +81,7 @@ class EnvelopeQueue:
         return taken
 
     def remove(self, is_removed: Callable[[Envelope], bool]) -> None:
-        """Take out the envelopes that `is_removed`; it is called once for each, in their order."""
+        """Remove the envelopes for which `is_removed` is true, calling it once for each in order."""
         self._items = deque(item for item in self._items if not is_removed(item[2]))
         self._count(sum(size for size, _, _ in self._items) - self.bytes)
         if not self._items:

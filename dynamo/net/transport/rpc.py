@@ -1,8 +1,9 @@
 """A zerorpc server with limits. Any zerorpc client can call it.
 
-It replaces the layers between a call and its socket. zerorpc's own server unpacks every message,
-and some messages stop it. Its heartbeats end the calls of busy callers; without heartbeats it does
-not answer those of other clients either, which then abandon every call that takes longer than 15 s.
+It replaces zerorpc's layers between the socket and the called method, for two reasons. zerorpc's
+own server decodes every message, and some messages make it stop. And its heartbeats abort the
+calls of busy clients, but if they are turned off it no longer answers clients' heartbeats, so
+standard clients abandon every call that takes longer than 15 s.
 """
 
 import sys
@@ -26,22 +27,24 @@ from dynamo.net.transport.sockets import SocketContext, shared
 
 PING_S = 10.0
 SILENCE_S = 30.0
-"""A server closes a connection if no complete message arrives for this long after a ping, or if the
-caller reads none of its answers: partial messages and unread answers use memory. ZeroMQ answers
-pings and reads in its own thread, even if the process is busy."""
+"""How long a server keeps an unresponsive connection, whose buffered messages use memory.
+
+The connection is closed if no complete message arrives for this long after a ping, or if the
+caller reads no answers. A busy caller is not affected, because ZeroMQ answers pings and reads
+in its own thread.
+"""
 WAITING = 16
-"""Calls of one connection that a server queues; further ones wait at the caller."""
+"""The maximum number of calls that a server queues per connection; the rest wait at the caller."""
 SPARE = 16
-"""Greenlets of a server that wait for calls; further ones end with their call."""
+"""The maximum number of idle greenlets that a server keeps for handling calls."""
 
 
 class Server(zerorpc.Server):  # type: ignore[misc]
     """Answers calls of the public methods of `service`, each in a greenlet.
 
-    A call over `limit_bytes` is refused with `TooLarge`, without unpacking it. Above twice that
-    size the caller gets no answer. At most `calls_at_once` calls
-    run at the same time. Calls for another cluster than that of `context` are refused, and
-    so are those that need other numbers of protocols.
+    A call over `limit_bytes` is refused with `TooLarge`, without being decoded. Above twice that
+    size the caller gets no answer. At most `calls_at_once` calls run at the same time. Calls that
+    are meant for another cluster, or require other protocol versions, are refused.
     """
 
     def __init__(
@@ -67,7 +70,7 @@ class Server(zerorpc.Server):  # type: ignore[misc]
         self._reading: set[gevent.Greenlet] = set()
         """The greenlets that wait for a call."""
         self._assemblies: dict[bytes, parts.Assembly] = {}
-        """Calls of which parts have arrived, by caller."""
+        """The partly received large call of each caller."""
         self._is_stopping = False
         for option, value in (
             (MAXMSGSIZE, 2 * limit_bytes),
@@ -79,26 +82,27 @@ class Server(zerorpc.Server):  # type: ignore[misc]
             self._socket.setsockopt(option, value)
 
     def listen(self, address: str) -> None:
-        """Serve at `address` ("host:port"). With `access`, only for callers with a key. Raises
-        `ZMQError`."""
+        """Listen at `address` ("host:port"), or raise `ZMQError`.
+
+        With access control, the server listens again whenever its key changes.
+        """
         self._context.listen(self._socket, address)
         if self._access is not None:
             self._access.on_new_key = lambda: self._listen_again(address)
 
     def _listen_again(self, address: str) -> None:
-        """Use the new key for new connections; the others continue."""
+        """Bind the socket again, so that new connections use the server's new key."""
         self._socket.unbind(f"tcp://{address}")
         while True:
             try:
                 self._context.listen(self._socket, address)
-            except ZMQError:  # ZeroMQ closes the port in its own thread
+            except ZMQError:  # the port is still in use, because ZeroMQ closes it asynchronously
                 gevent.sleep(0.01)
             else:
                 return
 
     def run(self) -> None:
-        """Answer calls until the server is closed, or this greenlet killed; then end the running
-        ones."""
+        """Serve until the server is closed or this greenlet killed, then wait for running calls."""
         self._task_pool.spawn(self._serve)
         try:
             self._task_pool.join(raise_error=True)
@@ -108,14 +112,16 @@ class Server(zerorpc.Server):  # type: ignore[misc]
             self._task_pool.join()
 
     def _serve(self) -> None:
-        """Read calls and answer them. A greenlet does this for many calls, because to start one
-        takes longer than most calls."""
+        """Read and answer calls, until the server stops or enough other greenlets are idle.
+
+        Greenlets are reused because starting one takes longer than most calls.
+        """
         with events.until_closed(self._socket):
             while not self._is_stopping and len(self._reading) < SPARE:
                 self._receive(self._next_message())
 
     def _next_message(self) -> Sequence[Any]:
-        """The next message. If no other greenlet waits for the one after it, one is started."""
+        """Receive a message, and start another reader greenlet if none is left waiting."""
         reader = gevent.getcurrent()
         self._reading.add(reader)
         try:
@@ -127,7 +133,7 @@ class Server(zerorpc.Server):  # type: ignore[misc]
         return message
 
     def _receive(self, message: Sequence[Any]) -> None:
-        """Answer a call, a part of one, or a heartbeat for a running one."""
+        """Handle a message: a call, a part of a large call, or a heartbeat for a running call."""
         *route, data = message
         if self._assemblies:
             self._drop_abandoned_parts()
@@ -147,7 +153,10 @@ class Server(zerorpc.Server):  # type: ignore[misc]
                 self._answer(route, event, who)
 
     def _on_part(self, route: Sequence[Any], event: Event) -> Event | None:
-        """The call, if this was its last part. After an invalid part the caller gets no answer."""
+        """Store and acknowledge a part of a large call, and return the call once it is complete.
+
+        An invalid part discards the call without an answer.
+        """
         sender = route[0].bytes
         id = event.header.message_id
         assembly = self._assemblies.pop(sender, None) or parts.Assembly()
@@ -215,5 +224,5 @@ class Server(zerorpc.Server):  # type: ignore[misc]
 
 
 def _encodable(text: str) -> str:
-    """Escape what UTF-8 can't represent: bytes of file names that are not text."""
+    """Escape characters that UTF-8 can't encode, such as surrogates from undecodable file names."""
     return text.encode(errors="backslashreplace").decode()

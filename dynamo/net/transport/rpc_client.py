@@ -1,7 +1,7 @@
-"""A zerorpc client whose timeouts measure silence.
+"""A zerorpc client whose calls time out after a period without progress.
 
-It replaces zerorpc's own, which starts two greenlets for each call. They leak when the call ends by
-anything but its own timeout.
+It replaces zerorpc's own client, which starts two greenlets for each call and leaks them if the
+call is aborted by anything but zerorpc's timeout.
 """
 
 import time
@@ -25,23 +25,25 @@ from dynamo.net.transport.sockets import SocketContext, shared
 from dynamo.net.transport.zero_copy import needs_copy
 
 ROUND_TRIPS = 5
-"""A handshake takes about so many. A call gets this time in addition to its timeout: TCP needs it
-for lost packets."""
+"""The approximate number of network round trips in a handshake.
+
+The time for this many round trips is added to each call's timeout, for TCP's retransmissions.
+"""
 LONGEST_DELAY_S = 5.0
-"""The limit of that addition."""
+"""The maximum time that is added to a call's timeout to allow for network latency."""
 
 
 def no_socket(error: ZMQError) -> Unreachable:
-    """The error for a process that has no socket left."""
+    """Return the error for a process that can't open another socket."""
     return Unreachable(f"this process can open no further connection: {error}")
 
 
 class Client:
-    """Calls a server, from any greenlet of one hub.
+    """A zerorpc client for one server, which the greenlets of one thread may share.
 
-    A call raises `zerorpc.TimeoutExpired` when nothing of it has moved for `timeout_s`, or for its
-    own `timeout`, and `zerorpc.RemoteError` for an error of the server. Replace a client after a
-    timeout: it may hang. `close` drops unsent messages.
+    A call raises `zerorpc.TimeoutExpired` after making no progress for its `timeout` (by default
+    `timeout_s`), and `zerorpc.RemoteError` if the server raises. Replace the client after a
+    timeout, because it may hang. `close` drops unsent messages.
     """
 
     def __init__(self, timeout_s: float, context: SocketContext | None = None) -> None:
@@ -56,12 +58,12 @@ class Client:
         """The results that greenlets wait for, by call id."""
         self._has_answered = False
         self.cluster = ANY_CLUSTER
-        """The server's cluster, as in its last answer."""
+        """The identity of the server's cluster, from its latest answer."""
         self.fd = -1
-        """The file of the connection on which the first answer came."""
+        """The file descriptor of the connection on which the first answer arrived, or -1."""
         self.pace = parts.Pace()
         self.on_progress: Callable[[], None] | None = None
-        """Called in the hub whenever a part has arrived, here or at the server."""
+        """A callback for each part of a large message that is received or acknowledged."""
         self._assembly = parts.Assembly()
         self._moved_at = 0.0
         self._delay_s = 0.0
@@ -71,7 +73,7 @@ class Client:
         self._context.connect(self.socket, address, relay, ip)
 
     def allow_delay(self, delay_s: float) -> None:
-        """`ROUND_TRIPS` on this connection take about so long."""
+        """Extend call timeouts to allow for `delay_s`, the time of `ROUND_TRIPS` round trips."""
         self._delay_s = min(max(self._delay_s, delay_s), LONGEST_DELAY_S)
 
     def __call__(
@@ -82,7 +84,8 @@ class Client:
         protocols: Iterable[str] = (),
     ) -> Any:
         id = msgspec.Raw(msgspec.msgpack.encode(self._context.new_msgid()))
-        # The server assembles one message at a time for each connection.
+        # Split messages only if no other call is in progress, because the server reassembles
+        # one message at a time per connection.
         part_bytes = 0 if self._answers else self.pace.part_bytes
         header = {
             "message_id": id,
@@ -97,7 +100,7 @@ class Client:
         began_at = time.monotonic()
         answer = self._answers[bytes(id)] = AsyncResult()
         try:
-            # The error is no local variable: its traceback would refer to it, a reference cycle.
+            # Don't store the error in a variable: its traceback would form a reference cycle.
             with gevent.Timeout(limit_s, zerorpc.TimeoutExpired(limit_s, f"calling {method}")):
                 self._send(id, message, part_bytes)
             while not answer.ready():
@@ -122,7 +125,8 @@ class Client:
 
     def _learn(self, took_s: float, size_bytes: int) -> None:
         self.pace.took(took_s, size_bytes)
-        self._delay_s = min(self._delay_s, ROUND_TRIPS * took_s)  # this process may have been busy
+        # A quick call corrects a latency that was overestimated because this process was busy.
+        self._delay_s = min(self._delay_s, ROUND_TRIPS * took_s)
 
     def _send(self, id: msgspec.Raw, message: bytes, part_bytes: int) -> None:
         if not parts.needs_parts(message, part_bytes):
@@ -141,7 +145,7 @@ class Client:
         if not self._has_answered:
             self._has_answered = True
             self._context.learn_servers(frames[0])
-            with suppress(ZMQError):  # some systems tell none for a Unix socket
+            with suppress(ZMQError):  # some systems report no descriptor for a Unix socket
                 self.fd = frames[0].get(SRCFD)
         event = events.decode(frames[-1].buffer)
         if event and event.name in (events.PART, events.PART_ARRIVED):
@@ -152,11 +156,11 @@ class Client:
                 answer.set(event)
 
     def _on_part(self, event: Event) -> Event | None:
-        """The answer, if this was its last part."""
+        """Handle a message part or its acknowledgement, and return the answer once complete."""
         self._moved_at = time.monotonic()
         if self.on_progress is not None:
             self.on_progress()
-        with suppress(ValueError, *UNDECODABLE):  # the call times out
+        with suppress(ValueError, *UNDECODABLE):  # ignore an invalid part; its call will time out
             if event.name == events.PART and (whole := self._assembly.add(*events.part_in(event))):
                 return events.decode(whole)
         return None

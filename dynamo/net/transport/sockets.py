@@ -1,4 +1,4 @@
-"""The ZeroMQ context of a hub: how its sockets reach servers, and with which key.
+"""A ZeroMQ context that sets up the transport and the encryption of its sockets.
 
 with a key       TCP with CURVE: encrypted, and each side proves that it has its key
 without a key    plain TCP
@@ -30,10 +30,12 @@ from dynamo.net.identity import ANY_CLUSTER, Identity
 from dynamo.net.transport.green_socket import GreenSocket
 
 METADATA = 95
-"""ZeroMQ's option for properties that a socket tells at the begin of each connection."""
+"""The socket option ZMQ_METADATA, which adds a property to each connection's handshake."""
 SERVERS = "X-Servers-"
-"""The property with the public keys of the cluster's servers. As ZeroMQ can't change a property, a
-number follows the name; the highest one is valid."""
+"""The name prefix of the handshake property that lists the public keys of the cluster's servers.
+
+ZeroMQ can't change a property, so each update appends a higher number to the name.
+"""
 
 log = logging.getLogger("dynamo.access")
 
@@ -44,8 +46,11 @@ SOCKETS = 1 << 14
 def new_key(
     name: str, role: Role = Role.SERVER, *, cluster: str, servers: tuple[str, ...] = ()
 ) -> KeyFile:
-    """A new key pair. `servers` are the public keys of the cluster's servers; without them, it is
-    their own first key."""
+    """Generate a key pair, and return it as a key file's contents.
+
+    `servers` are the public keys of the cluster's servers. Without them, the new key is the first
+    server key of a new cluster.
+    """
     public, secret = (key.decode() for key in curve_keypair())
     return KeyFile(
         cluster=cluster,
@@ -58,39 +63,37 @@ def new_key(
 
 
 def key_pair(seed: bytes) -> tuple[str, str]:
-    """The public and the secret key that 32 secret bytes stand for."""
+    """Derive a (public, secret) key pair from 32 secret bytes."""
     secret = z85.encode(seed)
     return curve_public(secret).decode(), secret.decode()
 
 
 def server_keys(key: KeyFile | None) -> tuple[str, ...]:
-    """The public keys that servers may have, for someone with `key`; "" for none."""
+    """Return the server public keys that the holder of `key` accepts; "" means no encryption."""
     if key is None:
         return ("",)
     return (*key.servers, *([""] if time.time() < key.plain_until else []))
 
 
 def secure_client(socket: Any, key: KeyFile, server: str) -> None:
-    """Let `socket` connect only to a server with the public key `server`, and prove that it has
-    `key`."""
+    """Make `socket` authenticate with `key`, and trust only the server public key `server`."""
     socket.curve_publickey = key.public.encode()
     socket.curve_secretkey = key.secret.encode()
     socket.curve_serverkey = server.encode()
 
 
 def secure_server(socket: Any, key: KeyFile) -> None:
-    """Let `socket` prove to callers that it has `key`, and accept only those that the ZAP handler
-    of its context accepts."""
+    """Make `socket` a CURVE server with `key`, whose callers the context's ZAP handler checks."""
     socket.curve_publickey = key.public.encode()
     socket.curve_secretkey = key.secret.encode()
     socket.curve_server = True
-    # Without these two, ZeroMQ accepts every key if nobody answers its questions.
+    # Without these two options, ZeroMQ accepts every key if no authentication handler is running.
     socket.zap_domain = b"dynamo"
     socket.zap_enforce_domain = True
 
 
 class OpenConnection(Protocol):
-    """See `dynamo.net.transport.connection.Connection`."""
+    """The methods of `connection.Connection` that a context needs in order to close it."""
 
     def close(self) -> None: ...
 
@@ -98,17 +101,19 @@ class OpenConnection(Protocol):
 
 
 class SocketContext(zerorpc.Context):  # type: ignore[misc]
-    """A context whose connections use `key`. When the key file changes, new connections use its new
-    contents."""
+    """A ZeroMQ context whose connections are authenticated with `key`.
+
+    If the key file changes, new connections use its new contents.
+    """
 
     # pyzmq permits only attributes that the class declares.
     key: KeyFile | None
     cluster: Identity
-    """The cluster that its servers belong to, and that its calls are meant for."""
+    """The cluster that this context's servers belong to, and that its calls are meant for."""
     handshakes_failed: Counter[str]
-    """By address, since the last call that had an answer."""
+    """The number of failed handshakes with each address since its last successful call."""
     handshake_s: dict[str, float]
-    """By address, how long the last one took."""
+    """The duration of the latest handshake with each address."""
     connections: set[OpenConnection]
     _next_key: Counter[str]
     _read_at: int
@@ -134,30 +139,33 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
         return GreenSocket(self, kind)
 
     def close(self) -> None:
-        """End the context, in its hub. ZeroMQ would wait for ever for a connection that is open."""
+        """Close all connections and terminate the context. Call it in the sockets' own thread."""
+        # ZeroMQ's `term` would wait forever for a connection that is still open.
         for connection in list(self.connections):
             connection.close()
         self.term()
 
     def leave_to_parent(self) -> None:
-        """`close` in a forked child, where pyzmq only marks a socket or a context as closed."""
+        """Close the context in a forked child, where pyzmq leaves the parent's sockets intact."""
         for connection in list(self.connections):
             connection.leave_to_parent()
         self.term()
 
     def new_msgid(self) -> bytes:
-        """The id of a message of zerorpc; every message needs one."""
+        """Return a new unique id for a zerorpc message."""
         return b"%s%x" % (self._id_prefix, next(self._id_numbers))
 
     def connect(self, socket: Any, address: str, relay: str = "", ip: str = "") -> None:
-        """Connect `socket` to the server at `address` ("host:port"), or to its socket in the folder
-        `relay`. A host that has a name needs its `ip`: see `dynamo.host_names`."""
+        """Connect `socket` to the server at `address`, or to its proxy in the folder `relay`.
+
+        If `address` has a host name, pass the resolved `ip` too: see `dynamo.host_names`.
+        """
         if relay:
             socket.connect(f"ipc://{relay}/{address}")
             return
         self.reload_key()
-        # ZeroMQ would report a silent server after 30 s just like one with another key. Calls have
-        # timeouts of their own.
+        # Disable the handshake timeout, because ZeroMQ reports it just like a key mismatch.
+        # Calls have their own timeouts.
         socket.handshake_ivl = 0
         servers = server_keys(self.key)
         if self.key and (server := servers[self._next_key[address] % len(servers)]):
@@ -166,8 +174,10 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
         socket.connect(f"tcp://{with_host(address, ip) if ip else address}")
 
     def listen(self, socket: Any, address: str) -> None:
-        """Bind `socket` at `address`. With a key it serves only callers whose key is accepted
-        (`dynamo.net.transport.access`)."""
+        """Bind `socket` to `address`.
+
+        If the context has a key, callers must authenticate (`dynamo.net.transport.access`).
+        """
         if self.key is not None and not self.key.accepts_plain:
             secure_server(socket, self.key)
             self._listened += 1
@@ -177,12 +187,15 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
         socket.bind(f"tcp://{address}")
 
     def learn_servers(self, frame: Any) -> None:
-        """Store the servers' current keys, with which they begin each connection, in a person's key
-        file: they are changing them. `frame` is of the connection's first message."""
+        """Update a user's key file with the server keys that a connection's handshake announced.
+
+        This lets users follow a rotation of the servers' keys. `frame` is a ZeroMQ frame of the
+        connection's first message.
+        """
         if self.key is None or self.key.role is Role.SERVER:
             return
         servers = self.key.servers
-        with suppress(ZMQError):  # there is no further one
+        with suppress(ZMQError):  # raised after the highest-numbered, and so latest, property
             for number in count(1):
                 servers = tuple(frame.get(f"{SERVERS}{number}").split(","))
         if servers != self.key.servers:
@@ -193,9 +206,11 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
             self._read_at = _modified_at(self.key)
 
     def has_other_key(self, address: str) -> bool:
-        """The server at `address` has closed a connection during the handshake. True if it has none
-        of the keys that this context knows. If it has just ended, or changes its key, the next
-        attempt shows that, with the next key."""
+        """Record a failed handshake, and return whether all known server keys have now failed.
+
+        The next connection to `address` tries the next key. A single failure proves nothing,
+        because the server may have just exited or be changing its key.
+        """
         self._next_key[address] += 1
         self.handshakes_failed[address] += 1
         return self.handshakes_failed[address] > len(server_keys(self.key))
@@ -212,7 +227,7 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
 
 
 def _modified_at(key: KeyFile | None) -> int:
-    """When the key file was changed; 0 if it is gone, or if there is none."""
+    """Return the key file's modification time in nanoseconds, or 0 if there is no file."""
     try:
         return Path(key.path).stat().st_mtime_ns if key and key.path else 0
     except OSError:
@@ -221,5 +236,5 @@ def _modified_at(key: KeyFile | None) -> int:
 
 @functools.cache
 def shared() -> SocketContext:
-    """The context of a server process, which has one hub."""
+    """Return the process-wide socket context, for servers, which have a single event loop."""
     return SocketContext(keyfiles.chosen())

@@ -1,16 +1,18 @@
-"""The TCP connections below ZeroMQ's sockets, for what ZeroMQ has no call."""
+"""Direct access to the TCP connections beneath ZeroMQ, for operations that its API lacks."""
 
 import os
 import select
 import socket
 
 PROBE_S = 60.0
-"""The longest time between two keepalive probes: routers forget connections that are idle."""
+"""The maximum interval between keepalive probes, because routers forget idle connections."""
 
 
 def duplicate(fd: int) -> socket.socket:
-    """A second handle of the connection `fd`, which stays open until both are closed. Raises
-    `OSError` if `fd` is no socket."""
+    """Return a socket with a duplicate of `fd`, or raise `OSError` if `fd` is not a socket.
+
+    The connection stays open until both descriptors are closed.
+    """
     copy = os.dup(fd)
     try:
         return socket.socket(fileno=copy)
@@ -20,8 +22,10 @@ def duplicate(fd: int) -> socket.socket:
 
 
 def ends_of(fd: int) -> tuple[object, object] | None:
-    """The two addresses of the connection `fd`; None if it is none. Unlike `fd`, they are not
-    reused as soon as it is closed."""
+    """Return the local and remote address of the connection `fd`, or None if it is not connected.
+
+    The pair identifies a connection better than `fd`, which is reused as soon as it is closed.
+    """
     try:
         with duplicate(fd) as connection:
             return connection.getsockname(), connection.getpeername()
@@ -30,13 +34,15 @@ def ends_of(fd: int) -> tuple[object, object] | None:
 
 
 def keep_alive(connection: socket.socket, timeout_s: float) -> None:
-    """Have the kernel probe the other machine, and end the connection when that has not answered
-    for `timeout_s`. A kernel answers for its stopped processes too."""
+    """Enable TCP keepalive, closing the connection if the peer is silent for `timeout_s`.
+
+    A paused process keeps its connection, because its kernel answers the probes.
+    """
     probe_s = max(1, int(min(timeout_s / 5, PROBE_S)))
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in (
         ("TCP_KEEPIDLE", probe_s),
-        ("TCP_KEEPALIVE", probe_s),  # the same on macOS
+        ("TCP_KEEPALIVE", probe_s),  # macOS's name for TCP_KEEPIDLE
         ("TCP_KEEPINTVL", probe_s),
         ("TCP_KEEPCNT", min(timeout_s / probe_s, 127)),
         ("TCP_USER_TIMEOUT", min(timeout_s * 1000, 2**31 - 1)),
@@ -46,8 +52,10 @@ def keep_alive(connection: socket.socket, timeout_s: float) -> None:
 
 
 def is_open(connection: socket.socket) -> bool:
-    """False once the other side has closed the connection, or the probes have failed. It reads
-    nothing, as the data is ZeroMQ's."""
+    """Return False once the peer has closed the connection or keepalive probes have failed.
+
+    Nothing is read from the socket, because its data belongs to ZeroMQ.
+    """
     poll = select.poll()
     poll.register(connection, select.POLLIN | getattr(select, "POLLRDHUP", 0))
     return all(events == select.POLLIN for _, events in poll.poll(0))

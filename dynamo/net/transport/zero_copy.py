@@ -1,7 +1,8 @@
-"""When a call can be sent without a copy, which would triple the processor time of a large put.
+"""Decides when a message can be sent without copying it.
 
-pyzmq frees such messages in a thread of its own, which it starts with the first one. Under gevent's
-patches that thread can block the whole program, and while Python exits it may not start.
+A copy triples the CPU time of a large put. But pyzmq frees zero-copy messages in its own thread,
+which it starts on first use. Under gevent's monkey patching that thread can block the whole
+program, and during interpreter shutdown it may fail to start.
 """
 
 import atexit
@@ -23,7 +24,7 @@ def needs_copy(message: bytes) -> bool:
 
 @functools.cache
 def _keep_thread_at_exit() -> None:
-    """pyzmq's exit handler would free the messages of the puts that a client is still finishing."""
+    """Unregister pyzmq's exit handler, which would free messages that a client is still sending."""
     from zmq.utils.garbage import gc
 
     if handler := getattr(gc, "_atexit", None):
