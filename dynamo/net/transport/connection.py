@@ -73,10 +73,10 @@ def resolve(address: str, timeout_s: float) -> str:
     """
     ip = look_up(address)
     deadline = time.monotonic() + timeout_s
-    wait_s, longest_s = LOOKUP_POLL_S
+    wait_s, max_wait_s = LOOKUP_POLL_S
     while not ip.done() and time.monotonic() < deadline:
         gevent.sleep(wait_s)
-        wait_s = min(2 * wait_s, longest_s)
+        wait_s = min(2 * wait_s, max_wait_s)
     if not (ip.done() and ip.result()):
         raise Unresolved(problems([address]) or f"{address} was not resolved in time")
     return ip.result()
@@ -277,11 +277,13 @@ class Connection:
             )
         if event in OTHER_KEY and not self._context.has_other_key(self._address):
             return HandshakeFailed, f"the server at {self._address} closed the connection at once"
-        if event in OTHER_KEY:
+        if event in OTHER_KEY and key is None:
             return KeyRefused, (
                 f"the server at {self._address} needs a key: name a key file with DYNAMO_KEY"
-                if key is None
-                else f"the server at {self._address} has no keys, or other ones than {key} names; "
+            )
+        if event in OTHER_KEY:
+            return KeyRefused, (
+                f"the server at {self._address} has no keys, or other ones than {key} names; "
                 "name the right key file, or for a cluster without keys unset DYNAMO_KEY"
             )
         self._context.handshakes_failed.pop(self._address, None)

@@ -62,5 +62,7 @@ def closest(before: ErrorReply | None, latest: ErrorReply, after_s: float) -> Er
 
     That is the attempt with the most answers from replicas, and then with the fewest silent ones.
     """
-    best = max(latest, before or latest, key=lambda one: (len(one.answered), -len(one.silent)))
+    best = max(
+        latest, before or latest, key=lambda error: (len(error.answered), -len(error.silent))
+    )
     return msgspec.structs.replace(best, after_s=after_s)

@@ -240,12 +240,12 @@ class Link:
 
     def _await_return(self) -> None:
         """Probe the node with empty exchanges until it answers or calls this process."""
-        wait_s, longest_s = RETRY_S
+        wait_s, max_wait_s = RETRY_S
         while not self.up and not self._is_back.wait(wait_s):
             if answer := self._try([]):
                 self.up = True
                 self._on_replies(answer.envelopes)  # late replies may still be useful
-            wait_s = min(wait_s * 2, longest_s)
+            wait_s = min(wait_s * 2, max_wait_s)
 
     def _try(self, batch: list[Envelope]) -> wire.Frame | None:
         """Send a batch and return the node's answer.
@@ -304,8 +304,8 @@ class Link:
         connection = self._connected()
         frame = wire.Frame(self._me, len(self._open), batch, self._connection_id)
         encoded = wire.encode(frame)
-        least_s = SILENCE_S if self._silence_s is None else self._silence_s
-        timeout_s = HOLD_S + max(least_s, self._patience.expected_s)
+        min_silence_s = SILENCE_S if self._silence_s is None else self._silence_s
+        timeout_s = HOLD_S + max(min_silence_s, self._patience.expected_s)
         self._heard_at = self._reported_at = time.monotonic()
         self._longest_silence_s = 0.0
         try:

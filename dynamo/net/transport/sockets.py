@@ -181,8 +181,8 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
         if self.key is not None and not self.key.accepts_plain:
             secure_server(socket, self.key)
             self._listened += 1
-            told = f"{SERVERS}{self._listened}:{','.join(self.key.servers)}"
-            socket.setsockopt(METADATA, told.encode())
+            metadata = f"{SERVERS}{self._listened}:{','.join(self.key.servers)}"
+            socket.setsockopt(METADATA, metadata.encode())
         socket.ipv6 = is_ipv6(address)
         socket.bind(f"tcp://{address}")
 
