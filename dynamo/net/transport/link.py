@@ -399,7 +399,7 @@ class Links:
             link.send(requests)
 
     def heard(self, peer: str) -> None:
-        """Record a call from `peer`. If its link was down, tell the node with a synthetic `Pong`."""
+        """Record a call from `peer`. If its link was down, tell the node by a synthetic `Pong`."""
         link = self._links.get(peer)
         if link is not None and not link.up:
             link.heard()

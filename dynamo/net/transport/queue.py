@@ -81,7 +81,7 @@ class EnvelopeQueue:
         return taken
 
     def remove(self, is_removed: Callable[[Envelope], bool]) -> None:
-        """Remove the envelopes for which `is_removed` is true, calling it once for each in order."""
+        """Remove the envelopes for which `is_removed` is true, calling it once each, in order."""
         self._items = deque(item for item in self._items if not is_removed(item[2]))
         self._count(sum(size for size, _, _ in self._items) - self.bytes)
         if not self._items:
