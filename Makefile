@@ -81,7 +81,7 @@ docs: $(SPHINX)  ## The manual as a site with search, in build/site; a warning o
 	$(BIN)/python -m docs._website
 
 # Tests start hundreds of processes, which should find their modules compiled.
-PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(PROCESSES) --dist worksteal
+PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(PROCESSES) --dist loadfile
 QUICK := not slow and not faults and not systems and not long
 
 test: $(DEVELOPERS)  ## The quick tests, in two to five minutes (PROCESSES=n)

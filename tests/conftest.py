@@ -1,11 +1,9 @@
-"""What holds for every test: it leaves no process behind, and repeats the same examples."""
+"""The plugins, settings and fixtures that apply to every test."""
 
 import gc
 import os
-import re
 import signal
 import sys
-from collections import Counter
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
@@ -13,15 +11,14 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from dynamo import keyfiles
-from mapreduce import end_processes
 from tests import forks, running
-from tests.waiting import wait_until
 
 pytest_plugins = [
     "tests.alone",
     "tests.budget",
     "tests.common_cluster",
     "tests.costs",
+    "tests.leaks",
     "tests.order",
     "tests.reports",
     "tests.skips",
@@ -47,9 +44,6 @@ settings.register_profile("thorough", settings.get_profile("repeatable"), max_ex
 
 ID_CHARACTERS = 1000
 PARENTS = pytest.StashKey[forks.Parents]()
-LASTING = re.compile(rf"resource_tracker|{re.escape(forks.__file__)}|/common\d+/cluster\.ini")
-"""Command lines of children that any test may start, and that live as long as pytest:
-multiprocessing's tracker, the parents of forks, and the servers of `common_cluster`."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -131,63 +125,12 @@ def pytest_collection_finish() -> None:
     gc.freeze()
 
 
-def child_processes() -> dict[int, str]:
-    """Process id -> command line of this process' children, except the `LASTING` ones."""
-    children: dict[int, str] = {}
-    for task in Path("/proc/self/task").glob("*/children"):
-        for pid in map(int, _text(task).split()):
-            command = _command_line(pid)
-            if command and not LASTING.search(command):
-                children[pid] = command
-    return children
-
-
-def _command_line(pid: int) -> str:
-    """The command line of a process, or "" where it has ended (a zombie has none); on which pipe a
-    server said that it is ready is no matter, nor whether it is patient."""
-    command = _text(Path(f"/proc/{pid}/cmdline")).replace("\0", " ").strip()
-    return re.sub(rf" --ready-fd \d+| {running.PATIENTLY}", "", command)
-
-
-def _text(path: Path) -> str:
-    """What a file of /proc says, or "" where its thread or process has ended meanwhile."""
-    try:
-        return path.read_bytes().decode()
-    except OSError:
-        return ""
-
-
-@pytest.fixture(autouse=True)
-def no_process_is_left() -> Iterator[None]:
-    """Fails a test that leaves a child process behind; a server of its module's that it has ended
-    and started again with the same command counts as the same."""
-    before = Counter(child_processes().values())
-    yield
-    end_processes()  # those of its local runs: the next test starts its own
-    if not os.path.isdir("/proc/self/task"):  # noqa: PTH112
-        return
-    wait_until(
-        lambda: Counter(child_processes().values()) <= before,
-        what=f"the end of this test's child processes {child_processes()}",
-    )
-
-
 @pytest.fixture(autouse=True)
 def shared_clusters_are_restored(no_process_is_left: None) -> Iterator[None]:
     """A test that fails halfway must not fail the next ones."""
     yield
     for config, cluster in running.clusters:
         running.restore(config, cluster)
-
-
-@pytest.fixture(scope="module", autouse=True)
-def no_kept_connections() -> Iterator[None]:
-    """They would go on calling ports that the clusters of later tests may get."""
-    yield
-    connections = sys.modules.get("mapreduce.runners.cluster.connections")
-    while connections and connections._kept:
-        _, (_, timer) = connections._kept.popitem()
-        timer.cancel()
 
 
 @pytest.fixture(scope="module", autouse=True)

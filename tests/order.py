@@ -1,7 +1,6 @@
-"""A pytest plugin: `--shuffle SEED` and `--reverse` find tests that depend on those before them.
+"""A pytest plugin: `--shuffle SEED` runs the modules in a random order.
 
-The tests of a module stay together, because they may share a cluster. With `--dist loadfile`,
-`--reverse` tries each pair of them in the order that a plain run does not.
+The tests of a module stay together and in their order, because they may share a cluster.
 """
 
 import hashlib
@@ -10,17 +9,18 @@ import pytest
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption(
-        "--shuffle", metavar="SEED", help="run modules and their tests in random order"
-    )
-    parser.addoption("--reverse", action="store_true", help="run the last test first")
+    parser.addoption("--shuffle", metavar="SEED", help="run the modules in a random order")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if config.getoption("shuffle"):
+        config.option.loadscopereorder = False  # pytest-xdist would sort the modules by their size
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    def rank(name: str) -> bytes:
-        return hashlib.sha256(f"{seed} {name}".encode()).digest()
+    def rank(item: pytest.Item) -> bytes:
+        module = item.nodeid.partition("::")[0]
+        return hashlib.sha256(f"{seed} {module}".encode()).digest()
 
     if seed := config.getoption("shuffle"):
-        items.sort(key=lambda item: (rank(item.nodeid.partition("::")[0]), rank(item.nodeid)))
-    if config.getoption("reverse"):
-        items.reverse()
+        items.sort(key=rank)

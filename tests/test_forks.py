@@ -78,7 +78,7 @@ def test_a_marked_test_spawns():
 
 
 def test_the_check_for_processes_that_are_left_sees_a_fork():
-    from tests.conftest import child_processes
+    from tests.leaks import child_processes
 
     command = [*AS_A_TASK, "import mapreduce.executor; input()"]
     with subprocess.Popen(command, stdin=subprocess.PIPE) as process:

@@ -37,8 +37,12 @@ def test_a_lone_surrogate_does_not_abort_the_run(tmp_path):
 
 
 @pytest.mark.slow
-def test_shuffled_tests_all_run(tmp_path):
-    source = "".join(f"def test_{number}(): ...\n" for number in range(10))
-    output = printed(tmp_path, source, "-ptests.order", "--shuffle=1", "-v")
-    order = [*map(int, re.findall(rb"test_(\d) PASSED", output))]
-    assert order != sorted(order) == [*range(10)]
+def test_modules_are_shuffled_whole_also_with_xdist(tmp_path):
+    for module in range(6):
+        source = "".join(f"def test_{module}{test}(): ...\n" for test in range(7 - module))
+        (tmp_path / f"test_{module}.py").write_text(source)
+    output = printed(tmp_path, "", "-ptests.order", "--shuffle=1", "-v", "-n1", "--dist=loadfile")
+    order = [(int(m), int(t)) for m, t in re.findall(rb"PASSED .*::test_(\d)(\d)", output)]
+    modules = list(dict.fromkeys(module for module, _ in order))
+    assert modules != sorted(modules) == [*range(6)]
+    assert order == [(module, test) for module in modules for test in range(7 - module)]

@@ -18,6 +18,7 @@ def wait_until(
     what: str,
     *,
     poll_s: float = 0.01,
+    deadline_s: float = DEADLINE_S,
     sleep: Callable[[float], object] = time.sleep,
 ) -> T:
     """Return the first true value of `condition()`; raise AssertionError at the deadline.
@@ -28,8 +29,8 @@ def wait_until(
     began_at = time.monotonic()
     while not (value := condition()):
         waited_s = time.monotonic() - began_at
-        if waited_s > DEADLINE_S:
-            raise AssertionError(f"waited {DEADLINE_S:.0f} s in vain for: {what}")
+        if waited_s > deadline_s:
+            raise AssertionError(f"waited {deadline_s:.0f} s in vain for: {what}")
         sleep(max(poll_s, min(waited_s / 10, LONGEST_POLL_S)))
     return value
 

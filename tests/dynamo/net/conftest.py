@@ -13,9 +13,9 @@ from tests import running as servers
 from tests.serve_patiently import PATIENCE_S
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
-    """A cluster that every test of this package uses and none harms."""
+    """A cluster that the tests of one module share and must not harm."""
     yield from running(tmp_path_factory.mktemp("cluster"), patient=True)
 
 

@@ -9,7 +9,7 @@ from tests.running import running
 NUMBERS = count()
 
 
-@pytest.fixture(scope="package", autouse=True)
+@pytest.fixture(scope="module", autouse=True)
 def no_other_service():
     """Clients find no credentials and no endpoint but those that a test gives them."""
     with pytest.MonkeyPatch.context() as patch:
@@ -21,20 +21,20 @@ def no_other_service():
         yield
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     config = write_cluster(tmp_path_factory.mktemp("gateways"))
     with running(config):
         yield Gateways(config)
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def s3(cluster):
     with cluster.client() as client:
         yield client
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def store(cluster):
     with cluster.store() as client:
         yield client

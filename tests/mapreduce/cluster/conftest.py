@@ -1,4 +1,4 @@
-"""A master and two workers, for all tests that leave them as they were; masters for elections."""
+"""A master and two workers that the tests of one module share, and masters for elections."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -9,7 +9,7 @@ from tests.mapreduce.cluster.consensus.elections import Masters
 from tests.mapreduce.cluster.serving import Cluster, with_books
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with with_books(tmp_path_factory.mktemp("cluster") / "store") as cluster:
         yield cluster

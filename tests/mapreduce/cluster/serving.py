@@ -110,6 +110,7 @@ class Cluster:
     def end_all(self) -> None:
         for name in sorted(self.processes, reverse=True):
             self.end(name, signal.SIGTERM)
+        self.connection.close()
 
     def start_master(self, name: str = "m1") -> None:
         self._start(name, "master", name, json.dumps(self.places))

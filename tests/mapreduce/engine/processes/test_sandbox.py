@@ -15,7 +15,7 @@ import mapreduce
 from mapreduce.engine.processes import killing, sandbox, syscalls
 from mapreduce.engine.processes.worker_limits import UNLIMITED, WorkerLimits
 from mapreduce.errors import SandboxFailed
-from tests.conftest import child_processes
+from tests.leaks import child_processes
 from tests.mapreduce.bench import Bench, alive
 from tests.mapreduce.engine.processes.test_killing import IGNORE, forks_from_daemon_to_daemon
 from tests.mapreduce.sandboxes import box, needs_bwrap

@@ -16,7 +16,7 @@ from mapreduce.engine.processes import process_tree, scratch
 from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.errors import ProgramFailed
 from mapreduce.executor import child
-from tests.conftest import child_processes
+from tests.leaks import child_processes
 from tests.mapreduce.bench import Bench, stat
 from tests.mapreduce.sandboxes import box, needs_bwrap
 from tests.waiting import DEADLINE_S, wait_until

@@ -16,7 +16,7 @@ from dynamo.errors import ConfigError, DynamoError
 from examples.wordcount import MyMapper, MyReducer
 from mapreduce import Job, LocalCluster
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
-from tests.conftest import child_processes
+from tests.leaks import child_processes
 from tests.waiting import DEADLINE_S, wait_until
 
 

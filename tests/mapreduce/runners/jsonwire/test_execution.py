@@ -9,7 +9,7 @@ import pytest
 
 from mapreduce.runners.jsonwire.execution import Executor, Guard
 from mapreduce.runners.jsonwire.messages import NewSortJob, NewWorkerJob, Task
-from tests.conftest import child_processes
+from tests.leaks import child_processes
 from tests.waiting import wait_until
 
 GUARD = Guard()

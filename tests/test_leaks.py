@@ -1,0 +1,79 @@
+"""The leak check fails the modules that leak, names the origin of each leak, and spares others."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+pytestmark = pytest.mark.slow
+
+ROOT = Path(__file__).parents[1]
+HEADER = """
+import atexit, subprocess, sys, pytest
+from dynamo.net.client import Client
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.cluster.launch.ports import free_ports
+
+ADDRESSES = [f"127.0.0.1:{free_ports(1)[0]}"]
+kept = []
+"""
+LEAKS = {
+    "client": """
+def test_first(): kept.append(Client(ADDRESSES))
+def test_last(): pass
+""",
+    "child": """
+def test_first(): kept.append(subprocess.Popen(["cat"], stdin=subprocess.PIPE))
+""",
+    "fixture": """
+@pytest.fixture(scope="session")
+def server(): return subprocess.Popen(["cat", "-"], stdin=subprocess.PIPE)
+def test_first(server): pass
+""",
+    "server": """
+def test_first(tmp_path):
+    write_config(tmp_path, nodes=1, masters=0, workers=0)
+    command = sys.prefix + "/bin/mapreduce"
+    atexit.register(subprocess.run, [command, "down"], cwd=tmp_path)
+    subprocess.run([command, "up"], cwd=tmp_path, check=True)
+""",
+}
+DROPPED_CLIENTS = """
+@pytest.fixture(scope="module")
+def client(): return Client(ADDRESSES)
+def test_cycle(client):
+    cycle = [Client(ADDRESSES)]
+    cycle.append(cycle)
+def test_failure(client):
+    assert not client
+"""
+
+
+def run_pytest(folder, modules, *options):
+    for name, source in modules.items():
+        (folder / f"test_{name}.py").write_text(HEADER + source)
+    return subprocess.run(
+        [sys.executable, "-m", "pytest", "-ptests.leaks", "--basetemp=temporary", *options],
+        cwd=folder,
+        env=os.environ | {"PYTHONPATH": str(ROOT), "PYTEST_ADDOPTS": "--color=no"},
+        capture_output=True,
+        text=True,
+    ).stdout
+
+
+def test_a_leak_fails_only_its_module_and_shows_its_origin(tmp_path):
+    output = run_pytest(tmp_path, LEAKS | {"tidy": "def test_it(): pass"}, "--leak-timeout=0")
+    assert "6 passed, 4 errors" in output
+    assert set(re.findall(r"^ERROR test_(\w+)\.py", output, re.MULTILINE)) == set(LEAKS)
+    assert "'dynamo-client', started by test_client.py::test_first (call)" in output
+    assert "kept.append(Client(ADDRESSES))" in output
+    assert "(cat), started by test_child.py::test_first (call)" in output
+    assert "(cat -), started by test_fixture.py::test_first (setup)" in output
+    assert "test_first0/cluster.ini" in output
+
+
+def test_clients_that_nothing_refers_to_are_not_leaks(tmp_path):
+    assert "1 failed, 1 passed in" in run_pytest(tmp_path, {"dropped": DROPPED_CLIENTS})
