@@ -103,6 +103,10 @@ class Context:
     """Internal: the job's option of that name."""
     reasons_for_rows: set[str] = field(default_factory=set, repr=False, compare=False, kw_only=True)
     """Internal: why tables of a `Dataset` have become rows in this task."""
+    rejecting_all: set[str] = field(default_factory=set, repr=False, compare=False, kw_only=True)
+    """Internal: the operations of a `Dataset` that have rejected all their items in this task."""
+    hide_secrets: Callable[[str], str] = field(default=str, repr=False, compare=False, kw_only=True)
+    """Internal: removes the values of the job's `env` from an error message."""
 
     def __post_init__(self) -> None:
         if type(self.params) is dict:

@@ -2,6 +2,8 @@
 
 A field that some rows or files lack is null, so no task can tell that a name is misspelt. The run
 decides that from all tasks, before it commits its output.
+
+The same rule finds an operation with `on_error="reject"` for which no task has seen a result.
 """
 
 from collections.abc import Iterable, Mapping

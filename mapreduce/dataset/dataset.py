@@ -32,7 +32,8 @@ from mapreduce.dataset.base.arguments import (
     checked_per_task,
 )
 from mapreduce.dataset.base.fields import function_of, names_in
-from mapreduce.dataset.base.operations import Call, Operation, label_of
+from mapreduce.dataset.base.operations import Operation, label_of
+from mapreduce.dataset.base.retries import ErrorPolicy, OnError, error_policy
 from mapreduce.dataset.computable import Computable, On, T_co
 from mapreduce.dataset.plan import layout, row_joins, sources
 from mapreduce.dataset.plan.nodes import Apply, Join, Node, Placed, Shuffle, Source, Union
@@ -90,6 +91,11 @@ class Dataset(Computable[T_co]):
     - `per_task` spreads a slow function over all cores: each of its tasks gets at most so many
       items. Choose about ten seconds of work. The items and the results are stored, so they must
       pickle: see docs/reference/dataset-methods.md#items-per-task.
+    - `retries` is how often a call that raises an exception is repeated. The delay begins at about
+      a second, and doubles up to 30 s.
+    - `on_error` decides what follows the last try: "fail" fails the task, and "reject" drops and
+      counts the item. `write(rejects=True)` keeps such items with their errors. See
+      docs/reference/dataset-methods.md#failed-calls.
     - `needs` are `cpus`, `memory` and `gpus`, which are reserved for each task of the operation, as
       for `Step`. If the function is `async def`, each task runs up to `concurrency` calls at a
       time, by default 16, and the results stay in order.
@@ -225,31 +231,55 @@ class Dataset(Computable[T_co]):
         function: Callable[[T_co], Coroutine[Any, Any, U]],
         *,
         per_task: int | None = ...,
+        retries: int = ...,
+        on_error: OnError = ...,
         **needs: Any,
     ) -> Dataset[U]: ...
 
     @overload
     def map(
-        self, function: Callable[[T_co], U], *, per_task: int | None = ..., **needs: Any
+        self,
+        function: Callable[[T_co], U],
+        *,
+        per_task: int | None = ...,
+        retries: int = ...,
+        on_error: OnError = ...,
+        **needs: Any,
     ) -> Dataset[U]: ...
 
     def map(
-        self, function: Callable[[T_co], Any], *, per_task: int | None = None, **needs: Any
+        self,
+        function: Callable[[T_co], Any],
+        *,
+        per_task: int | None = None,
+        retries: int = 0,
+        on_error: OnError = "fail",
+        **needs: Any,
     ) -> Dataset[Any]:
         """The result of `function` for each item.
 
-        For `per_task`, and the `needs` `cpus`, `memory`, `gpus` and `concurrency`, see `Dataset`.
+        For `per_task`, `retries`, `on_error`, and the `needs` `cpus`, `memory`, `gpus` and
+        `concurrency`, see `Dataset`.
         """
-        return self._call(functions.Map, function, per_task, needs)
+        policy = error_policy(retries, on_error)
+        return self._call(functions.Map, function, policy, per_task, needs)
 
     def flat_map(
-        self, function: Callable[[T_co], Many[U]], *, per_task: int | None = None, **needs: Any
+        self,
+        function: Callable[[T_co], Many[U]],
+        *,
+        per_task: int | None = None,
+        retries: int = 0,
+        on_error: OnError = "fail",
+        **needs: Any,
     ) -> Dataset[U]:
         """All items that `function` returns or yields for each item.
 
-        For `per_task`, and the `needs` `cpus`, `memory`, `gpus` and `concurrency`, see `Dataset`.
+        For `per_task`, `retries`, `on_error`, and the `needs` `cpus`, `memory`, `gpus` and
+        `concurrency`, see `Dataset`.
         """
-        return self._call(functions.FlatMap, function, per_task, needs)
+        policy = error_policy(retries, on_error)
+        return self._call(functions.FlatMap, function, policy, per_task, needs)
 
     def filter(
         self,
@@ -257,6 +287,8 @@ class Dataset(Computable[T_co]):
         *,
         values: Mapping[str, Any] | None = None,
         per_task: int | None = None,
+        retries: int = 0,
+        on_error: OnError = "fail",
         **needs: Any,
     ) -> Dataset[T_co]:
         """The items for which a function returns a true value, or a condition in SQL is true.
@@ -269,8 +301,15 @@ class Dataset(Computable[T_co]):
         [{'price': 8}]
 
         A `pyarrow.compute.Expression` still works, but is inexact with decimals and divisions.
-        For `per_task`, and the `needs` `cpus`, `memory`, `gpus` and `concurrency`, see `Dataset`.
+        For `per_task`, `retries`, `on_error`, and the `needs` `cpus`, `memory`, `gpus` and
+        `concurrency`, see `Dataset`.
         """
+        policy = error_policy(retries, on_error)
+        if policy and (isinstance(function, str) or conditions.is_expression(function)):
+            raise JobError(
+                "retries and on_error work only with a function, not with a condition: remove "
+                "them, or pass a function"
+            )
         if isinstance(function, str):
             return self._apply(
                 sql_verbs.filtering(function, values), per_task=per_task, needs=needs
@@ -279,7 +318,7 @@ class Dataset(Computable[T_co]):
             raise JobError('values is for a condition in SQL, such as "town = $town"')
         if conditions.is_expression(function):
             return self._apply(conditions.Where(function), per_task=per_task, needs=needs)
-        return self._call(functions.Filter, function, per_task, needs)
+        return self._call(functions.Filter, function, policy, per_task, needs)
 
     @overload
     def map_values(
@@ -287,6 +326,8 @@ class Dataset(Computable[T_co]):
         function: Callable[[V], Coroutine[Any, Any, U]],
         *,
         per_task: int | None = ...,
+        retries: int = ...,
+        on_error: OnError = ...,
         **needs: Any,
     ) -> Dataset[tuple[K, U]]: ...
 
@@ -296,17 +337,27 @@ class Dataset(Computable[T_co]):
         function: Callable[[V], U],
         *,
         per_task: int | None = ...,
+        retries: int = ...,
+        on_error: OnError = ...,
         **needs: Any,
     ) -> Dataset[tuple[K, U]]: ...
 
     def map_values(
-        self, function: Callable[[Any], Any], *, per_task: int | None = None, **needs: Any
+        self,
+        function: Callable[[Any], Any],
+        *,
+        per_task: int | None = None,
+        retries: int = 0,
+        on_error: OnError = "fail",
+        **needs: Any,
     ) -> Dataset[Any]:
         """For a dataset of pairs: each key with the result of `function` for its value.
 
-        For `per_task`, and the `needs` `cpus`, `memory`, `gpus` and `concurrency`, see `Dataset`.
+        For `per_task`, `retries`, `on_error`, and the `needs` `cpus`, `memory`, `gpus` and
+        `concurrency`, see `Dataset`.
         """
-        return self._call(functions.MapValues, function, per_task, needs)
+        policy = error_policy(retries, on_error)
+        return self._call(functions.MapValues, function, policy, per_task, needs)
 
     @overload
     def map_batches(
@@ -316,6 +367,8 @@ class Dataset(Computable[T_co]):
         size: int | None = ...,
         format: Literal["list"] = ...,
         per_task: int | None = ...,
+        retries: int = ...,
+        on_error: OnError = ...,
         **needs: Any,
     ) -> Dataset[U]: ...
 
@@ -327,6 +380,8 @@ class Dataset(Computable[T_co]):
         size: int | None = ...,
         format: batch_formats.TableFormat,
         per_task: int | None = ...,
+        retries: int = ...,
+        on_error: OnError = ...,
         **needs: Any,
     ) -> Dataset[dict[str, Any]]: ...
 
@@ -337,6 +392,8 @@ class Dataset(Computable[T_co]):
         size: int | None = None,
         format: str = "list",
         per_task: int | None = None,
+        retries: int = 0,
+        on_error: OnError = "fail",
         **needs: Any,
     ) -> Dataset[Any]:
         """All items that `function` returns for batches of items. If it returns a table, the rows
@@ -349,6 +406,8 @@ class Dataset(Computable[T_co]):
         - `format` is the type of a batch: "list", "arrow" (a `pyarrow.Table`), "pandas" (a
           DataFrame) or "numpy" (a dict of arrays).
         - `per_task` counts items, and must be at least `size` if you give both.
+        - `retries` repeats a failed batch as a whole. `on_error="reject"` then halves the batch
+          until it has found the bad items: see docs/reference/dataset-methods.md#failed-calls.
         - `needs` are `cpus`, `memory`, `gpus` and `concurrency`: see `Dataset`.
 
         >>> numbers = Dataset.range(5, per_task=5)
@@ -356,6 +415,7 @@ class Dataset(Computable[T_co]):
         [1, 5, 4]
         """
         function = instances.function_of(function)
+        policy = error_policy(retries, on_error)
         if size is not None:
             check_count("size", size, 1)
             if 0 < checked_per_task(per_task) < size:
@@ -366,8 +426,10 @@ class Dataset(Computable[T_co]):
         size, budget_bytes = batches.limits(size)
         batch_formats.check("map_batches", format)
         if format == "list":
-            return self._call(batches.MapLists, function, per_task, needs, size, budget_bytes)
-        on_tables = batches.MapTables(function, size, format)
+            return self._call(
+                batches.MapLists, function, policy, per_task, needs, size, budget_bytes
+            )
+        on_tables = batches.MapTables(function, size, format, policy=policy)
         to_tables = batches.ToTables(size, budget_bytes)
         return self._apply(to_tables, on_tables, batches.ToRows(), per_task=per_task, needs=needs)
 
@@ -827,17 +889,18 @@ class Dataset(Computable[T_co]):
 
     def _call(
         self,
-        kind: type[Call],
+        kind: type[functions.ItemCall | batches.MapLists],
         function: Any,
+        policy: ErrorPolicy | None,
         per_task: int | None,
         needs: dict[str, Any],
         *size: int,
     ) -> Dataset[Any]:
         if not is_async(function):
-            return self._apply(kind(function, *size), per_task=per_task, needs=needs)
+            return self._apply(kind(function, *size, policy=policy), per_task=per_task, needs=needs)
         concurrency = needs.setdefault("concurrency", CONCURRENCY)
         check_count("concurrency", concurrency, 1)
-        awaited = Awaited(kind.method, function, concurrency, *size)
+        awaited = Awaited(kind.method, function, concurrency, *size, policy=policy)
         needs = checked_needs(needs, "concurrency")
         return Dataset(Apply((self._node,), (awaited,), needs, checked_per_task(per_task)))
 

@@ -84,15 +84,17 @@ def _run_map_or_reduce(
         loaded.code.task(subjob, task_spec) as program,
         attempts.open_attempt(subjob, task_spec, program, environment, selection) as task,
     ):
+        task.context.hide_secrets = functools.partial(masking.masked, env=env)
         with (
             watching.watched(subjob, task_spec, host.scratch, loaded.side_files) as watch,
             _report_progress(host.reporter, task),
             host.meter.measuring(task),
         ):
             done = attempts.run_attempt(task, functools.partial(masking.counter_name, env=env))
-        result = FullResult(
-            **asdict(done), reads=watch.reads(task.context), isolation=loaded.code.cost
-        )
+        reads = watch.reads(task.context)
+        if operations := task.context.rejecting_all:  # a service may have been down
+            reads = replace(reads, never=f"{min(operations)} rejected all items of a task")
+        result = FullResult(**asdict(done), reads=reads, isolation=loaded.code.cost)
         result = host.meter.completed(result, task)
         warnings = loaded.warnings() + masking.counter_warnings(task.context.counters, env)
     if warnings:

@@ -75,7 +75,7 @@ class Reads(msgspec.Struct, frozen=True, omit_defaults=True):
     """The fields `job`, `run` and `task` of its context, if it has read them. Also the job's
     limits, if it has skipped records."""
     never: str = ""
-    """Why they are not all known."""
+    """Why the task can't be reused, for example because its reads are not all known."""
 
 
 class CodePrint(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -3,6 +3,7 @@
 import sys
 from collections import Counter
 
+from mapreduce.engine.usercode.current import FIRST_REJECT
 from mapreduce.terminal import safe_text
 
 TASK_LINES = 100
@@ -25,6 +26,8 @@ class Printed:
         """The output so far of each attempt and, for "", of the last attempt of each task."""
         self._lines: Counter[str] = Counter()
         """How many lines of each task were shown, and of all tasks for ""."""
+        self._first_to_reject: dict[str, str] = {}
+        """For each operation that rejects items, the only task whose traceback is shown."""
 
     @property
     def is_full(self) -> bool:
@@ -51,6 +54,10 @@ class Printed:
 
     def _show_lines(self, task: str, lines: list[str]) -> None:
         for line in lines:
+            if line.startswith(FIRST_REJECT):
+                operation = line.partition(": ")[0]
+                if self._first_to_reject.setdefault(operation, task) != task:
+                    continue
             self._lines.update(("", task))
             if self.is_full:
                 _write(f"the tasks have printed more than {JOB_LINES:,} lines; {self._rest}")

@@ -205,11 +205,13 @@ def warn_of_modules(result: RunResult) -> None:
 
 
 def warn(result: RunResult) -> None:
-    """Print the other warnings, repeated loads and skipped records, at the end of an action."""
+    """Print the other warnings, repeated loads, and skipped and rejected items of an action."""
     others = (note for note in result.notes if not note.subject.startswith(OWN_MODULES))
     _say(str(note) for note in others if note.topic == "warning" or _is_repeated(note))
     if count := result.counters.get("skipped_records"):
         _say([f"warning: skipped records: {count:,}{_origins(result._summary.skipped)}"])
+    if rejected := result.rejected:
+        _say(["rejected: " + ", ".join(f"{why} {n:,}" for why, n in rejected.items())])
 
 
 def _origins(skipped: Sequence[SkippedRecord]) -> str:
@@ -221,15 +223,10 @@ def _origins(skipped: Sequence[SkippedRecord]) -> str:
 
 
 def report(result: RunResult) -> None:
-    """`warn`, and print what was rejected and the profile, for a caller that hands on
-    only the items of a result."""
+    """Call `warn` and print the profile, for a caller that returns only a result's items."""
     warn(result)
-    lines = []
-    if rejected := result.rejected:
-        lines.append("rejected: " + ", ".join(f"{why} {n:,}" for why, n in rejected.items()))
-    lines += (f"profile: {line}" for line in result.profile[:ROWS_SHOWN])
-    for line in lines:
-        print(safe_name(line), file=sys.stderr)
+    for line in result.profile[:ROWS_SHOWN]:
+        print(safe_name(f"profile: {line}"), file=sys.stderr)
 
 
 def import_pandas() -> Any:

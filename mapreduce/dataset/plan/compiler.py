@@ -18,6 +18,7 @@ from mapreduce.api import Input, Origin, Step
 from mapreduce.data.formats import FILES
 from mapreduce.dataset.base import records
 from mapreduce.dataset.base.operations import KeepsRows, Operation
+from mapreduce.dataset.base.retries import Retryable
 from mapreduce.dataset.plan import sizes, sources, time_forms
 from mapreduce.dataset.plan.chains import Chain
 from mapreduce.dataset.plan.nodes import Apply, Join, Node, Placed, Shuffle, Source, Union, in_order
@@ -133,6 +134,7 @@ class _Compiler:
         self._small_sides = small_sides
         self._times = times
         self._sql_texts: Counter[tuple[str, ...]] = Counter()
+        self._policy_labels: Counter[str] = Counter()
 
     def compile(self, node: Node, parents: Sequence[list[_Stream]]) -> list[_Stream]:
         """The streams of a node, from those of its parents."""
@@ -171,6 +173,10 @@ class _Compiler:
         if isinstance(operation, UsesSql):
             self._sql_texts[operation.texts] += 1
             operation = replace(operation, occurrence=self._sql_texts[operation.texts])
+        if isinstance(operation, Retryable) and operation.policy:
+            self._policy_labels[operation.label] += 1
+            policy = replace(operation.policy, occurrence=self._policy_labels[operation.label])
+            operation = replace(operation, policy=policy)
         return time_forms.of_operation(operation, self._times)
 
     def _join(self, join: Join, sides: Sequence[list[_Stream]]) -> list[_Stream]:

@@ -10,12 +10,13 @@ from typing import Any
 from mapreduce.api import Context
 from mapreduce.dataset.base.operations import (
     Items,
-    Operation,
     fail,
     label_of,
     not_a_pair,
 )
+from mapreduce.dataset.base.rejects import Outcome
 from mapreduce.dataset.base.result_check import ResultCheck
+from mapreduce.dataset.base.retries import Retrier, Retryable, Unit, materialize
 from mapreduce.dataset.verbs.batches import items_of, lists
 from mapreduce.dataset.verbs.functions import items_in
 from mapreduce.engine.usercode import awaiting
@@ -33,7 +34,7 @@ _RESULTS: dict[str, Callable[[Any, Any], Iterable[Any]]] = {
 
 
 @dataclass(frozen=True)
-class Awaited(Operation):
+class Awaited(Retryable):
     method: str
     function: Callable[[Any], Any]
     concurrency: int
@@ -58,23 +59,58 @@ class Awaited(Operation):
         # Calls run later, when the task may be in another file, and the item may have changed.
         kept = map(snapshot, items)
         taken = lists(kept, self.size, self.budget_bytes) if self.size else kept
-        given = ((one, context.input) for one in taken)
+        requests = ((argument, context.input) for argument in taken)
         check = ResultCheck(self.label, context)
-        call = functools.partial(self._results, check)
-        lists_of_results = awaiting.mapped(call, given, self.concurrency, context.ending)
+        if self.policy:
+            retrier = Retrier(self.policy, self.function, self._unit, context)
+            retry = functools.partial(self._outcomes, retrier, check)
+            outcomes = awaiting.mapped(retry, requests, self.concurrency, context.ending)
+            # Rejects are recorded in the task's thread, so they are in the order of the input.
+            successes = self._successes(itertools.chain.from_iterable(outcomes), context)
+            lists_of_results: Items = (results for _, results in successes)
+        else:
+            call = functools.partial(self._results, check)
+            lists_of_results = awaiting.mapped(call, requests, self.concurrency, context.ending)
         results = itertools.chain.from_iterable(lists_of_results)
         return check.items(results) if self.size else results
 
-    async def _results(self, check: ResultCheck, given: tuple[Any, str]) -> list[Any]:
-        item, path = given
+    @property
+    def _unit(self) -> Unit:
+        return "batch" if self.size else "item"
+
+    async def _results(self, check: ResultCheck, request: tuple[Any, str]) -> list[Any]:
+        item, path = request
+        self._check_pair(item)
+        try:
+            returned = await self._call(item)
+        except Exception as error:
+            fail(self.function, error, item, Context(input=path), self._unit)
+        return self._to_items(check, path, item, returned)
+
+    async def _outcomes(
+        self, retrier: Retrier, check: ResultCheck, request: tuple[Any, str]
+    ) -> list[Outcome]:
+        item, path = request
+        self._check_pair(item)
+        to_items = functools.partial(self._to_items, check, path)
+        return await retrier.await_call(self._call, item, path, to_items)
+
+    def _check_pair(self, item: Any) -> None:
         if self.method == "map_values" and not is_pair(item):
             raise not_a_pair(self.method, item)
+
+    async def _call(self, item: Any) -> Any:
+        call = self.function(item[1] if self.method == "map_values" else item)
+        if inspect.isasyncgen(call):
+            return [snapshot(result) async for result in call]
+        if self.policy and self.method in ("flat_map", "map_batches"):
+            return materialize(await call)
+        return await call
+
+    def _to_items(self, check: ResultCheck, path: str, item: Any, returned: Any) -> list[Any]:
         try:
-            call = self.function(item[1] if self.method == "map_values" else item)
-            is_generator = inspect.isasyncgen(call)
-            returned = [snapshot(one) async for one in call] if is_generator else await call
             if self.size:
                 check.returned(returned)
-            return [snapshot(one) for one in _RESULTS[self.method](item, returned)]
+            return [snapshot(result) for result in _RESULTS[self.method](item, returned)]
         except Exception as error:
-            fail(self.function, error, item, Context(input=path), "batch" if self.size else "item")
+            fail(self.function, error, item, Context(input=path), self._unit)

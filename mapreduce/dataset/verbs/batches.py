@@ -28,6 +28,7 @@ from mapreduce.dataset.base.operations import (
     fail,
 )
 from mapreduce.dataset.base.result_check import ResultCheck
+from mapreduce.dataset.base.retries import Retryable, fail_at_table, materialize
 from mapreduce.dataset.base.untyped_texts import FrameCheck
 from mapreduce.dataset.verbs.functions import watched
 from mapreduce.engine.shuffle.columns import Results
@@ -106,7 +107,7 @@ class InBatches(Operation):
 
 
 @dataclass(frozen=True)
-class MapLists(Call, InBatches, MakesTimes):
+class MapLists(Call, InBatches, MakesTimes, Retryable):
     size: int
     budget_bytes: int = 0
     may_grow = True
@@ -119,9 +120,9 @@ class MapLists(Call, InBatches, MakesTimes):
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         """A table that is returned has its own types; other results keep those from before."""
         check = ResultCheck(self.label, context)
-        for batch in lists(items, self.size, self.budget_bytes):
+        for batch, results in self._calls(lists(items, self.size, self.budget_bytes), context):
             try:
-                table = _table_in(results := check.returned(self.function(batch)))
+                table = _table_in(check.returned(results))
             except Exception as error:
                 fail(self.function, error, batch, context, "batch")
             if table is None:
@@ -130,6 +131,21 @@ class MapLists(Call, InBatches, MakesTimes):
                 self._note(table, types.after, context)
                 results = row_tables().rows_of(table, in_pandas=self.in_pandas)
             yield from check.items(watched(results, self.function, batch, context, "batch"))
+
+    def _calls(self, batches: Items, context: Context) -> Iterator[tuple[list[Any], Any]]:
+        """Yield each batch with the function's result."""
+        function = self.function
+        if self.policy:
+            yield from self._call_with_policy(
+                function, lambda batch: materialize(function(batch)), batches, context, "batch"
+            )
+            return
+        for batch in batches:
+            try:
+                results = function(batch)
+            except Exception as error:
+                fail(function, error, batch, context, "batch")
+            yield batch, results
 
 
 # Between `ToTables` and `ToRows`, the items of a chain are tables --------------------------------
@@ -187,7 +203,7 @@ class FromArrow(MakesTimes):
 
 
 @dataclass(frozen=True)
-class MapTables(Call, MakesTimes):
+class MapTables(Call, MakesTimes, Retryable):
     size: int
     batch_format: str = "arrow"
     may_grow = True
@@ -209,19 +225,34 @@ class MapTables(Call, MakesTimes):
 
     def apply(self, items: Items, context: Context) -> Items:
         check = ResultCheck(self.label, context, self.batch_format)
-        convert = functools.partial(CONVERSIONS[self.batch_format], in_pandas=self.in_pandas)
-        for table in items:
-            for start in range(0, table.num_rows, self.size):
-                batch = table.slice(start, self.size)
-                try:
-                    returned = check.returned(self.function(convert(batch)))
-                    result = row_tables().as_table(returned, like=batch)
-                except Exception as error:
-                    first = next(row_tables().rows_of(batch.slice(0, 1)))
-                    fail(
-                        self.function, error, first, context, f"{len(batch):,} rows that begin with"
-                    )
-                yield result
+        batches = (
+            table.slice(start, self.size)
+            for table in items
+            for start in range(0, table.num_rows, self.size)
+        )
+        for batch, returned in self._calls(batches, context):
+            try:
+                result = row_tables().as_table(check.returned(returned), like=batch)
+            except Exception as error:
+                fail_at_table(self.function, error, batch, context)
+            yield result
+
+    def _calls(self, batches: Items, context: Context) -> Iterator[tuple[Any, Any]]:
+        """Yield each batch, as an Arrow table, with the function's result."""
+        convert = CONVERSIONS[self.batch_format]
+
+        def call(batch: Any) -> Any:
+            return self.function(convert(batch, in_pandas=self.in_pandas))
+
+        if self.policy:
+            yield from self._call_with_policy(self.function, call, batches, context, "table")
+            return
+        for batch in batches:
+            try:
+                returned = call(batch)
+            except Exception as error:
+                fail_at_table(self.function, error, batch, context)
+            yield batch, returned
 
 
 class ToRows(MakesTimes, KeepsRows):

@@ -7,6 +7,7 @@ add a call for each item.
 import itertools
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
 from types import CoroutineType, GeneratorType
 from typing import Any
 
@@ -25,6 +26,7 @@ from mapreduce.dataset.base.operations import (
     fail,
     not_a_pair,
 )
+from mapreduce.dataset.base.retries import Retryable, materialize
 from mapreduce.engine.usercode.returned import SAFE_TYPES, guarded
 from mapreduce.errors import JobError
 
@@ -37,12 +39,26 @@ def not_awaited(call: Call, coroutine: Any) -> JobError:
     )
 
 
-class Map(Call):
+@dataclass(frozen=True)
+class ItemCall(Call, Retryable):
+    """An operation that calls its function once for each item."""
+
+    def _checked(self, result: Any) -> Any:
+        if type(result) is CoroutineType:
+            raise not_awaited(self, result)
+        return result
+
+
+class Map(ItemCall):
     aliasing = Aliasing.REUSED
     method = "map"
 
     def apply(self, items: Items, context: Context) -> Items:
         function = self.function
+        if self.policy:
+            for _, result in self._call_with_policy(function, function, items, context):
+                yield self._checked(result)
+            return
         for item in items:
             try:
                 result = function(item)
@@ -53,12 +69,18 @@ class Map(Call):
             yield result
 
 
-class MapValues(Call):
+class MapValues(ItemCall):
     aliasing = Aliasing.REUSED
     method = "map_values"
 
     def apply(self, items: Items, context: Context) -> Items:
         function = self.function
+        if self.policy:
+            pairs = map(_checked_pair, items)
+            calls = self._call_with_policy(function, lambda pair: function(pair[1]), pairs, context)
+            for (key, _), result in calls:
+                yield key, self._checked(result)
+            return
         for item in items:
             match item:
                 case key, value:
@@ -73,12 +95,23 @@ class MapValues(Call):
                     raise not_a_pair("map_values", item)
 
 
-class Filter(Call, KeepsRows):
+def _checked_pair(item: Any) -> Any:
+    match item:
+        case _, _:
+            return item
+    raise not_a_pair("map_values", item)
+
+
+class Filter(ItemCall, KeepsRows):
     method = "filter"
     looks_at = ALL
 
     def apply(self, items: Items, context: Context) -> Items:
         function = self.function
+        if self.policy:
+            calls = self._call_with_policy(function, function, items, context)
+            yield from (item for item, result in calls if self._checked(result))
+            return
         for item in items:
             try:
                 if not (result := function(item)):
@@ -111,11 +144,24 @@ class ReturnsMany(Call, ABC):
         """The resulting items. `note` gets each result of the function that may be a table."""
 
 
-class FlatMap(ReturnsMany):
+class FlatMap(ItemCall, ReturnsMany):
     method = "flat_map"
 
     def results(self, items: Items, note: Function, context: Context) -> Items:
-        return itertools.chain.from_iterable(self._results(items, note, context))
+        results = self._results_with_policy if self.policy else self._results
+        return itertools.chain.from_iterable(results(items, note, context))
+
+    def _results_with_policy(
+        self, items: Items, note: Function, context: Context
+    ) -> Iterator[Iterable[Any]]:
+        def call(item: Any) -> Any:
+            return materialize(self.function(item))
+
+        for item, results in self._call_with_policy(self.function, call, items, context):
+            if type(results) is not list:
+                note(results)
+                results = watched(results, self.function, item, context)
+            yield results
 
     def _results(self, items: Items, note: Function, context: Context) -> Iterator[Iterable[Any]]:
         function = self.function

@@ -66,7 +66,7 @@ class Committer:
         return (yield from requests.Decide(subjob, proposal))
 
     def _check_sightings(self) -> None:
-        """Fail, or warn, if an expression names a field that no task has seen."""
+        """Fail, or warn, if no task has seen an expression's field or an operation's result."""
         subjobs = self._run.subjobs.values()
         for one in merge_all(subjob.sightings() for subjob in subjobs).values():
             if one.is_ruled_out and all(map(self._has_read_all, subjobs)):

@@ -14,6 +14,8 @@ REJECTED = "_rejected"
 """The named output for rejected items. Readers of the folder skip names that begin with _."""
 REJECTED_COUNTER = "rejected: "
 """How the counter for each reason begins."""
+FIRST_REJECT = "first reject of "
+"""How each printed line of a rejected item's traceback begins. The operation's name follows."""
 
 
 class FunctionContext:
@@ -82,9 +84,13 @@ class FunctionContext:
         """
         if not isinstance(reason, str) or not reason:
             raise JobError(f"reject takes an item and then a short string, not {reason!r:.80}")
+        self._reject(item, reason)
+
+    def _reject(self, item: Any, reason: str, **details: str) -> None:
         self._task.count(REJECTED_COUNTER + reason)
         if self._keeps_rejected:
-            self._task.emit(None, {"reason": reason, "item": _for_json(item)}, to=REJECTED)
+            record = {"reason": reason, **details, "item": _for_json(item)}
+            self._task.emit(None, record, to=REJECTED)
 
 
 def _for_json(item: Any) -> Any:
@@ -129,6 +135,11 @@ def running(task: Context, outputs: Mapping[str, str]) -> Iterator[None]:
         yield
     finally:
         _running.remove(own)
+
+
+def reject_for_error(item: Any, reason: str, message: str) -> None:
+    """Reject an item in the running task, and add an exception's message to its record."""
+    context()._reject(item, reason, message=message)
 
 
 def set_input_known(is_known: bool) -> None:

@@ -5,6 +5,7 @@ none of them depends on how the engine's files are laid out.
 """
 
 import functools
+import traceback
 from collections.abc import Iterator
 from pathlib import Path
 from types import FrameType
@@ -33,6 +34,7 @@ DATA_PATH = _paths(
 PER_PROCESS, AWAITING = _paths(
     "mapreduce/engine/usercode/isolation/per_process.py", "mapreduce/engine/usercode/awaiting.py"
 )
+_TASK_RESOURCES = PER_PROCESS, *_paths("mapreduce/engine/usercode/task_context.py")
 _NOT_FOR_DATA = ("importlib", "zipimport", "/linecache.py", "/pkgutil.py", "/fsspec/asyn.py")
 """Libraries that read code, or the settings for a server."""
 
@@ -46,6 +48,15 @@ def is_for_user(frame: FrameType) -> bool:
 def is_in_per_process(frame: FrameType) -> bool:
     """True if the frame runs inside a function with `per_process`."""
     return PER_PROCESS in _files_of(frame)
+
+
+def is_from_task_resource(error: BaseException) -> bool:
+    """Return True if an error came from a `per_process` function or from the task's context.
+
+    The context fetches side files and writes named outputs, so it fails if a disk is full.
+    """
+    stack = traceback.walk_tb(error.__traceback__)
+    return any(frame.f_code.co_filename in _TASK_RESOURCES for frame, _ in stack)
 
 
 def moves_records(file: str) -> bool:

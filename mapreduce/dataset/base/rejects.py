@@ -1,0 +1,90 @@
+"""Records and reports the items that an operation with `on_error="reject"` has rejected."""
+
+import sys
+import traceback
+import weakref
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+from mapreduce.api import Context
+from mapreduce.api.sightings import Sighting
+from mapreduce.data.formats.contract import shown
+from mapreduce.engine.usercode import current, frames
+from mapreduce.engine.usercode.isolation.per_process import Scope, current_scope
+
+MAX_MESSAGE_CHARACTERS = 2000
+
+_reported = weakref.WeakKeyDictionary[Scope, set[str]]()
+"""For each run, the operations for which this process has printed a traceback."""
+
+
+class Rejection(NamedTuple):
+    """An item whose last try has failed."""
+
+    item: Any
+    error: Exception
+
+
+Outcome = Rejection | tuple[Any, Any]
+"""A rejection, or the argument and the result of a successful call."""
+
+
+def without_rejections(
+    outcomes: Iterator[Outcome], operation: str, context: Context
+) -> Iterator[tuple[Any, Any]]:
+    """Yield the successful calls of an operation, and record its rejections.
+
+    A sighting tells the run whether any call has succeeded in this task. The run fails if the
+    operation has received items, and no task has seen a success.
+    """
+    subject = f"a result of {operation}"
+    context.sightings[subject] = Sighting()  # unknown if `take` cuts the input short
+    has_succeeded = False
+    complaint = ""
+    for outcome in outcomes:
+        if not isinstance(outcome, Rejection):
+            if not has_succeeded:
+                has_succeeded = True
+                context.sightings[subject] = Sighting(is_found=True)
+                context.rejecting_all.discard(operation)
+            yield outcome
+            continue
+        reason = type(outcome.error).__name__
+        message = context.hide_secrets(_message_of(outcome.error))[:MAX_MESSAGE_CHARACTERS]
+        current.reject_for_error(outcome.item, reason, message)
+        _print_first_traceback(outcome, operation)
+        if not (has_succeeded or complaint):
+            context.rejecting_all.add(operation)
+            complaint = (
+                f"{operation} has rejected every item, so check the function and what it depends "
+                f"on. One of its errors was {reason}: {' '.join(message.split()):.200}"
+            )
+    if has_succeeded:
+        return
+    if complaint:
+        context.sightings[subject] = Sighting(is_ruled_out=True, complaint=complaint)
+    else:
+        del context.sightings[subject]  # the task had no items
+
+
+def _message_of(error: Exception) -> str:
+    try:
+        return str(error).encode(errors="backslashreplace").decode()
+    except Exception:  # an exception's own __str__ may raise anything
+        return ""
+
+
+def _print_first_traceback(rejection: Rejection, operation: str) -> None:
+    reported = _reported.setdefault(current_scope(), set())
+    if operation in reported:
+        return
+    reported.add(operation)
+    error = rejection.error
+    trace = error.__traceback__
+    while trace is not None and trace.tb_frame.f_code.co_filename.startswith(frames.PACKAGES):
+        trace = trace.tb_next
+    lines = "".join(traceback.format_exception(type(error), error, trace)).splitlines()
+    # In a task's log, Python's heading would mean that the attempt has failed.
+    lines = [line for line in lines if not line.endswith("(most recent call last):")]
+    for line in (f"the item {shown(rejection.item)}", *lines):
+        print(f"{current.FIRST_REJECT}{operation}: {line}", file=sys.stderr)

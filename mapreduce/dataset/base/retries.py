@@ -1,0 +1,220 @@
+"""The options `retries` and `on_error`: repeating failed calls, and finding the items to reject."""
+
+import random
+import time
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from dataclasses import dataclass, field, replace
+from typing import Any, Literal, NamedTuple, NoReturn, get_args
+
+from mapreduce.api import Context
+from mapreduce.data.formats import tabular
+from mapreduce.dataset.base.arguments import check_choice, check_count
+from mapreduce.dataset.base.batch_formats import row_tables
+from mapreduce.dataset.base.operations import Function, Items, Operation, fail
+from mapreduce.dataset.base.rejects import Outcome, Rejection, without_rejections
+from mapreduce.engine.usercode import frames
+from mapreduce.engine.usercode.returned import guarded
+from mapreduce.values.snapshots import snapshot
+
+OnError = Literal["fail", "reject"]
+Unit = Literal["item", "batch", "table"]
+"""What one call receives: an item, a list of items, or an Arrow table."""
+
+FIRST_DELAY_S = 1.0
+MAX_DELAY_S = 30.0
+JITTER = 0.25
+"""Each delay is shortened by up to this fraction, so that tasks don't all retry at once."""
+
+
+@dataclass(frozen=True)
+class ErrorPolicy:
+    """What an operation does when its function raises an exception."""
+
+    retries: int
+    rejects: bool
+    occurrence: int = 1
+    """Distinguishes the operations of a job that have the same label."""
+
+
+def error_policy(retries: int, on_error: OnError) -> ErrorPolicy | None:
+    """Check the user's arguments, and return their policy, or None for the defaults."""
+    check_count("retries", retries, 0)
+    check_choice("on_error", on_error, get_args(OnError))
+    rejects = on_error == "reject"
+    return ErrorPolicy(int(retries), rejects) if retries or rejects else None
+
+
+@dataclass(frozen=True)
+class Retryable(Operation):
+    """An operation that accepts `retries` and `on_error`."""
+
+    policy: ErrorPolicy | None = field(default=None, kw_only=True)
+
+    def _call_with_policy(
+        self,
+        function: object,
+        call: Function,
+        arguments: Items,
+        context: Context,
+        unit: Unit = "item",
+    ) -> Iterator[tuple[Any, Any]]:
+        """Yield the argument and result of each successful call, and record the rejected items.
+
+        `call` passes an argument to the user's `function`. Its errors count as the function's.
+        """
+        assert self.policy is not None
+        outcomes = Retrier(self.policy, function, unit, context).call_each(call, arguments)
+        return self._successes(outcomes, context)
+
+    def _successes(
+        self, outcomes: Iterator[Outcome], context: Context
+    ) -> Iterator[tuple[Any, Any]]:
+        assert self.policy is not None
+        occurrence = self.policy.occurrence
+        name = self.label if occurrence == 1 else f"{self.label} #{occurrence}"
+        return without_rejections(outcomes, name, context)
+
+
+class _Try(NamedTuple):
+    """A planned call. The function receives a copy of `argument`, because it may modify it."""
+
+    argument: Any
+    retries_left: int
+    delay_s: float = 0.0
+
+
+@dataclass(frozen=True)
+class Retrier:
+    """Calls a function until each item has a result or is rejected.
+
+    `_next_steps` makes the decisions, and a sync and an async loop carry them out.
+    """
+
+    policy: ErrorPolicy
+    function: object
+    unit: Unit
+    context: Context
+
+    def call_each(self, call: Function, arguments: Items) -> Iterator[Outcome]:
+        """Yield the outcomes for all arguments, in the order of their items."""
+        for argument in arguments:
+            original = self._copy(argument)
+            try:
+                result = call(argument)
+            except Exception as error:
+                steps = self._next_steps(_Try(original, self.policy.retries), error)
+            else:
+                yield argument, result
+                continue
+            yield from self._recover(call, steps)
+
+    def _recover(self, call: Function, steps: list[_Try | Rejection]) -> Iterator[Outcome]:
+        while steps:
+            step = steps.pop(0)
+            if isinstance(step, Rejection):
+                yield step
+                continue
+            if step.delay_s:
+                time.sleep(_with_jitter(step.delay_s))
+            argument = self._copy(step.argument)
+            try:
+                result = call(argument)
+            except Exception as error:
+                steps[:0] = self._next_steps(step, error)
+            else:
+                yield argument, result
+
+    async def await_call(
+        self,
+        call: Callable[[Any], Awaitable[Any]],
+        original: Any,
+        path: str,
+        finish: Callable[[Any, Any], Any],
+    ) -> list[Outcome]:
+        """Return the outcomes for one argument of an async function, from the input `path`.
+
+        `finish` converts the argument and result of each successful call, before other calls can
+        modify the result. Its errors are not retried.
+        """
+        import asyncio  # slow to import
+
+        outcomes: list[Outcome] = []
+        steps: list[_Try | Rejection] = [_Try(original, self.policy.retries)]
+        while steps:
+            step = steps.pop(0)
+            if isinstance(step, Rejection):
+                outcomes.append(step)
+                continue
+            if step.delay_s:
+                await asyncio.sleep(_with_jitter(step.delay_s))
+            argument = self._copy(step.argument)
+            try:
+                result = await call(argument)
+            except Exception as error:
+                # The task may have moved on to another input.
+                steps[:0] = replace(self, context=Context(input=path))._next_steps(step, error)
+            else:
+                outcomes.append((argument, finish(argument, result)))
+        return outcomes
+
+    def _next_steps(self, failed: _Try, error: Exception) -> list[_Try | Rejection]:
+        """Decide what follows a failed call, or raise its error if the task must fail."""
+        argument = failed.argument
+        if _is_fatal(error):
+            self._fail(error, argument)
+        if failed.retries_left:
+            delay_s = min(2 * failed.delay_s or FIRST_DELAY_S, MAX_DELAY_S)
+            return [_Try(argument, failed.retries_left - 1, delay_s)]
+        if not self.policy.rejects:
+            self._fail(error, argument)
+        if self.unit == "item" or len(argument) == 1:
+            return [Rejection(self._first_item(argument), error)]
+        middle = len(argument) // 2
+        halves = argument[:middle], argument[middle:]
+        return [_Try(half, self.policy.retries if len(half) == 1 else 0) for half in halves]
+
+    def _copy(self, argument: Any) -> Any:
+        if self.unit == "item":
+            return snapshot(argument)
+        return argument if self.unit == "table" else list(map(snapshot, argument))
+
+    def _first_item(self, argument: Any) -> Any:
+        if self.unit == "item":
+            return argument
+        return next(row_tables().rows_of(argument)) if self.unit == "table" else argument[0]
+
+    def _fail(self, error: Exception, argument: Any) -> NoReturn:
+        if self.unit == "table":
+            fail_at_table(self.function, error, argument, self.context)
+        fail(self.function, error, argument, self.context, self.unit)
+
+
+def fail_at_table(function: object, error: Exception, table: Any, context: Context) -> NoReturn:
+    """Raise the error of a user's function, with a note that shows the table's first row."""
+    first = next(row_tables().rows_of(table.slice(0, 1)))
+    fail(function, error, first, context, f"{len(table):,} rows that begin with")
+
+
+def materialize(results: Any) -> Any:
+    """Read a lazy result such as a generator into a list, so that a failed call yields nothing."""
+    is_complete = isinstance(results, (list, tuple, dict)) or tabular.is_table(results)
+    if is_complete or not isinstance(results, Iterable):
+        return results
+    return list(map(snapshot, guarded(results)))
+
+
+def _with_jitter(delay_s: float) -> float:
+    # `SystemRandom` does not consume the task's seeded random numbers.
+    return delay_s * random.SystemRandom().uniform(1 - JITTER, 1)
+
+
+def _is_fatal(error: BaseException) -> bool:
+    """Return True if an error, or one that it wraps, is the fault of the task and not the item."""
+    errors = [error]
+    for current in errors:  # the list grows
+        if isinstance(current, MemoryError) or frames.is_from_task_resource(current):
+            return True
+        members = current.exceptions if isinstance(current, BaseExceptionGroup) else ()
+        wrapped = (current.__cause__, *members)
+        errors += [inner for inner in wrapped if inner is not None and inner not in errors]
+    return False
