@@ -28,7 +28,7 @@ os.sched_getaffinity = lambda pid: set(range({slots}))
 """
 LAUNCHERS = {"local": (), "cluster": (sys.executable, "-m", "mapreduce", "cluster", "--")}
 WITH_ONE_NODE = """from mapreduce.cluster.allocation import layout
-layout.MOST_NODES = 1
+layout.MAX_NODES = 1
 import mapreduce.__main__
 """
 

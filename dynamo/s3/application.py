@@ -59,7 +59,7 @@ class Application:
         head = scope["method"], scope["raw_path"], scope["query_string"], scope["headers"]
         request = messages.parse(*head)
         whole_body = None
-        if health.is_asked(request):
+        if health.is_health_check(request):
             exchange.call = "health"
             return await self._health.reply()
         if exchange.announced_bytes is not None and exchange.announced_bytes <= SLICE_BYTES:

@@ -17,10 +17,10 @@ from dynamo.store import Store
 
 REGION = "us-east-1"
 """The region that the gateway reports, which is clients' default. Signatures may use any region."""
-MOST_LISTED = 10_000
+MAX_LISTED_BUCKETS = 10_000
 
 
-_proofs: WeakKeyDictionary[Store, dict[str, str]] = WeakKeyDictionary()
+_known_files: WeakKeyDictionary[Store, dict[str, str]] = WeakKeyDictionary()
 """For each bucket without a marker file, the path of a file that last proved that it exists."""
 
 
@@ -31,12 +31,12 @@ def exists(store: Store, bucket: str) -> bool:
     """
     if not (marker := names.marker_of(bucket)):
         return False
-    proofs = _proofs.setdefault(store, {})
-    if store.get(proofs.get(bucket, marker)).values:
+    known_files = _known_files.setdefault(store, {})
+    if store.get(known_files.get(bucket, marker)).values:
         return True
-    proofs.pop(bucket, None)
+    known_files.pop(bucket, None)
     if path := next(store.list(f"/{bucket}/", limit=1), ""):
-        proofs[bucket] = path
+        known_files[bucket] = path
     return bool(path)
 
 
@@ -53,13 +53,13 @@ def require(store: Store, bucket: str) -> None:
 def mark(store: Store, bucket: str) -> None:
     """Write a bucket's marker file, so that the bucket exists even when it is empty."""
     files.write(store, names.marker_of(bucket), io.BytesIO())
-    _proofs.get(store, {}).pop(bucket, None)
+    _known_files.get(store, {}).pop(bucket, None)
 
 
 def list_all(call: Call) -> Reply:
     """Handle ListBuckets. The cluster's own folders, which begin with `_`, are omitted."""
     query = call.request.query
-    limit = call.request.number("max-buckets", MOST_LISTED)
+    limit = call.request.number("max-buckets", MAX_LISTED_BUCKETS)
     folders = filter(files.is_folder, files.names_in(call.store, "/"))
     bucket_names = sorted(
         name

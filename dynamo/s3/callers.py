@@ -64,7 +64,7 @@ class Callers:
         self._refresh(self._path, FRESH_S if access_key in self._grants else UNKNOWN_S)
         self._grant_of(access_key)  # raises if the access key is unknown
         assert self._servers
-        return credentials.of(self._servers, access_key).secret
+        return credentials.derive(self._servers, access_key).secret
 
     def caller(self, access_key: str) -> Caller:
         """Return the permissions and the store client of an access key.

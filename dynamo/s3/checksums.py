@@ -59,10 +59,10 @@ BY_HEADER: Mapping[str, Callable[[], Hash]] = {
 }
 
 
-def of(header: str, blocks: Iterable[bytes]) -> str:
+def compute(header: str, blocks: Iterable[bytes]) -> str:
     """Return the Base64 checksum of `blocks`, using the algorithm that `header` names.
 
-    >>> of("x-amz-checksum-crc32", [b"1234", b"56789"])
+    >>> compute("x-amz-checksum-crc32", [b"1234", b"56789"])
     'y/Q5Jg=='
     """
     checksum = BY_HEADER[header]()
@@ -72,7 +72,7 @@ def of(header: str, blocks: Iterable[bytes]) -> str:
 
 
 def composite(header: str, part_checksums: Sequence[str]) -> str:
-    return f"{of(header, map(base64.b64decode, part_checksums))}-{len(part_checksums)}"
+    return f"{compute(header, map(base64.b64decode, part_checksums))}-{len(part_checksums)}"
 
 
 def combined(header: str, part_checksums: Sequence[str], sizes: Sequence[int]) -> str:
@@ -81,7 +81,7 @@ def combined(header: str, part_checksums: Sequence[str], sizes: Sequence[int]) -
     Only CRCs can be combined in this way. For other algorithms, return "".
 
     >>> crc32 = "x-amz-checksum-crc32"
-    >>> combined(crc32, [of(crc32, [b"1234"]), of(crc32, [b"56789"])], [4, 5])
+    >>> combined(crc32, [compute(crc32, [b"1234"]), compute(crc32, [b"56789"])], [4, 5])
     'y/Q5Jg=='
     """
     if not isinstance(checksum := BY_HEADER[header](), _Crc):

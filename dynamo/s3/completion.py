@@ -17,7 +17,7 @@ from dynamo.s3.bodies import Steps
 from dynamo.s3.call import Call
 from dynamo.s3.errors import S3Error
 from dynamo.s3.messages import Reply, whole_number
-from dynamo.s3.multipart import LEAST_PART_BYTES, MOST_PARTS, Upload, range_of
+from dynamo.s3.multipart import MAX_PARTS, MIN_PART_BYTES, Upload, range_of
 from dynamo.s3.write_conditions import condition_of
 from dynamo.store import Reading
 
@@ -37,10 +37,10 @@ class Chosen(NamedTuple):
 def complete(call: Call) -> Steps[Reply]:
     request = call.request
     path = names.writable_path(request.bucket, request.key)
-    chosen = _chosen((yield from documents.receive(call.body)))
+    chosen = _parse_parts((yield from documents.receive(call.body)))
     etag = _joined_etag(chosen)
     with condition_of(request.headers) as condition:
-        file = _published(call, path, chosen, etag, condition)
+        file = _publish(call, path, chosen, etag, condition)
     file = file or _published_before(call, path, etag)
     return documents.reply(
         "CompleteMultipartUploadResult",
@@ -52,7 +52,7 @@ def complete(call: Call) -> Steps[Reply]:
     )
 
 
-def _published(
+def _publish(
     call: Call, path: str, chosen: Sequence[Chosen], etag: str, condition: Condition | None
 ) -> Manifest | None:
     """Join the chosen parts, publish them as the file `path`, and return its manifest.
@@ -98,11 +98,11 @@ def _join(call: Call, upload: Upload, chosen: Sequence[Chosen], etag: str) -> mo
         raise S3Error("InvalidRequest", f"{OBJECT_SIZE} is wrong: it is {size_bytes}")
     with files.concatenated(call.store, _contents(call, upload, manifests, sources)) as file:
         sums = _checksums(call, upload, manifests, file)
-        headers = (*descriptions.kept(upload.record), *sums.items())
-        return parts.join(call.store, multipart.described(call, file, etag, headers), sources)
+        headers = (*descriptions.stored_headers(upload.record), *sums.items())
+        return parts.join(call.store, multipart.with_metadata(call, file, etag, headers), sources)
 
 
-def _chosen(document: bytes) -> list[Chosen]:
+def _parse_parts(document: bytes) -> list[Chosen]:
     listed = documents.parse(document, "CompleteMultipartUpload").findall("Part")
     chosen = [
         Chosen(
@@ -122,7 +122,7 @@ def _chosen(document: bytes) -> list[Chosen]:
 def _joined_etag(chosen: Sequence[Chosen]) -> str:
     """Return the file's ETag: the MD5 of the parts' MD5s, then "-" and the number of parts."""
     for part in chosen:
-        if part.number > MOST_PARTS or not re.fullmatch(r"[0-9a-f]{32}", part.etag):
+        if part.number > MAX_PARTS or not re.fullmatch(r"[0-9a-f]{32}", part.etag):
             raise _invalid(part)
     digests = bytes.fromhex("".join(part.etag for part in chosen))
     return f"{checksums.md5(digests).hexdigest()}-{len(chosen)}"
@@ -141,11 +141,11 @@ def _checked_parts(
             raise _invalid(choice)
         manifests.append(part)
     for choice, part in zip(chosen[:-1], manifests):
-        if (size_bytes := len(range_of(part))) < LEAST_PART_BYTES:
+        if (size_bytes := len(range_of(part))) < MIN_PART_BYTES:
             raise S3Error(
                 "EntityTooSmall",
                 f"part {choice.number} has {size_bytes:,} bytes; all but the last need "
-                f"{LEAST_PART_BYTES:,}",
+                f"{MIN_PART_BYTES:,}",
             )
     return manifests
 
@@ -191,14 +191,17 @@ def _checksums(
     that CreateMultipartUpload asked for, provided that the parts' checksums determine it.
     """
     if sent := checksums.among(call.request.headers.items()):
-        return {name: _checked(call, name, value, manifests, file) for name, value in sent.items()}
+        return {
+            name: _verify_checksum(call, name, value, manifests, file)
+            for name, value in sent.items()
+        }
     name = checksums.asked_for(upload.record)
     default_kind = checksums.FULL_OBJECT if name.endswith("crc64nvme") else checksums.COMPOSITE
     kind = upload.record.get(checksums.TYPE, default_kind).upper()
     return {name: value} if (value := _from_parts(name, kind, manifests)) else {}
 
 
-def _checked(
+def _verify_checksum(
     call: Call, name: str, sent: str, manifests: Sequence[Manifest], file: Manifest
 ) -> str:
     """Verify a checksum that the client sent for the completed file, and return its full form.
@@ -210,7 +213,7 @@ def _checked(
     if composite and sent in (composite, composite.partition("-")[0]):
         return composite
     blocks = files.read_range(call.store, file, 0, file.size_bytes)
-    whole = _from_parts(name, checksums.FULL_OBJECT, manifests) or checksums.of(name, blocks)
+    whole = _from_parts(name, checksums.FULL_OBJECT, manifests) or checksums.compute(name, blocks)
     checksums.check(name, sent, whole)
     return whole
 

@@ -26,9 +26,9 @@ class Connection(H11Protocol):
     def __init__(self, *, app_state: dict[str, Any], **options: Any) -> None:
         super().__init__(app_state={**app_state, STATE: self}, **options)
         self.is_lost = False
-        self.has_room = asyncio.Event()
+        self.writable = asyncio.Event()
         """An event that is set while the write buffer is not full, or the connection is lost."""
-        self.has_room.set()
+        self.writable.set()
         self._requests = 0
         """The number of requests being served. It is briefly 2 if the client pipelines them."""
 
@@ -56,15 +56,15 @@ class Connection(H11Protocol):
         super().connection_lost(exc)
         self._idle_timer.cancel()
         self.is_lost = True
-        self.has_room.set()
+        self.writable.set()
 
     def pause_writing(self) -> None:
         super().pause_writing()
-        self.has_room.clear()
+        self.writable.clear()
 
     def resume_writing(self) -> None:
         super().resume_writing()
-        self.has_room.set()
+        self.writable.set()
 
     def _begin_idling(self) -> None:
         self._idle_timer = asyncio.get_running_loop().call_later(IDLE_S, self.abort)

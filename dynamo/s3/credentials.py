@@ -44,7 +44,7 @@ OPEN = Credentials("anyone", "anyone")
 """The credentials that S3 clients use in a cluster without keys."""
 
 
-def of(servers: KeyFile, access_key: str) -> Credentials:
+def derive(servers: KeyFile, access_key: str) -> Credentials:
     """Return the credentials of an access key, deriving its secret from the servers' key."""
     return Credentials(access_key, _derived(servers, "secret", access_key).hex()[:40])
 
@@ -80,7 +80,7 @@ def issue(store: Store, servers: KeyFile, name: str) -> tuple[Credentials, KeyFi
     everyone = people.everyone(store)
     for access_key, (key, _) in valid(servers, everyone).items():
         if key.name == name:
-            return of(servers, access_key), key
+            return derive(servers, access_key), key
     own_keys = [
         user for user in everyone if user.name == name and not (user.revoked_at or user.access_key)
     ]
@@ -135,7 +135,7 @@ def _add(
     stored = "/".join([access_key, *buckets])
     key = key_of(servers, Person(name=name, role=role, public="", added_at=0.0, access_key=stored))
     people.add(store, key, servers.name, stored)
-    return of(servers, access_key), key
+    return derive(servers, access_key), key
 
 
 def _derived(servers: KeyFile, purpose: str, access_key: str) -> bytes:

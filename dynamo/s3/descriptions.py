@@ -24,7 +24,7 @@ def etag_of(manifest: Manifest) -> str:
     return f'"{manifest.entity_tag}"'
 
 
-def kept(headers: Mapping[str, str]) -> Headers:
+def stored_headers(headers: Mapping[str, str]) -> Headers:
     """Return the request headers to store with a file: those in `KEPT`, and user metadata."""
     metadata = {name: value for name, value in headers.items() if name.startswith(METADATA)}
     size_bytes = sum(len(name) - len(METADATA) + len(value) for name, value in metadata.items())

@@ -73,10 +73,10 @@ class Exchange:
         self._taken_bytes = self.received_bytes
         return b"".join(packets)
 
-    async def room(self) -> None:
+    async def drain(self) -> None:
         """Wait until the client has read enough that the write buffer is no longer full."""
-        if not self.connection.has_room.is_set():
-            await self._from_client(self.connection.has_room.wait())
+        if not self.connection.writable.is_set():
+            await self._from_client(self.connection.writable.wait())
         self._silent_since = None
 
     async def reply(self, reply: Reply, block: bytes, *, has_more: bool = False) -> None:
@@ -88,9 +88,9 @@ class Exchange:
             headers["connection"] = "close"
         pairs = [(name.encode(), value.encode("latin-1")) for name, value in headers.items()]
         self.has_replied = True
-        await self.room()
+        await self.drain()
         await self._send({"type": "http.response.start", "status": reply.status, "headers": pairs})
-        await self.room()
+        await self.drain()
         await self.send(b"" if self.scope["method"] == "HEAD" else block, has_more=has_more)
 
     async def send(self, block: bytes, *, has_more: bool) -> None:

@@ -13,7 +13,7 @@ FRESH_S = 1.0
 TIMEOUT_S = 2.0
 
 
-def is_asked(request: Request) -> bool:
+def is_health_check(request: Request) -> bool:
     """Return whether `request` is a health check. If signed, it is for a bucket named `health`."""
     is_signed = "authorization" in request.headers or request.query
     return request.path == PATH and request.method in ("GET", "HEAD") and not is_signed

@@ -50,10 +50,13 @@ def as_files(
 
     `store_again` is called to copy each merged range that does not cover its whole extent.
     """
-    return (piece.covering if piece.is_whole else store_again(piece) for piece in _united(pieces))
+    return (
+        piece.covering if piece.is_whole else store_again(piece)
+        for piece in _merge_adjacent(pieces)
+    )
 
 
-def _united(pieces: Iterable[Piece]) -> Iterator[Piece]:
+def _merge_adjacent(pieces: Iterable[Piece]) -> Iterator[Piece]:
     """Merge consecutive pieces that are adjacent ranges of the same extent."""
     last = None
     for piece in pieces:

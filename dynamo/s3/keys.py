@@ -75,7 +75,7 @@ def _keys(store: Store, bucket: str, page: Listing, after: str) -> Iterator[tupl
             key = listed.removesuffix(MARKER) if f"/{listed}".endswith(f"/{MARKER}") else listed
             for folder in _folders_ahead(name):
                 if folder > after and folder.startswith(prefix):
-                    yield from _marked(store, bucket, folder, batch)
+                    yield from _folder_entry(store, bucket, folder, batch)
             is_group = name != listed
             is_valid = not name.endswith("/") and names.path_of(bucket, name if is_group else key)
             if key > after and key.startswith(prefix) and is_valid:
@@ -83,7 +83,7 @@ def _keys(store: Store, bucket: str, page: Listing, after: str) -> Iterator[tupl
             after = max(after, key)
 
 
-def _marked(
+def _folder_entry(
     store: Store, bucket: str, folder: str, batch: dict[str, bytes]
 ) -> Iterator[tuple[str, bytes]]:
     """Yield the key and summary of `folder` if that folder has a marker file.

@@ -16,7 +16,7 @@ TURN_BYTES = 16 << 20
 """When all lanes are taken, a transfer gives up its lane after moving this many bytes."""
 TURN_WAIT_S = 0.05
 """When all lanes are taken, a transfer gives up its lane after this total wait for its client."""
-LONGEST_WAIT_S = 5.0
+MAX_WAIT_S = 5.0
 """A transfer gives up its lane after a single wait of this length, even if other lanes are free."""
 
 
@@ -46,7 +46,7 @@ class Turn:
                 is_done = True
             waited_s = time.monotonic() - began_at
             self._waited_s = before_s + waited_s
-            self._has_stalled = waited_s >= LONGEST_WAIT_S
+            self._has_stalled = waited_s >= MAX_WAIT_S
 
 
 class Lanes:

@@ -23,7 +23,7 @@ BATCH_FILES = 250
 """The number of manifests that `manifests_at` reads into memory at once."""
 
 
-def first_version(call: Call) -> Reply:
+def list_objects(call: Call) -> Reply:
     encode = encoder(call.request)
     after = call.request.query.get("marker", "")
     page, _, last = _page(call, after, with_owners=True)
@@ -31,7 +31,7 @@ def first_version(call: Call) -> Reply:
     return documents.reply("ListBucketResult", Marker=encode(after), NextMarker=next_marker, **page)
 
 
-def second_version(call: Call) -> Reply:
+def list_objects_v2(call: Call) -> Reply:
     query = call.request.query
     encode = encoder(call.request)
     if query["list-type"] != "2":

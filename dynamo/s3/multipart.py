@@ -27,8 +27,8 @@ from dynamo.s3.listing import PAGE_KEYS, encoder, manifests_at
 from dynamo.s3.messages import Reply
 from dynamo.values import groups
 
-MOST_PARTS = 10_000
-LEAST_PART_BYTES = 5 << 20
+MAX_PARTS = 10_000
+MIN_PART_BYTES = 5 << 20
 SOURCE_RANGE = f"{objects.SOURCE}-range"
 CHECKSUM = (checksums.ALGORITHM, checksums.TYPE)
 KEY = ":key"
@@ -51,10 +51,10 @@ def create(call: Call) -> Reply:
     request = call.request
     store = call.store
     path = names.writable_path(request.bucket, request.key)
-    names.check_contents(request.key, LEAST_PART_BYTES)
+    names.check_contents(request.key, MIN_PART_BYTES)
     wanted = {name: request.headers[name] for name in CHECKSUM if name in request.headers}
     checksums.asked_for(wanted)  # raises if the algorithm is not supported
-    headers = ((KEY, request.key), *descriptions.kept(request.headers), *wanted.items())
+    headers = ((KEY, request.key), *descriptions.stored_headers(request.headers), *wanted.items())
     buckets.require(store, request.bucket)
     files.read_target(store, path)
     upload_id = parts.new_id()
@@ -93,7 +93,7 @@ def copy_part(call: Call) -> Reply:
     pieces = partial(joining.pieces_of, call.store, source.manifest, start, stop)
     first = next((piece.start for piece in pieces()), 0)
     with files.concatenated(call.store, (piece.covering for piece in pieces())) as file:
-        part = described(call, file, etag, ((RANGE, f"{first} {first + stop - start}"),))
+        part = with_metadata(call, file, etag, ((RANGE, f"{first} {first + stop - start}"),))
         moves.join(call.store, path, part, {source.source: source.reading})
     _confirm(call, upload)
     modified_at = documents.timestamp(part.modified_at)
@@ -108,7 +108,7 @@ def abort(call: Call) -> Reply:
 def list_parts(call: Call) -> Reply:
     request = call.request
     upload = require(call)
-    after = min(request.number("part-number-marker", 0), MOST_PARTS)
+    after = min(request.number("part-number-marker", 0), MAX_PARTS)
     limit = min(request.number("max-parts", PAGE_KEYS), PAGE_KEYS)
     listed = call.store.list(upload.folder, after=upload.path_of(after))
     paths = list(islice((path for path in listed if re.search(r"/[0-9]{5}$", path)), limit + 1))
@@ -246,8 +246,8 @@ def _confirm(call: Call, upload: Upload) -> None:
 
 
 def _number(call: Call) -> int:
-    if not 1 <= (number := call.request.number("partNumber", 0)) <= MOST_PARTS:
-        raise S3Error("InvalidArgument", f"partNumber must be from 1 to {MOST_PARTS:,}")
+    if not 1 <= (number := call.request.number("partNumber", 0)) <= MAX_PARTS:
+        raise S3Error("InvalidArgument", f"partNumber must be from 1 to {MAX_PARTS:,}")
     return number
 
 
@@ -267,6 +267,6 @@ def range_of(part: Manifest) -> range:
     return range(*map(int, dict(part.headers).get(RANGE, f"0 {part.size_bytes}").split()))
 
 
-def described(call: Call, file: Manifest, etag: str, headers: Headers) -> Manifest:
+def with_metadata(call: Call, file: Manifest, etag: str, headers: Headers) -> Manifest:
     """Return a copy of a manifest with this ETag and these headers, and the caller as writer."""
     return msgspec.structs.replace(file, writer=call.store.person, etag=etag, headers=headers)

@@ -27,7 +27,7 @@ SOURCE = "x-amz-copy-source"
 DIRECTIVE = "x-amz-metadata-directive"
 ATTRIBUTES = "x-amz-object-attributes"
 OVERRIDES = tuple(f"response-{name}" for name in descriptions.KEPT)
-MOST_DELETED = 1000
+MAX_DELETED_KEYS = 1000
 
 
 def find(store: Store, bucket: str, key: str) -> moves.Link:
@@ -87,7 +87,7 @@ def attributes(call: Call) -> Reply:
 def put(call: Call) -> Steps[Reply]:
     request = call.request
     path = names.writable_path(request.bucket, request.key)
-    headers = descriptions.kept(request.headers)
+    headers = descriptions.stored_headers(request.headers)
     buckets.require(call.store, request.bucket)
     with condition_of(request.headers) as condition:
         reply = yield from upload(call, path, headers, condition)
@@ -131,7 +131,7 @@ def copy(call: Call) -> Reply:
     if source.source == path and directive == "COPY":
         raise S3Error("InvalidRequest", f"a copy of a key to itself needs {DIRECTIVE}: REPLACE")
     names.check_contents(request.key, source.manifest.size_bytes)
-    metadata = descriptions.kept(
+    metadata = descriptions.stored_headers(
         request.headers if directive == "REPLACE" else dict(source.manifest.headers)
     )
     files.read_target(store, path)
@@ -161,7 +161,7 @@ def _checksums_of_copy(call: Call, source: Manifest) -> dict[str, str]:
     if not wanted or wanted in kept:
         return kept
     blocks = files.read_range(call.store, source, 0, source.size_bytes)
-    return {wanted: checksums.of(wanted, blocks)}
+    return {wanted: checksums.compute(wanted, blocks)}
 
 
 def source_of(call: Call) -> moves.Link:
@@ -194,8 +194,10 @@ def delete(call: Call) -> Reply:
 def delete_many(call: Call) -> Steps[Reply]:
     document = documents.parse((yield from documents.receive(call.body)), "Delete")
     objects = [documents.fields(item) for item in document.findall("Object")]
-    if not 0 < len(objects) <= MOST_DELETED or not all(item.get("Key") for item in objects):
-        raise documents.malformed(f"it must have 1 to {MOST_DELETED:,} objects, each with a key")
+    if not 0 < len(objects) <= MAX_DELETED_KEYS or not all(item.get("Key") for item in objects):
+        raise documents.malformed(
+            f"it must have 1 to {MAX_DELETED_KEYS:,} objects, each with a key"
+        )
     for item in objects:
         if item.keys() - {"Key", "VersionId"} or item.get("VersionId", "null") != "null":
             raise not_implemented("deletes with versions or conditions")

@@ -23,7 +23,7 @@ ALGORITHM = "AWS4-HMAC-SHA256"
 PAYLOAD = "x-amz-content-sha256"
 UNSIGNED = "UNSIGNED-PAYLOAD"
 SKEW_S = 15 * 60
-LONGEST_S = 7 * 24 * 3600
+MAX_EXPIRES_S = 7 * 24 * 3600
 """The maximum lifetime of a presigned URL."""
 PARAMETERS = tuple(
     f"X-Amz-{name}"
@@ -57,7 +57,7 @@ class Signer:
 
     def __init__(self, claim: Claim, secret: str) -> None:
         self._claim = claim
-        self._key = _key_of(secret, claim.scope)
+        self._key = _signing_key(secret, claim.scope)
         self._previous = claim.signature
 
     def check_request(self, request: Request) -> None:
@@ -90,7 +90,7 @@ class Signer:
 
 
 @lru_cache
-def _key_of(secret: str, scope: str) -> bytes:
+def _signing_key(secret: str, scope: str) -> bytes:
     key = f"AWS4{secret}".encode()
     for part in scope.split("/"):
         key = hmac.digest(key, part.encode(), "sha256")
@@ -110,13 +110,13 @@ def claim_of(request: Request, now: float) -> Claim:
             "Config(signature_version='s3v4')",
         )
     if header:
-        return _of_header(request, header, now)
+        return _claim_from_header(request, header, now)
     if any(name in request.query for name in PARAMETERS):
-        return _of_url(request, now)
+        return _claim_from_url(request, now)
     raise S3Error("AccessDenied", "the request is not signed; see `mapreduce keys s3 --help`")
 
 
-def _of_header(request: Request, header: str, now: float) -> Claim:
+def _claim_from_header(request: Request, header: str, now: float) -> Claim:
     code = "AuthorizationHeaderMalformed"
     headers = request.headers
     if not (match := _HEADER.fullmatch(header)):
@@ -137,15 +137,15 @@ def _of_header(request: Request, header: str, now: float) -> Claim:
     return Claim(access_key, scope, signed_at, match[2], match[3], headers[PAYLOAD])
 
 
-def _of_url(request: Request, now: float) -> Claim:
+def _claim_from_url(request: Request, now: float) -> Claim:
     code = "AuthorizationQueryParametersError"
     values = [request.query.get(name, "") for name in PARAMETERS]
     algorithm, credential, signed_at, expires, signed_headers, signature = values
     at = _time_of(signed_at)
     if algorithm != ALGORITHM or at is None or not all(values):
         raise S3Error(code, f"a presigned URL needs valid values of {', '.join(PARAMETERS)}")
-    if not re.fullmatch(r"-?[0-9]{1,6}", expires) or int(expires) > LONGEST_S:
-        raise S3Error(code, f"X-Amz-Expires must be a number of seconds up to {LONGEST_S}")
+    if not re.fullmatch(r"-?[0-9]{1,6}", expires) or int(expires) > MAX_EXPIRES_S:
+        raise S3Error(code, f"X-Amz-Expires must be a number of seconds up to {MAX_EXPIRES_S}")
     if not at - SKEW_S <= now < at + int(expires):
         raise S3Error("AccessDenied", f"the URL is valid for {expires} s from {signed_at} only")
     payload = request.headers.get(PAYLOAD) or request.query.get("X-Amz-Content-Sha256", UNSIGNED)

@@ -61,13 +61,13 @@ class Transfers:
         store, file, offset, stop = download
         likely_bytes = SLICE_BYTES  # an estimate of how much the client reads without stalling
         while offset < stop and not exchange.connection.is_lost:
-            await exchange.room()
+            await exchange.drain()
             async with self._lanes.turn() as turn:
                 end = min(offset + likely_bytes, stop) if turn.is_crowded() else stop
                 await self._send_range(exchange, reply, Download(store, file, offset, end), turn)
             offset += turn.moved_bytes
             likely_bytes = min(max(2 * turn.moved_bytes, SLICE_BYTES), TURN_BYTES)
-        await exchange.room()
+        await exchange.drain()
         await exchange.send(b"", has_more=False)
 
     async def _send_range(
@@ -108,9 +108,9 @@ async def _send_block(exchange: Exchange, reply: Reply, block: bytes, turn: Turn
     if not exchange.has_replied:
         await exchange.reply(reply, b"", has_more=True)
     for offset in range(0, len(block), SLICE_BYTES):
-        if not connection.has_room.is_set():
-            await turn.wait(exchange.room)
-        if not connection.has_room.is_set() or connection.is_lost:
+        if not connection.writable.is_set():
+            await turn.wait(exchange.drain)
+        if not connection.writable.is_set() or connection.is_lost:
             return False
         part = block[offset : offset + SLICE_BYTES]
         await exchange.send(part, has_more=True)

@@ -26,7 +26,7 @@ def main(arguments: Sequence[str] | None = None, simulate: Callable[[int], Run] 
         _print_result(run)
         return 1 if run.violations else 0
     seeds = range(options.seed, options.seed + options.seeds)
-    return _many(verdicts(seeds, options.processes, simulate), simulate, seeds, options)
+    return _report_seeds(verdicts(seeds, options.processes, simulate), simulate, seeds, options)
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -64,7 +64,7 @@ def _positive(text: str) -> int:
     return number
 
 
-def _many(
+def _report_seeds(
     results: Iterable[Verdict],
     simulate: Callable[[int], Run],
     seeds: range,

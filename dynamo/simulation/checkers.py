@@ -63,7 +63,7 @@ def invented_values(
             if number is None or not _matches(version, writes.all[number]):
                 text = f"{source} has {version}, which no client wrote"
                 yield Violation("invented value", key, text)
-            if not _are_one(dots.setdefault(version.dot, version), version):
+            if not _are_same_write(dots.setdefault(version.dot, version), version):
                 other = dots[version.dot]
                 text = f"{source} has {version} with the dot of {other}"
                 yield Violation("dot used twice", key, text)
@@ -76,7 +76,7 @@ def _matches(version: Version, op: Operation) -> bool:
     return (version.value, version.expires_at) == (op.value, op.expires_at)
 
 
-def _are_one(version: Version, other: Version) -> bool:
+def _are_same_write(version: Version, other: Version) -> bool:
     """Return whether two versions are the same write, ignoring differences caused by expiry."""
     if version.expires_at and None in (version.value, other.value):
         other = other._replace(value=version.value)
@@ -291,7 +291,7 @@ def false_siblings(key: str, writes: Writes, gets: Iterable[Operation]) -> Itera
     """Check that siblings are really concurrent: neither writer had seen the other's write.
 
     Also check that a write appears only once, however often and to whichever nodes it was
-    delivered. `_are_one_delete` describes the only exception.
+    delivered. `_are_same_delete` describes the only exception.
     """
     for get in gets:
         assert get.siblings is not None
@@ -301,7 +301,7 @@ def false_siblings(key: str, writes: Writes, gets: Iterable[Operation]) -> Itera
             if v.written_at in writes.number and not _is_extra_tombstone(v, writes)
         ]
         for (version, number), (other, later) in permutations(current, 2):
-            if number == later and not _are_one_delete(version, other):
+            if number == later and not _are_same_delete(version, other):
                 text = f"{get} shows {writes.all[number]} twice: {version} and {other}"
                 yield Violation("false sibling", key, text)
             if writes.ancestors[later] >> number & 1 and writes.knows_all_of(later, number):
@@ -309,7 +309,7 @@ def false_siblings(key: str, writes: Writes, gets: Iterable[Operation]) -> Itera
                 yield Violation("false sibling", key, text)
 
 
-def _are_one_delete(version: Version, other: Version) -> bool:
+def _are_same_delete(version: Version, other: Version) -> bool:
     """Return whether two versions are different tombstones that one repeated delete may leave.
 
     They may differ in expiry. Or only one of them is ephemeral, because the client repeated

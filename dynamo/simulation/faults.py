@@ -28,7 +28,7 @@ class Faults:
         self._names = world.plan.machine_names
         self._losses = losses
         self._ids = count()
-        self._lasting: dict[int, Callable[[], None]] = {}
+        self._active: dict[int, Callable[[], None]] = {}
         """The function that ends each active fault, by fault id."""
         self._ended = False
         kinds: dict[str, Callable[[Random], None]] = {
@@ -62,25 +62,25 @@ class Faults:
         """End all active faults, and inject no new ones. Lost data is not restored."""
         self._world.network.calm = True
         self._ended = True
-        for id in list(self._lasting):
+        for id in list(self._active):
             self._end(id)
 
     def _after(self, delay_s: float, inject: Callable[..., None], *arguments: object) -> None:
-        self._clock.after(delay_s, self._strike, inject, *arguments)
+        self._clock.after(delay_s, self._inject, inject, *arguments)
 
-    def _strike(self, inject: Callable[..., None], *arguments: object) -> None:
+    def _inject(self, inject: Callable[..., None], *arguments: object) -> None:
         if not self._ended:
             inject(*arguments)
 
-    def _lasts(self, for_s: float, undo: Callable[[], None]) -> None:
+    def _end_after(self, for_s: float, undo: Callable[[], None]) -> None:
         """Schedule `undo` to end a fault after `for_s`, or earlier if `end` is called."""
         id = next(self._ids)
-        self._lasting[id] = undo
+        self._active[id] = undo
         self._clock.after(for_s, self._end, id)
 
     def _end(self, id: int) -> None:
-        if id in self._lasting:
-            self._lasting.pop(id)()
+        if id in self._active:
+            self._active.pop(id)()
 
     def _any_machine(self, random: Random) -> Machine:
         return self._world.machines[random.choice(self._names)]
@@ -106,7 +106,7 @@ class Faults:
     def _stop(self, machine: Machine, for_s: float) -> None:
         self._world.history.crashed_at.append(self._clock.now)
         machine.crash()
-        self._lasts(for_s, machine.start)
+        self._end_after(for_s, machine.start)
 
     # Network partitions ---------------------------------------------------------------------------
 
@@ -141,7 +141,7 @@ class Faults:
             network.unblock(ways)
             machine.note(f"no longer: {text}")
 
-        self._lasts(random.uniform(0.2, 2.0), unblock)
+        self._end_after(random.uniform(0.2, 2.0), unblock)
 
     # Slow machines and wrong clocks ---------------------------------------------------------------
 
@@ -157,44 +157,44 @@ class Faults:
             links.pop(machine.name, None)
             machine.note("has a fast link again")
 
-        self._lasts(random.uniform(0.5, 3.0), restore)
+        self._end_after(random.uniform(0.5, 3.0), restore)
 
     def _slow_down(self, random: Random) -> None:
         machine = self._any_machine(random)
         machine.slow_down(random.choice((0.05, 0.5)))
-        self._lasts(random.uniform(0.5, 3.0), lambda: machine.slow_down(0.0))
+        self._end_after(random.uniform(0.5, 3.0), lambda: machine.slow_down(0.0))
 
     def _load(self, random: Random) -> None:
         machine = self._any_machine(random)
         machine.share_processor(random.choice((0.02, 0.1)))
-        self._lasts(random.uniform(0.5, 3.0), lambda: machine.share_processor(0.0))
+        self._end_after(random.uniform(0.5, 3.0), lambda: machine.share_processor(0.0))
 
     def _pause(self, random: Random) -> None:
         machine = self._any_machine(random)
         machine.pause()
-        self._lasts(random.uniform(0.1, 3.0), machine.resume)
+        self._end_after(random.uniform(0.1, 3.0), machine.resume)
 
     def _jump_clock(self, random: Random) -> None:
         machine = self._any_machine(random)
         machine.set_clock(random.choice(CLOCK_JUMPS_S))
-        self._lasts(random.uniform(0.1, 3.0), lambda: machine.set_clock(0.0))
+        self._end_after(random.uniform(0.1, 3.0), lambda: machine.set_clock(0.0))
 
     def _set_clock_ahead(self, random: Random) -> None:
         machine = self._any_machine(random)
         machine.set_clock(365 * 86400.0)
-        self._lasts(random.uniform(5.0, 15.0), lambda: machine.set_clock(0.0))
+        self._end_after(random.uniform(5.0, 15.0), lambda: machine.set_clock(0.0))
 
     # Disks that fail ------------------------------------------------------------------------------
 
     def _fill_disk(self, random: Random) -> None:
         machine = self._any_machine(random)
         machine.fill_disk(has_reserve=random.random() < 0.5)
-        self._lasts(random.uniform(0.2, 2.0), machine.free_disk)
+        self._end_after(random.uniform(0.2, 2.0), machine.free_disk)
 
     def _slow_disk(self, random: Random) -> None:
         machine = self._any_machine(random)
         machine.delay_fsync(random.choice((1.0, math.inf)))
-        self._lasts(random.uniform(1.0, 6.0), lambda: machine.delay_fsync(0.0))
+        self._end_after(random.uniform(1.0, 6.0), lambda: machine.delay_fsync(0.0))
 
     def _flip_bit(self, random: Random) -> None:
         machine = self._any_machine(random)

@@ -55,7 +55,7 @@ def both_ways(here: Collection[str], there: Collection[str]) -> list[Way]:
     return [way for name in here for other in there for way in ((name, other), (other, name))]
 
 
-def _may_double(envelope: Envelope) -> bool:
+def _may_duplicate(envelope: Envelope) -> bool:
     """Return whether the network may deliver this envelope twice.
 
     A real connection never duplicates a message, so a duplicate models a sender's retry. A put
@@ -147,7 +147,7 @@ class Network:
             self._end(self._clock.now, envelope, "lost")
         else:
             self._carry(envelope)
-            if not self.calm and chance() < plan.duplication and _may_double(envelope):
+            if not self.calm and chance() < plan.duplication and _may_duplicate(envelope):
                 self._carry(envelope)
 
     def _carry(self, envelope: Envelope) -> None:

@@ -331,7 +331,7 @@ class Plan:
         return [f"c{number}" for number in range(1, self.clients + 1)]
 
     @property
-    def lasting_names(self) -> list[str]:
+    def non_ephemeral_names(self) -> list[str]:
         """Keys with values that are not ephemeral."""
         return [f"key{number}" for number in range(1, self.keys + 1)]
 
@@ -341,4 +341,4 @@ class Plan:
 
     @property
     def key_names(self) -> list[str]:
-        return self.lasting_names + self.ephemeral_names
+        return self.non_ephemeral_names + self.ephemeral_names

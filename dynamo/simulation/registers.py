@@ -113,7 +113,7 @@ class RegisterClient:
 
     def _next(self) -> None:
         random = self._random
-        key = random.choice(self._world.plan.lasting_names)
+        key = random.choice(self._world.plan.non_ephemeral_names)
         kind = random.choice(("read", "write", "write", "write", "lease", "delete"))
         value = None if kind == "delete" else f"{self.name}.{self.left}".encode()
         if kind == "read":
@@ -228,9 +228,11 @@ def simulate(plan: Plan, node_type: NodeMaker = Node) -> tuple[Registers, list[s
     faults.end()
     clock.run(until=lambda: not operator.working and not losses.absent, for_s=CHANGES_S)
 
-    unread = [key for key in plan.lasting_names if not _is_read_at_last(world, clients[0], key)]
+    unread = [
+        key for key in plan.non_ephemeral_names if not _is_read_at_last(world, clients[0], key)
+    ]
     problems = [f"seed {plan.seed}: {key} can't be read without faults" for key in unread]
-    if not _lone_caller_succeeds(world, seen, plan.lasting_names[0]):
+    if not _lone_caller_succeeds(world, seen, plan.non_ephemeral_names[0]):
         problems.append(f"seed {plan.seed}: a lone caller fails without faults")
     if plan.settings.reap_after_s < CHANGES_S:
         clock.run(for_s=8 * plan.settings.reap_after_s)

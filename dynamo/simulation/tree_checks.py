@@ -20,7 +20,7 @@ from dynamo.simulation.writes import Violation
 from dynamo.values.hashtree import SEGMENTS, HashTree, hash_of
 
 
-def of_all(node: Node, disk: Disk) -> Iterator[Violation]:
+def check_all(node: Node, disk: Disk) -> Iterator[Violation]:
     """Check all completely built hash trees of `node` against its disk."""
     for partition in node.trees.in_memory:
         tree = node.trees.known_tree(partition)
@@ -28,7 +28,7 @@ def of_all(node: Node, disk: Disk) -> Iterator[Violation]:
             yield _violation(node, partition)
 
 
-def of_commit(node: Node, disk: Disk, writes: Iterable[Write]) -> Iterator[Violation]:
+def check_commit(node: Node, disk: Disk, writes: Iterable[Write]) -> Iterator[Violation]:
     """Check the hash tree segments (leaves) that the committed `writes` have changed."""
     for disk_key in (write.key for write in writes if write.key.startswith(INDEX[0])):
         partition = partition_of(disk_key)

@@ -247,7 +247,7 @@ def random_script(plan: Plan, client: VirtualClient) -> Iterator[Operation]:
     special = stream(plan.seed, f"special {client.name}")
     for number in range(1, plan.operations + 1):
         ephemeral = plan.ephemeral_keys and special.random() < EPHEMERAL_SHARE
-        key = random.choice(plan.ephemeral_names if ephemeral else plan.lasting_names)
+        key = random.choice(plan.ephemeral_names if ephemeral else plan.non_ephemeral_names)
         chosen = _choose(random, key, f"{client.name}.{number}".encode(), plan, client.readings)
         is_blind = chosen.kind != "list" and chosen.context is None
         chosen.with_neighbour = is_blind and random.random() < 0.5

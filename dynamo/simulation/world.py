@@ -119,7 +119,7 @@ class Machine:
     def check_trees(self) -> None:
         """Check the node's hash trees against its disk, unless a commit is still in progress."""
         if self.node is not None and self._committing is None:
-            self._world.wrong_trees.update(tree_checks.of_all(self.node, self.disk))
+            self._world.wrong_trees.update(tree_checks.check_all(self.node, self.disk))
 
     def crash(self) -> None:
         """Stop immediately. A commit in progress happens completely or not at all.
@@ -367,7 +367,9 @@ class Machine:
         self.disk.commit(step.writes, sync=step.sync, use_reserve=True)
         self.commits += 1
         if self.node is not None:
-            self._world.wrong_trees.update(tree_checks.of_commit(self.node, self.disk, step.writes))
+            self._world.wrong_trees.update(
+                tree_checks.check_commit(self.node, self.disk, step.writes)
+            )
         if self._watch:
             self._watch.end(self._now)
         self._committing = None

@@ -283,7 +283,7 @@ def through_s3(prefix, **query):
     def listed(store, strict):
         fields = {"list-type": "2", "prefix": prefix, **query}
         request = Request("GET", b"/data", "/data", fields, {})
-        return listing.second_version(Call(request, None, store, strict)).body.decode()
+        return listing.list_objects_v2(Call(request, None, store, strict)).body.decode()
 
     return listed
 

@@ -18,7 +18,7 @@ A node is single-threaded, so too few nodes would limit the shuffle (see the ben
 """
 MEMORY_PER_NODE_BYTES = 8 * SERVER_BYTES
 """The host memory required per node, so that several nodes use at most an eighth of it."""
-MOST_NODES = 32
+MAX_NODES = 32
 """The maximum number of nodes, unless there are more hosts, as every task connects to each node."""
 
 
@@ -57,9 +57,10 @@ class Layout:
         for rank, host in enumerate(self.hosts):
             members.setdefault(host, []).append(rank)
         wanted = {
-            host: _wanted([shares[rank] for rank in ranks]) for host, ranks in members.items()
+            host: _ideal_node_count([shares[rank] for rank in ranks])
+            for host, ranks in members.items()
         }
-        node_count = node_count or min(sum(wanted.values()), max(len(wanted), MOST_NODES))
+        node_count = node_count or min(sum(wanted.values()), max(len(wanted), MAX_NODES))
         turns = {host: itertools.cycle(ranks) for host, ranks in members.items()}
         hosts = itertools.islice(_in_proportion(wanted), node_count)
         self.ranks = {f"n{number}": next(turns[host]) for number, host in enumerate(hosts)}
@@ -105,7 +106,7 @@ class Layout:
         return (len(self.servers_of(rank)) + 1 + (rank == 0)) * SERVER_BYTES
 
 
-def _wanted(shares: Sequence[Share]) -> int:
+def _ideal_node_count(shares: Sequence[Share]) -> int:
     """Return the ideal number of nodes for a host whose members have these resources."""
     cpus = sum(share.cpus for share in shares)
     memory_bytes = sum(share.memory_bytes for share in shares)

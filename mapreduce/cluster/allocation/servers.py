@@ -40,7 +40,7 @@ class Server:
         self._environment = {**os.environ, **variables}
         self._log = logs / f"{name}.log"
         self._restarts = 0
-        self._is_missed = False
+        self._has_exited = False
         self.process = self._started()
 
     def _started(self) -> "subprocess.Popen[bytes]":
@@ -61,8 +61,8 @@ class Server:
         The restart is delayed by one call, because Slurm's SIGTERM reaches children before their
         parents, so this process may be about to stop too.
         """
-        if not self._is_missed:
-            self._is_missed = self.process.poll() is not None
+        if not self._has_exited:
+            self._has_exited = self.process.poll() is not None
             return
         ended = f"{self._title} has ended with code {exit_code(self.process)}"
         if self._restarts == RESTARTS:
@@ -71,7 +71,7 @@ class Server:
         print(f"warning: {ended}, and starts again", file=sys.stderr)
         self._restarts += 1
         self.process = self._started()
-        self._is_missed = False
+        self._has_exited = False
 
 
 def _prepare_server(kind: str) -> None:

@@ -54,10 +54,10 @@ class Watch:
             if waited_s > TELL_AFTER_S and not (has_told or self._step.rank):
                 print(f"waiting for {what}", file=sys.stderr)
                 has_told = True
-            self._look_around()
+            self._supervise()
             time.sleep(POLL_S)
 
-    def _look_around(self) -> None:
+    def _supervise(self) -> None:
         if "end" in self._meeting.names("stages"):
             raise Ended
         for server in self.servers:

@@ -83,7 +83,7 @@ class _Peer:
     def __init__(self, node: TCPNode, cluster: str) -> None:
         self.node = node
         self._cluster = cluster
-        self._objection = ""
+        self._rejection = ""
         """The reason why the peer's last message was rejected, or "" if it was not."""
         self.heard_at = self.greeted_at = self.connected_at = -math.inf
         self.was_connected = False
@@ -146,13 +146,13 @@ class _Peer:
         The reason for a rejection is logged once.
         """
         theirs = message.protocols or {"worker": 0}
-        objection = release.mismatch("that master", message.version, theirs, "this one")
+        rejection = release.mismatch("that master", message.version, theirs, "this one")
         if not Identity(self._cluster).matches(Identity(message.cluster)):
-            objection = f"it belongs to the cluster {message.cluster!r}, not to {self._cluster!r}"
-        if objection and objection != self._objection:
-            log.warning("the master at %s is ignored: %s", message.sender, objection)
-        self._objection = objection
-        return not objection
+            rejection = f"it belongs to the cluster {message.cluster!r}, not to {self._cluster!r}"
+        if rejection and rejection != self._rejection:
+            log.warning("the master at %s is ignored: %s", message.sender, rejection)
+        self._rejection = rejection
+        return not rejection
 
     def hear(self, message: _Message) -> bool:
         """Record the arrival of a message, or return False if a newer message has overtaken it.
@@ -247,8 +247,8 @@ class RaftTransport(Transport):  # type: ignore[misc]
 
     def _open(self) -> None:
         self._context = Context()
-        self._questions = self._context.socket(REP)
-        self._questions.bind(ZAP)
+        self._zap_socket = self._context.socket(REP)
+        self._zap_socket.bind(ZAP)
         incoming = self._context.socket(PULL)
         incoming.maxmsgsize = MESSAGE_BYTES
         incoming.handshake_ivl = incoming.heartbeat_ivl = int(SILENCE_S * 1000)
@@ -258,7 +258,7 @@ class RaftTransport(Transport):  # type: ignore[misc]
         incoming.bind(f"tcp://{self._listen}")
         for peer in self._peers.values():
             peer.connect(self._context, self._key)
-        self._sockets = {self._questions: self._answer, incoming: self._receive}
+        self._sockets = {self._zap_socket: self._answer, incoming: self._receive}
         for socket in self._sockets:
             self._poller.subscribe(socket.fd, self._read, POLL_EVENT_TYPE.READ)
 
@@ -308,7 +308,7 @@ class RaftTransport(Transport):  # type: ignore[misc]
         servers = self._key.servers if self._key else ()
         is_server = mechanism == b"CURVE" and z85.encode(credentials[0]).decode() in servers
         status = b"200" if is_server else b"400"
-        self._questions.send_multipart([version, request, status, b"", b"", b""])
+        self._zap_socket.send_multipart([version, request, status, b"", b"", b""])
 
     def _receive(self, data: bytes, *_: bytes) -> None:
         """Pass a peer's message to pysyncobj, unless it is invalid, misaddressed or stale."""

@@ -288,7 +288,7 @@ class ClusterProcesses:
             if ended or not readable:
                 server = ended[0] if ended else next(iter(waiting.values()))
                 what = "has ended" if ended else f"does not answer after {START_S:.0f} s"
-                end = _end_of(self.log(server), log_starts[server])
+                end = _log_tail(self.log(server), log_starts[server])
                 raise ServerFailed(f"{server} {what}; its log {self.log(server)} ends with:\n{end}")
             for pipe in readable:
                 yield waiting.pop(pipe)
@@ -351,7 +351,7 @@ def _readable(pipes: Sequence[int], wait_s: float) -> list[int]:
         return [key.fd for key, _ in selector.select(wait_s)]
 
 
-def _end_of(log: Path, start: int) -> str:
+def _log_tail(log: Path, start: int) -> str:
     """Return the last lines of a log after the offset `start`, indented for an error message."""
     lines = log.read_bytes()[start:].decode(errors="replace").rstrip().splitlines()
     return "\n".join(f"    {line}" for line in lines[-LOG_LINES:]) or "    (nothing)"

@@ -20,7 +20,7 @@ from mapreduce.cluster.launch import cluster_keys
 from mapreduce.cluster.launch.ports import free_ports
 
 MASTERS = 3
-MOST_NODES = 64
+MAX_NODES = 64
 """The maximum number of nodes in a new cluster, as each needs one of the 64 default partitions."""
 FIRST_PORT = 7400
 """The first port of a cluster on several hosts.
@@ -88,9 +88,9 @@ def text(nodes: int, workers: int, hosts: Sequence[Host] = (), access: str = KEY
     `access` is `KEYS`, `TRUSTED` or `OPEN`. Without `hosts`, all servers use free ports of this
     machine.
     """
-    if nodes > MOST_NODES:
+    if nodes > MAX_NODES:
         raise RequestError(
-            f"{nodes} nodes need more than the default of {MOST_NODES} partitions; begin with "
+            f"{nodes} nodes need more than the default of {MAX_NODES} partitions; begin with "
             "fewer, then write a larger `partitions` and the other nodes into cluster.ini"
         )
     masters = MASTERS if len(hosts) >= MASTERS else 1

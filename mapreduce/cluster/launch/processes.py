@@ -50,7 +50,7 @@ _children: dict[Process, subprocess.Popen[bytes]] = {}
 
 
 @atexit.register
-def _await_ended() -> None:
+def _reap_children() -> None:
     """Reap the children that have exited, for example because another command stopped them."""
     for process, child in list(_children.items()):
         if child.poll() is not None:
@@ -59,7 +59,7 @@ def _await_ended() -> None:
 
 def start(command: list[str], log: Path, pass_fds: Iterable[int] = ()) -> Process:
     """Start a process in its own session, so that it survives Ctrl-C and a closed terminal."""
-    _await_ended()
+    _reap_children()
     with log.open("ab") as output:
         child = subprocess.Popen(
             command,

@@ -32,9 +32,9 @@ def declared(
     """
     local = [worker for worker in workers if worker.host == me.host]
     index = local.index(me)
-    share = _part(me, local, machine.cpus, machine.memory_bytes)
+    share = _worker_share(me, local, machine.cpus, machine.memory_bytes)
     beyond = machine.beyond
-    maximum = _part(
+    maximum = _worker_share(
         me, local, machine.cpus + beyond.cpus, machine.memory_bytes + beyond.memory_bytes
     )
     gpus = _shares(len(machine.gpu_devices), [_gpus(worker) for worker in local])
@@ -55,7 +55,9 @@ def declared(
     }
 
 
-def _part(me: WorkerConfig, local: list[WorkerConfig], cpus: int, memory_bytes: int) -> Resources:
+def _worker_share(
+    me: WorkerConfig, local: list[WorkerConfig], cpus: int, memory_bytes: int
+) -> Resources:
     """Return the share of `me` when the `local` workers divide these CPUs and this memory."""
     index = local.index(me)
     cpus = _shares(cpus, [worker.cpus for worker in local])[index]

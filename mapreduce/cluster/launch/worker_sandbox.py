@@ -53,12 +53,12 @@ def tasks_of(
     with sandbox.home() as home, Proxy(addresses, open_store.keywords.get("cluster", "")) as relay:
         worker_limits = msgspec.structs.replace(worker_limits, scratch_root=home)
 
-        def open_gate() -> ProxyEndpoint:
+        def open_endpoint() -> ProxyEndpoint:
             return relay.endpoint(Path(home, f"store-{secrets.token_hex(4)}"))
 
         try:
-            open_gate().close()
+            open_endpoint().close()
         except OSError as error:
             reason = f"{error.strerror}; set TMPDIR to a folder with a short name"
             raise SandboxFailed(sandbox.refused(worker_limits, reason)) from error
-        yield worker_limits, partial(open_store, relay=sandbox.STORE), open_gate
+        yield worker_limits, partial(open_store, relay=sandbox.STORE), open_endpoint

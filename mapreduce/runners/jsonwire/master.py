@@ -92,7 +92,7 @@ class Master:
         host = message.worker_host
         port = message.worker_port
         pid = message.worker_pid
-        for other in self._at(host, port):
+        for other in self._live_workers_at(host, port):
             if other.pid != pid:
                 self._lose_worker(other, "is gone: another worker listens at its port")
         if pid in self.workers:  # a worker that registers again has dropped its earlier tasks
@@ -117,7 +117,7 @@ class Master:
         self._schedule(events.WorkerReported(str(worker.pid), node="", slots=SLOTS))
 
     def _undelivered(self, event: actions.Undelivered) -> None:
-        for worker in self._at(event.host, event.port):
+        for worker in self._live_workers_at(event.host, event.port):
             self._lose_worker(worker, f"accepts no message: {event.error}")
 
     def _lose_worker(self, worker: KnownWorker, reason: str) -> None:
@@ -125,7 +125,7 @@ class Master:
         self._report(f"{worker} {reason}")
         self._schedule(events.WorkerLost(str(worker.pid)))
 
-    def _at(self, host: str, port: int) -> list[KnownWorker]:
+    def _live_workers_at(self, host: str, port: int) -> list[KnownWorker]:
         address = (host, port)
         return [w for w in self.workers.values() if not w.dead and (w.host, w.port) == address]
 
@@ -136,7 +136,7 @@ class Master:
             if not worker.dead and str(worker.pid) not in live:
                 worker.dead = True
                 self._report(f"{worker} is dead; its tasks go to other workers")
-                if not self._at(worker.host, worker.port):
+                if not self._live_workers_at(worker.host, worker.port):
                     self._actions.append(actions.Drop(worker.host, worker.port))
 
     @property
@@ -266,7 +266,7 @@ class Master:
     def _shut_down(self) -> None:
         """Discard all undelivered messages, tell each worker to shut down, and stop the master."""
         for host, port in dict.fromkeys((w.host, w.port) for w in self.workers.values()):
-            timeout_s = SHUTDOWN_S if self._at(host, port) else 0.0
+            timeout_s = SHUTDOWN_S if self._live_workers_at(host, port) else 0.0
             self._actions.append(actions.Drop(host, port))
             self._actions.append(actions.Send(host, port, messages.Shutdown(), timeout_s))
         self._actions.append(actions.Stop(flush_s=2 * SHUTDOWN_S))

@@ -95,21 +95,21 @@ class Clock:
 
     Heartbeats can't be received during that time, so it must not count against the workers.
 
-    >>> clock = Clock(longest_s=1.0, monotonic=iter([0.0, 0.5, 100.0]).__next__)
+    >>> clock = Clock(max_step_s=1.0, monotonic=iter([0.0, 0.5, 100.0]).__next__)
     >>> clock.now(), clock.now()
     (0.5, 1.5)
     """
 
-    def __init__(self, longest_s: float, monotonic: Callable[[], float] = time.monotonic) -> None:
-        """Create a clock that advances by at most `longest_s` between two calls of `now`."""
-        self._longest_s = longest_s
+    def __init__(self, max_step_s: float, monotonic: Callable[[], float] = time.monotonic) -> None:
+        """Create a clock that advances by at most `max_step_s` between two calls of `now`."""
+        self._max_step_s = max_step_s
         self._monotonic = monotonic
         self._last = monotonic()
         self._now = 0.0
 
     def now(self) -> float:
         current = self._monotonic()
-        self._now += min(current - self._last, self._longest_s)
+        self._now += min(current - self._last, self._max_step_s)
         self._last = current
         return self._now
 
@@ -149,7 +149,7 @@ class MasterDriver(Driver):
     """
 
     def __init__(self, master: Master, heartbeat_s: float, log: Callable[[str], None]) -> None:
-        clock = Clock(longest_s=heartbeat_s)
+        clock = Clock(max_step_s=heartbeat_s)
         super().__init__(lambda event: master.handle(event, clock.now()), log, heartbeat_s / 4)
 
     def perform(self, action: actions.Action) -> None:

@@ -268,7 +268,7 @@ def test_a_lost_chunk_is_an_error_and_never_a_short_file(s3, store, bucket):
 )
 def test_each_crc_has_its_check_value(name, value):
     expected = b64encode(bytes.fromhex(value)).decode()
-    assert checksums.of(checksums.PREFIX + name, [b"1234", b"", b"56789"]) == expected
+    assert checksums.compute(checksums.PREFIX + name, [b"1234", b"", b"56789"]) == expected
 
 
 @pytest.mark.parametrize("is_hidden", [False, True])

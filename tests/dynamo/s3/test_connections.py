@@ -92,7 +92,7 @@ def narrow(monkeypatch):
     """A gateway with two threads and two lanes."""
     monkeypatch.setattr(application, "THREADS", 2)
     monkeypatch.setattr(lanes, "LANES", 2)
-    monkeypatch.setattr(lanes, "LONGEST_WAIT_S", 0.2)
+    monkeypatch.setattr(lanes, "MAX_WAIT_S", 0.2)
     with serving() as served:
         yield served
 

@@ -80,7 +80,7 @@ class GatewayRun(Run):
                 *((module, "time", time) for module in (parts, objects)),
                 *((module, "secrets", secrets) for module in (parts, completion)),
                 *((module, "WINDOW_CHUNKS", 1000) for module in (ranges, writing)),  # no threads
-                (completion, "LEAST_PART_BYTES", 1),
+                (completion, "MIN_PART_BYTES", 1),
             ]:
                 self._patches.enter_context(patch.object(*replaced))
             super().run()
