@@ -89,7 +89,7 @@ class Job(JobSetup):
     ) -> "Job":
         """Create a job, with the arguments in Hadoop's order.
 
-        The keyword arguments are `runner`, `cluster` and `processes`, as for `Job`.
+        `where` accepts the keywords `runner`, `cluster` and `processes`, as for `Job`.
         """
         return cls(name, configuration, **where)
 
