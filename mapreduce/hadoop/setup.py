@@ -237,7 +237,7 @@ class JobSetup:
         formats = "the name of a format, such as 'TextInputFormat'"
         own_formats = [name for _, name, _ in self._inputs if name is not None]
         texts = [
-            ("set_job_name", "a text", self.name),
+            ("set_job_name", "a string", self.name),
             ("set_input_format_class", formats, self._input_format),
             ("set_output_format_class", formats, self._output_format),
             *(("add_input_path", formats, name) for name in own_formats),

@@ -140,7 +140,7 @@ WRONG_SETTINGS: dict[str, tuple[Callable[[Job], object], str]] = {
         "set_input_format_class takes the name of a format, .* not <class",
     ),
     "an input": (lambda job: job.add_input_path(None), "add_input_path takes a path, not None"),
-    "a name": (lambda job: job.set_job_name(None), "set_job_name takes a text, not None"),
+    "a name": (lambda job: job.set_job_name(None), "set_job_name takes a string, not None"),
     "yes or no": (
         lambda job: job.configuration.set("mapreduce.map.speculative", "maybe"),
         "mapreduce.map.speculative is 'maybe', which is neither true nor false",
