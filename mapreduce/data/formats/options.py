@@ -19,6 +19,7 @@ from mapreduce.errors import JobError
 
 Format = TypeVar("Format")
 
+_ALIASES = {"jsonl": "jsonlines"}
 _SHARED = ("errors", "encoding")
 """Options of many formats. In a name they follow the format's own options."""
 
@@ -33,7 +34,7 @@ def parse(kind: str, name: str, known: Mapping[str, type[Format]]) -> Format:
     >>> parse("input", "fixed:size=100", {"fixed": Fixed})
     Fixed(size=100)
     """
-    first, *parts = _separated(name)
+    first, parts = Spelling.of(name)
     if first not in known:
         raise JobError(f"no {kind} format {first!r}; there are {', '.join(known)}")
     format_type: type = known[first]
@@ -63,7 +64,7 @@ class Spelling(NamedTuple):
     @classmethod
     def of(cls, text: str) -> "Spelling":
         name, *parts = _separated(text)
-        return cls(name, tuple(parts))
+        return cls(_ALIASES.get(name, name), tuple(parts))
 
     @property
     def options(self) -> dict[str, str]:

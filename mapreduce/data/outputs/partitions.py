@@ -21,6 +21,7 @@ from mapreduce.data.columnar.stream import Part, TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows, Same
 from mapreduce.data.formats import hive
 from mapreduce.data.formats.contract import BLOCK_BYTES, shown
+from mapreduce.data.formats.options import Spelling
 from mapreduce.errors import BadPair, JobError, NotAPair, is_pair
 
 FOLDERS_LIMIT = 10_000
@@ -42,7 +43,7 @@ def check(partition_by: str, output_format: str) -> None:
             "name begins with a letter or digit, and may also have _, - and spaces"
         )
     has_names = getattr(written, "has_header", True)
-    if output_format.partition(":")[0] not in _FORMATS or vars(written)["keys"] or not has_names:
+    if Spelling.of(output_format).name not in _FORMATS or vars(written)["keys"] or not has_names:
         raise JobError(
             "partition_by writes the values, which are dicts, as rows: choose the output format "
             "parquet:keys=no, jsonlines:keys=no, or csv or tsv with keys=no:header=NAME,NAME, "

@@ -33,6 +33,7 @@ class Field:
                 f"an item has no field {self.name!r}, only {shown(list(row))}"
                 + (
                     near_miss(self.name, row)
+                    or nested_advice(self.name)
                     or f"; if some rows lack it, write lambda row: row.get({self.name!r})"
                 )
             ) from None
@@ -67,6 +68,14 @@ def near_miss(name: object, present: Iterable[object]) -> str:
         what = "case" if other.casefold() == name.casefold() else "spaces or case"
         return f"; {other!r} differs only in {what}: use that name"
     return ""
+
+
+def nested_advice(name: str) -> str:
+    """Return the end of a message about a missing field whose name may be a path, such as a.b."""
+    if "." not in name:
+        return ""
+    path = ".".join(f'"{step}"' for step in name.split("."))
+    return f"; if it is a nested field, first add with_columns({{{name!r}: {path!r}}})"
 
 
 def warn_of_near_misses(

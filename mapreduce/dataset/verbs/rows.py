@@ -15,7 +15,7 @@ from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import Row, as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base import remembered
-from mapreduce.dataset.base.fields import key_columns, near_miss, warn_of_near_misses
+from mapreduce.dataset.base.fields import key_columns, near_miss, nested_advice, warn_of_near_misses
 from mapreduce.dataset.base.operations import (
     Items,
     KeepsRows,
@@ -52,7 +52,7 @@ def _lacks(method: str, names: Iterable[str], row: Row) -> JobError:
     remedy = "; if some rows lack it, Dataset.read(columns=[...]) gives them None"
     return JobError(
         f"{method} names the field {name!r}, but a row has only {shown(list(row))}"
-        + (near_miss(name, row) or remedy)
+        + (near_miss(name, row) or nested_advice(name) or remedy)
     )
 
 

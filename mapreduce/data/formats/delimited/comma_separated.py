@@ -150,23 +150,23 @@ class ReadCsv(ReadRows):
         )
 
     def with_delimiter(self, part: Slice, lines: list[str]) -> tuple[Self, int]:
-        first = max(0, self.header - 1)
+        first = max(0, self.header_line - 1)
         if lines and (declared := _FOR_EXCEL.fullmatch(lines[0])):
             if self.delimiter is None:
                 return dataclasses.replace(self, delimiter=declared[1]), max(first, 1)
             if declared[1] != self.separator and not first:
                 raise BadRecord(
                     f"{part.path!r} says in its first line that its delimiter is {declared[1]!r}: "
-                    f"read it with delimiter={delimiter_name(declared[1])}"
+                    f"read it with {self.advice(part, delimiter=delimiter_name(declared[1]))}"
                 )
             return self, max(first, 1)
-        if self.delimiter is not None or not self.header:
+        if self.delimiter is not None or not self.header_line:
             return self, first
         found = [delimiter_name(one) for one in self._delimiters_in(lines[first:])]
         if len(found) > 1:
             raise BadRecord(
                 f"the header and the rows of {part.path!r} fit several delimiters: read it with "
-                + " or ".join(f"csv:delimiter={name}" for name in found)
+                + " or ".join(self.advice(part, delimiter=name) for name in found)
             )
         return dataclasses.replace(self, delimiter=found[0]) if found else self, first
 

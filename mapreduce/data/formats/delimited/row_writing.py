@@ -157,10 +157,7 @@ class WriteRows(BlockFormat, ABC):
         rows: list[Pair] = []
         for pair in pairs:
             if not isinstance(row := pair[1], dict) or (names and not row.keys() <= names.keys()):
-                raise BadRecord(
-                    f"the row {shown(row)} is not a dict with the fields of the first row, "
-                    f"{shown(list(names))}: name all columns in the format, as in header=id,name"
-                )
+                raise _other_fields(row, list(names), pairs)
             if not names:
                 names.update(dict.fromkeys(row))
                 head = encoded([self.header_line(self.escaped(names))], [pair], self.errors)
@@ -229,6 +226,21 @@ class WriteRows(BlockFormat, ABC):
             f"the pair {shown(pair)} has {len(row)} fields, and the header {self.header} names "
             f"{count}"
         )
+
+
+def _other_fields(row: Any, names: list[Any], pairs: list[Pair]) -> BadRecord:
+    """Return the error for a row that does not fit the header that the first row has set."""
+    dicts = (value for _, value in pairs if isinstance(value, dict))
+    all_names = list(dict.fromkeys(itertools.chain(names, *dicts)))
+    remedy = (
+        "list every field that you want to keep, including any that only later rows have, as in "
+        f"Dataset.read(..., columns={all_names}) or "
+        f"map(lambda row: {{name: row.get(name) for name in {all_names}}})"
+    )
+    return BadRecord(
+        f"the row {shown(row)} is not a dict with the fields of the first row, {shown(names)}: "
+        + (remedy if isinstance(row, dict) else "make a dict of each row")
+    )
 
 
 def _has_bytes(rows: list[list[Any]], pairs: list[Pair]) -> BadRecord:

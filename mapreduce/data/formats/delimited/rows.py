@@ -2,10 +2,13 @@
 
 The key is the position of a row in its file in bytes, and the value its fields as a list of texts.
 With header=yes the value is a dict, whose keys are the names in the file's first line below any
-title (`headers`); with header=N the names are in line N. With pairs=yes the first field is the key,
-or with key_fields=N a tuple of the first N; the value is the next field, or the list of the others
-if there are several. With trim=yes the spaces around fields are removed. With invalid=bytes, a row
-with more or fewer fields than the header is a `RaggedRow` instead of an error.
+title (`headers`); with header=N the names are in line N, and header=a,b,c names the fields of a
+file without a header row. With pairs=yes the first field is the key, or with key_fields=N a tuple
+of the first N; the value is the next field, or the list of the others if there are several. With
+trim=yes the spaces around fields are removed.
+
+A row with more or fewer fields than the header is an error, or with invalid=bytes a `RaggedRow`.
+With pad=yes, empty fields are appended to a row that has too few.
 
 A row may also end with CR CR LF, which Python's csv module writes to a text file on Windows.
 Blank lines are not rows.
@@ -26,7 +29,7 @@ import msgspec
 
 from mapreduce.api import Pair, exact_columns
 from mapreduce.data.dicts import dicts_of
-from mapreduce.data.formats import hive
+from mapreduce.data.formats import INPUT_FORMATS, hive
 from mapreduce.data.formats.contract import (
     Batch,
     TableBatch,
@@ -37,6 +40,7 @@ from mapreduce.data.formats.delimited import item_tables, whole_rows
 from mapreduce.data.formats.delimited.headers import Header, Row, find_header
 from mapreduce.data.formats.delimited.plain_rows import PlainRows
 from mapreduce.data.formats.delimited.sampled_lines import sampled_lines
+from mapreduce.data.formats.options import Spelling, name_of
 from mapreduce.data.formats.ranges import Lookahead
 from mapreduce.data.formats.separators import NAMES, check_key_fields, delimiter_name
 from mapreduce.data.formats.text import binary_files
@@ -65,10 +69,11 @@ class RaggedRow(bytes):
 class ReadRows(LineFormat):
     """Base of input formats whose records are rows."""
 
-    header: bool | int = False
+    header: bool | int | str = False
     pairs: bool = False
     key_fields: int = 1
     trim: bool = False
+    pad: bool = False
     escapes: bool | None = False
     hive: bool = False
     invalid: Literal["error", "bytes"] = "error"
@@ -81,12 +86,54 @@ class ReadRows(LineFormat):
         check_key_fields(self.key_fields)
         if self.hive and (self.pairs or not self.header):
             raise ValueError("hive=yes adds columns by name: it needs header=yes, and no pairs=yes")
-        if self.header < 0:
+        if self.header_line < 0:
             raise ValueError(f"the lines of a file are numbered from 1, not {self.header}")
+        if isinstance(self.header, str) and "," not in self.header:
+            raise ValueError(
+                "header is yes, no, a line number, or names with a comma, as in header=id,name"
+            )
+        names = self.given_names
+        if not all(names) or len(set(names)) < len(names):
+            raise ValueError("the names in header must differ, and can't be empty")
+        if self.pad and not self.header:
+            raise ValueError("pad=yes fills rows up to the length of the header: add header=yes")
+
+    @property
+    def header_line(self) -> int:
+        """The number of the first line that may be the header row, or 0 if files have none."""
+        return 0 if isinstance(self.header, str) else int(self.header)
+
+    @property
+    def given_names(self) -> Row:
+        """The names in header=a,b,c. A single name is followed by a comma."""
+        if not isinstance(self.header, str):
+            return []
+        return [name.strip() for name in self.header.removesuffix(",").split(",")]
 
     @property
     def splittable(self) -> bool:
-        return super().splittable and self.header <= 1
+        return super().splittable and self.header_line <= 1
+
+    def advice(self, part: Slice, name: str = "", **changes: str) -> str:
+        """Return the whole `format=` argument with some options changed, for an error message.
+
+        `name` replaces the name of the format.
+        """
+        spelling = Spelling.of(name_of(self, INPUT_FORMATS))
+        options = {"header": "no", **spelling.options}  # a Dataset defaults to header=yes
+        dropped = ["escapes", "blank"] if name not in ("", spelling.name) else []
+        if options.get("split") == "large":  # a Dataset adds this option itself
+            dropped.append("split")
+        if changes.get("header") == "no":
+            dropped += ["hive", "pad"]
+        elif not hive.columns_in(part.path):
+            dropped.append("hive")
+        options = {key: options[key] for key in options if key not in dropped} | changes
+        return f'format="{Spelling(name or spelling.name, ()).with_defaults(**options)}"'
+
+    def detect_separator(self, part: Slice, ahead: Lookahead) -> str:
+        """Return the character between the fields of a file."""
+        return self._as_saved(part, ahead)[0].separator
 
     @abstractmethod
     def rows(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
@@ -99,13 +146,14 @@ class ReadRows(LineFormat):
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
         ahead = Lookahead(part, reader)
         as_saved, top = self._as_saved(part, ahead)
-        yield from as_saved._batches(part, ahead, _Top(top))
+        yield from as_saved._batches(part, ahead, _Top(top, self.given_names))
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
         """The records as tables with a column of texts for each name in the header."""
         ahead = Lookahead(part, reader)
         as_saved, position = self._as_saved(part, ahead)
-        batches = as_saved._tables(part, ahead, top := _Top(position), lambda: top.names)
+        top = _Top(position, self.given_names)
+        batches = as_saved._tables(part, ahead, top, lambda: top.names)
         yield from (batch for batch in batches if isinstance(batch, TableBatch))
 
     @property
@@ -120,7 +168,7 @@ class ReadRows(LineFormat):
 
     def _items(self, part: Slice, ahead: Lookahead, wanted: Wanted) -> Iterator[Batch]:
         as_saved, position = self._as_saved(part, ahead)
-        top = _Top(position)
+        top = _Top(position, self.given_names)
         in_path = hive.columns_in(part.path) if self.hive else ()
         rejects = self.invalid == "bytes"  # a rejected row is kept whole
 
@@ -176,10 +224,10 @@ class ReadRows(LineFormat):
         from mapreduce.data.formats.arrow.tables import table_of_rows  # it needs pyarrow
 
         blocks = self._content(part, reader, top.position)
-        if part.start > top.position:
+        if self.header_line and part.start > top.position:
             head = _with_header_apart(self._top_blocks(part, reader, top.position))
             top.names, _ = self._names(part, iter(()), whole_rows.first(head, self.end_of_rows))
-        else:
+        elif self.header_line:
             blocks = _with_header_apart(blocks)
         for piece in whole_rows.cut(blocks, self.end_of_rows):
             if isinstance(piece, TextBlock):
@@ -242,9 +290,47 @@ class ReadRows(LineFormat):
         for rows, positions in batches:
             if self.header and not _all_fit(rows, top.names):
                 rows, positions = _not_blank(rows, positions)
+                if self.pad:
+                    rows = [row + [""] * (len(top.names) - len(row)) for row in rows]
                 if not keeps_ragged:
-                    _check_lengths(part, rows, positions, top.names)
+                    self._check_lengths(part, rows, positions, top.names)
             yield top.names, rows, positions
+
+    def _check_lengths(
+        self, part: Slice, rows: Sequence[Row], positions: list[int], names: Row
+    ) -> None:
+        for row, position in zip(rows, positions):
+            if len(row) != len(names):
+                raise BadRecord(
+                    f"{place(part, position)}: the header names {len(names)} fields, and the row "
+                    f"has {len(row)}: {shown(row)}; {self._remedy_for_length(part, row, names)}"
+                )
+
+    def _remedy_for_length(self, part: Slice, row: Row, names: Row) -> str:
+        if self.given_names:  # without a header row, the delimiter is not detected
+            line = self.separator.join(map(str, row))
+            for other in OTHERS:
+                if (
+                    NAMES[other] != self.separator
+                    and line.count(NAMES[other]) == len(names) - 1 > 0
+                ):
+                    return f"read the file with {self.advice(part, 'csv', delimiter=other)}"
+        if len(row) < len(names):
+            padded = self.advice(part, pad="yes")
+            remedy = (
+                f"correct the row, or if its last fields are empty, read the file with {padded}"
+            )
+        else:
+            remedy = f"correct the row, or read rows as lists with {self.advice(part, header='no')}"
+        if any(str(field).endswith("\\") for field in set(row)):  # it was in front of a quote
+            return f"{remedy}, or as csv {FOR_SPARK}"
+        if len(names) == 1:
+            return (
+                f"if {shown(names[0])} names the only column, set a delimiter that its values "
+                f"lack, as in {self.advice(part, 'csv', delimiter='semicolon')}; if it is a title, "
+                "set header to the number of the line that has the names"
+            )
+        return remedy
 
     def _rows(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
         if not self.trim:
@@ -272,24 +358,24 @@ class ReadRows(LineFormat):
                 lines = sampled_lines(found, part.path, head)
         texts = [text.removesuffix("\r") for text in lines.texts]
         found, first = found.with_delimiter(part, texts)
-        if self.header:
-            first = found._header_line(part, texts, first)
-        return found, lines.positions[first] if self.header <= 1 else 0
+        if self.header_line:
+            first = found._find_header(part, texts, first)
+        return found, lines.positions[first] if self.header_line <= 1 else 0
 
     def as_written(self) -> Self:
         """The format for a file that a job has written: it has no title."""
-        return dataclasses.replace(self, header=int(self.header))
+        return dataclasses.replace(self, header=1) if self.header is True else self
 
     def with_delimiter(self, part: Slice, lines: list[str]) -> tuple[Self, int]:
         """The format with the delimiter that the first `lines` of a file show, and the index of the
         first line that may be a row."""
-        return self, max(0, self.header - 1)
+        return self, max(0, self.header_line - 1)
 
     def header_in(self, rows: list[Row]) -> Header:
         """The header among the first rows, from the line that the option `header` names."""
         return find_header(rows) if self.header is True else Header()
 
-    def _header_line(self, part: Slice, lines: list[str], first: int) -> int:
+    def _find_header(self, part: Slice, lines: list[str], first: int) -> int:
         """The index of the line with the names, from `first` on. Refuses a doubtful header."""
         sample = self.sample(lines[first:])
         if not sample:
@@ -299,8 +385,9 @@ class ReadRows(LineFormat):
         line = first + list(sample)[at]
         if not is_certain:
             raise BadRecord(
-                f"{part.path!r} may have a title above its header: read it with header={line + 1} "
-                f"if the names are {shown(rows[at])}, or with header=1 if they are {shown(rows[0])}"
+                f"{part.path!r} may have a title above its header: read it with "
+                f"{self.advice(part, header=str(line + 1))} if the names are {shown(rows[at])}, or "
+                f"with {self.advice(part, header=str(first + 1))} if they are {shown(rows[0])}"
             )
         below = [row for row in rows[at + 1 :] if row]
         if rows[at] and below and not part.is_output:
@@ -318,14 +405,15 @@ class ReadRows(LineFormat):
             if all(NAMES[other] in line for line in (names[0], *lines)):
                 raise BadRecord(
                     f"the header of {part.path!r} is a single name, {shown(names[0])}: read it "
-                    f"with csv:delimiter={other}, or with csv:delimiter={delimiter_name(own)} if "
-                    "that is the name of one field"
+                    f"with {self.advice(part, 'csv', delimiter=other)}, or with "
+                    f"{self.advice(part, 'csv', delimiter=delimiter_name(own))} if that is the "
+                    "name of one field"
                 )
 
     def _content(self, part: Slice, reader: Reader, top: int) -> Iterator[TextBlock]:
         """The blocks of lines in a slice, without those before the position `top`, and those above
         the line that the option `header` names."""
-        above = max(0, self.header - 1)
+        above = max(0, self.header_line - 1)
         at_top = part.start == 0
         for block in self.blocks(part, reader):
             while block.data and (above or block.position < top):
@@ -338,11 +426,11 @@ class ReadRows(LineFormat):
                 yield block
 
     def _check_top(self, block: TextBlock) -> None:
-        if self.header and block.data.startswith((b"\n", b"\r\n", b"\r\r\n")):
+        if self.header_line and block.data.startswith((b"\n", b"\r\n", b"\r\r\n")):
             line = "first line" if self.header == 1 else f"line {self.header}"
             raise BadRecord(
                 f"{block.part.path!r} has no header: its {line} is blank; set the line that has "
-                f"the names, as in header={self.header + 1}"
+                f"the names, as in {self.advice(block.part, header=str(self.header_line + 1))}"
             )
         if b"\n" not in block.data and b"\r" in _QUOTED.sub(b"", block.data)[:-1]:
             raise ends_with_cr(block.part)
@@ -364,14 +452,14 @@ class ReadRows(LineFormat):
         if len(rows[0]) > MOST_NAMES:
             raise BadRecord(
                 f"the header of {part.path!r} has {len(rows[0]):,} fields, and the limit is "
-                f"{MOST_NAMES:,}: read the file with header=no, or as text"
+                f"{MOST_NAMES:,}: read the file with {self.advice(part, header='no')}, or as text"
             )
         names = _numbered(rows[0])
         header = positions[0]
         if len(set(names)) != len(names):
             raise BadRecord(
                 f"the header of {part.path!r} names a field twice: {shown(names)}; if the names "
-                "are in another line, set its number, as in header=2"
+                f"are in another line, set its number, as in {self.advice(part, header='2')}"
             )
         if part.start == 0:
             batches = itertools.chain([(rows, positions)], batches)
@@ -455,21 +543,3 @@ def _not_blank(rows: Sequence[Row], positions: list[int]) -> Rows:
         if len(row) > 1 or row[0] is None or row[0].strip()
     ]
     return [row for row, _ in kept], [at for _, at in kept]
-
-
-def _check_lengths(part: Slice, rows: Sequence[Row], positions: list[int], names: Row) -> None:
-    for row, position in zip(rows, positions):
-        if len(row) != len(names):
-            remedy = "correct the row, or read the file with header=no"
-            if any(str(field).endswith("\\") for field in set(row)):  # it was in front of a quote
-                remedy += f", or as csv {FOR_SPARK}"
-            elif len(names) == 1:
-                remedy = (
-                    f"if {shown(names[0])} names the only column, set a delimiter that its values "
-                    "lack, as in delimiter=semicolon; if it is a title, set header to the number "
-                    "of the line that has the names"
-                )
-            raise BadRecord(
-                f"{place(part, position)}: the header names {len(names)} fields, and the row has "
-                f"{len(row)}: {shown(row)}; {remedy}"
-            )

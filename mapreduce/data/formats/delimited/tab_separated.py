@@ -74,13 +74,14 @@ class ReadTsv(ReadRows):
             raise self._other_dialect(part, f"a backslash in {_shown(field)} may be no escape")
 
     def _other_dialect(self, part: Slice, sign: str) -> BadRecord:
-        header = {0: "", 1: ":header=yes"}.get(self.header, f":header={self.header}")
-        options = header + ":pairs=yes" * self.pairs
-        quoted = f"csv{options}:delimiter=tab"
-        plain = f"tsv{options}:escapes=yes" if self.escapes is None else f"{quoted}:quotes=no"
+        quoted = self.advice(part, "csv", delimiter="tab")
+        if self.escapes is None:
+            plain = self.advice(part, escapes="yes")
+        else:
+            plain = self.advice(part, "csv", delimiter="tab", quotes="no")
         return BadRecord(
             f"{part.path!r} seems to be saved by pandas or a spreadsheet, as {sign}: read it with "
-            f"the format {quoted}, or with {plain} if a database or a job wrote it"
+            f"{quoted}, or with {plain} if a database or a job wrote it"
         )
 
     @property

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from mapreduce.api import Step
+from mapreduce.data.formats.options import Spelling
 from mapreduce.engine.plan.options import LineOptions, StepOptions, names
 from mapreduce.engine.plan.specs import SideFile, StepSpec
 from mapreduce.engine.shuffle.pieces import LineForm
@@ -245,7 +246,7 @@ def input_format(mapper: Any, name: str) -> str:
 def check_output(step: Step, output_format: str) -> None:
     """Raise `JobError` for an output format that can't write the lines of an executable."""
     last = step.reducer if step.reducers else step.mapper
-    if isinstance(last, Executable) and output_format.partition(":")[0] in _OF_VALUES:
+    if isinstance(last, Executable) and Spelling.of(output_format).name in _OF_VALUES:
         raise JobError(
             f"{last.__name__!r} writes lines, which the format {output_format!r} can't convert: "
             "use the format text, and let the program write the lines of the output file"

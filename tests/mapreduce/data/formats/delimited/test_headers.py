@@ -148,15 +148,15 @@ def test_plain_cases(text, wanted):
 @pytest.mark.parametrize(
     ("text", "says"),
     [
-        ("a;b,c\n1;2,3\n", "csv:delimiter=comma or csv:delimiter=semicolon"),
+        ("a;b,c\n1;2,3\n", 'delimiter=comma" or format="csv:header=yes:delimiter=semicolon"'),
         (
             "Staff,\nname,city\nann,Oslo\n",
-            r"header=2 if the names are \['name', 'city'\].*header=1",
+            r"header=2\" if the names are \['name', 'city'\].*header=1",
         ),
-        ("name,,\nann,Oslo,n/a\nbo,Rome,3\n", "header=2 if .* or with header=1 if"),
+        ("name,,\nann,Oslo,n/a\nbo,Rome,3\n", 'header=2" if .* or with format="csv:header=1" if'),
         ("name\nSmith, John\nDoe, Jane\n", "title above its header"),
-        ("Account,12,\nMonth,May,\n,,\nday,text,sum\n1,tea,3\n2,jam,4\n", "header=4 if"),
-        ("a,b\n1,2\n\nx,y,z\nq,r,s\nt,u,v\n", "header=4 if"),
+        ("Account,12,\nMonth,May,\n,,\nday,text,sum\n1,tea,3\n2,jam,4\n", 'header=4" if'),
+        ("a,b\n1,2\n\nx,y,z\nq,r,s\nt,u,v\n", 'header=4" if'),
         ("a;b\n1;2\n3\n4;5\n", "names 2 fields, and the row has 1"),
         ('"a;b"\n"1;2"\n', "single name"),
         ("a;b;c\n1;2;3;\n4;5;6;\n", "delimiter=semicolon"),
@@ -178,7 +178,7 @@ def test_a_header_with_one_name_is_not_taken_for_a_title(width, data):
     try:
         found = items(text)
     except BadRecord as error:
-        assert "or with header=1" in str(error)
+        assert 'or with format="csv:header=1' in str(error)
         assert not {"1", "2.5"} & set(rows[0])
         found = items(text, "csv:header=1")
     assert [list(row.values()) for row in found] == rows

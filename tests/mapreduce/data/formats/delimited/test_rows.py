@@ -149,7 +149,7 @@ def test_another_delimiter_that_the_header_shows_is_no_part_of_a_name(
     if name == "csv":
         assert read("csv:header=yes", content)[0] == (7, {"a": "1", "b": "2"})
     else:
-        with pytest.raises(BadRecord, match=f"single name, .*={separator}, or with .*={own} "):
+        with pytest.raises(BadRecord, match=f'single name, .*={separator}", or with .*={own}" '):
             read("tsv:header=yes", content)
     one_name = content[3:6].decode()
     assert read(f"csv:header=yes:delimiter={own}", content)[0][1].keys() == {one_name}
@@ -189,7 +189,9 @@ def test_a_line_for_excel_is_no_row() -> None:
     for cut in range(len(marked)):
         found = read(f"{name}:header=yes:multiline=no", marked, [cut])
         assert found == [(15, {"a": "1", "b": "2"})]
-    with pytest.raises(BadRecord, match="its delimiter is ';': read it with delimiter=semicolon"):
+    with pytest.raises(
+        BadRecord, match=r"its delimiter is ';': read it with .*delimiter=semicolon"
+    ):
         read("csv:delimiter=comma", content)
     assert read("csv", content) == read(name, content)
 

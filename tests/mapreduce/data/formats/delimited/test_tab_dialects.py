@@ -23,7 +23,7 @@ def values(name, content):
 
 def advised(error):
     """The formats that a refusal names: for a saved table, and for one of a database."""
-    return re.search(r"the format (\S+), or with (\S+) if", str(error)).groups()
+    return re.search(r'format="(\S+)", or with format="(\S+)" if', str(error)).groups()
 
 
 @pytest.mark.slow
