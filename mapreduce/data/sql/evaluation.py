@@ -64,10 +64,19 @@ def evaluate(
             column = pyarrow.nulls(size) if own is None else columns[own]
             column = cast(column, _completed(column.type, paths))
             used |= _leaves(column, (name,), paths)
-            column = cast(column, _with_null_types(column.type, (name,), null_types))
             named[name] = intervals.from_durations(column)  # else `day(took)` would be 0
         kinds = [column.type for column in used.values()]
-        result = _compute(expression, named, size, kinds)
+        with_typed_nulls = {
+            name: cast(column, _with_null_types(column.type, (name,), null_types))
+            for name, column in named.items()
+        }
+        try:
+            result = _compute(expression, with_typed_nulls, size, kinds)
+        except BinderError:
+            if not null_types:
+                raise
+            # In `day + coalesce(terms, 30)`, the null must not be a bigint.
+            result = _compute(expression, named, size, kinds)
     if warn:
         for text in comparisons.warnings(expression, used):
             warn(text)
