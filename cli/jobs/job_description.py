@@ -66,6 +66,8 @@ def describe(
                 measured = [os.path.relpath(one) if one in local else one for one in inputs]
                 if small_sides := job.small_sides(store, measured):  # once, as files may grow
                     pipeline["small_sides"] = small_sides
+                input_format = pipeline.get("input_format", "auto")
+                pipeline |= job._inference_options(store, measured, input_format)
                 if scan := next(filter(is_scan, inputs), None):
                     pipeline["_scan"] = scan
                 code_spec = msgspec.structs.replace(code_spec, pipeline=pipeline)

@@ -10,7 +10,7 @@ from mapreduce.data.formats.contract import Batch, check_pyarrow
 from mapreduce.dataset.base import batch_formats, operations
 from mapreduce.dataset.base.arguments import check_count, check_shard
 from mapreduce.dataset.base.fields import function_of
-from mapreduce.dataset.plan import explanation, sizes, sources
+from mapreduce.dataset.plan import explanation, inference, sizes, sources
 from mapreduce.dataset.plan.nodes import Apply, Node, Shuffle, Source, Union
 from mapreduce.dataset.running import actions, frames, iteration, taking
 from mapreduce.dataset.shuffles import aggregation
@@ -278,6 +278,7 @@ class Computable(Generic[T_co]):
         from files is therefore broadcast only with `broadcast=True`, or with
         `small_sides=dataset.small_sides(cluster.store, inputs)`. If a job file has the dataset
         itself, the command chooses the small sides when it creates the job; a pipe counts as large.
+        For the same reason, only the command and the actions support `infer_types=True`.
         """
         if small_sides is None:
             small_sides = sizes.small_sides(self._node, sources.known_bytes)
@@ -293,5 +294,13 @@ class Computable(Generic[T_co]):
         """
         return sizes.by_files(self._node, store, inputs)
 
+    def _inference_options(
+        self, store: Store | None, inputs: Sequence[str], input_format: str
+    ) -> dict[str, str]:
+        """Infer the CSV types for a job file, and return them as options for `to_job`."""
+        types = inference.infer(self._node, lambda: store, input_format, inputs)
+        return {inference.OPTION: types} if types else {}
+
     def __repr__(self) -> str:
-        return f"<Dataset>\n{explanation.explain(self.to_job(format=actions.WITH_TABLES))}"
+        job = self.to_job(format=actions.WITH_TABLES, _inferred_types=inference.NO_TYPES)
+        return f"<Dataset>\n{explanation.explain(job)}"

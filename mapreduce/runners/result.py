@@ -20,7 +20,7 @@ from mapreduce.api import Pair
 from mapreduce.data.formats import FILES, Batch, hive
 from mapreduce.data.formats.pickled import unpacked
 from mapreduce.data.locations import ITEMS, RANGE
-from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.notes import ONCE_PER_PROGRAM, Note
 from mapreduce.engine.scheduling.status import JobStatus
 from mapreduce.engine.usercode.current import REJECTED_COUNTER
 from mapreduce.errors import JobError
@@ -177,6 +177,18 @@ def _is_repeated(note: Note) -> bool:
     return _reloads[note.subject] == 2
 
 
+_warned_subjects: set[str] = set()
+
+
+def _is_new_warning(note: Note) -> bool:
+    """Return True for a warning, unless it is printed once per program and was printed before."""
+    if note.subject in _warned_subjects:
+        return False
+    if note.subject.startswith(ONCE_PER_PROGRAM):
+        _warned_subjects.add(note.subject)
+    return note.topic == "warning"
+
+
 _said: ContextVar[set[str]] = ContextVar("said")
 
 
@@ -207,7 +219,7 @@ def warn_of_modules(result: RunResult) -> None:
 def warn(result: RunResult) -> None:
     """Print the other warnings, repeated loads, and skipped and rejected items of an action."""
     others = (note for note in result.notes if not note.subject.startswith(OWN_MODULES))
-    _say(str(note) for note in others if note.topic == "warning" or _is_repeated(note))
+    _say(str(note) for note in others if _is_new_warning(note) or _is_repeated(note))
     if count := result.counters.get("skipped_records"):
         _say([f"warning: skipped records: {count:,}{_origins(result._summary.skipped)}"])
     if rejected := result.rejected:

@@ -7,7 +7,7 @@ chooses the grammar, because a column has one number of decimal places and one t
 
 import contextlib
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from datetime import date, datetime, time
 from decimal import Decimal
 from typing import Any, NamedTuple
@@ -54,25 +54,42 @@ def is_text(column: Column) -> bool:
     return bool(pyarrow.types.is_string(column.type))
 
 
-def first_among(column: Column, texts: Iterable[str]) -> str | None:
-    """The first value of the column that is one of these texts."""
-    if not is_text(column):
-        return None
-    is_among = pyarrow.compute.is_in(column, strings.of_texts(list(texts)))
-    return str(column.filter(is_among)[0]) if is_among.true_count else None
-
-
 def with_nulls(texts: Column, nulls: Sequence[str]) -> Column:
     """The column with null in the place of these texts."""
-    for null in nulls:
-        if (is_null := pyarrow.compute.equal(texts, strings.scalar(null))).true_count:
-            texts = _without(texts, is_null)
-    return texts
+    if not nulls:
+        return texts
+    if len(nulls) == 1:
+        is_null = pyarrow.compute.equal(texts, strings.scalar(nulls[0]))
+    else:
+        is_null = pyarrow.compute.is_in(texts, strings.of_texts(list(nulls)))
+    return _without(texts, is_null) if is_null.true_count else texts
 
 
-def parse(name: str, texts: Column, parser: Parser) -> tuple[Column, list[int]]:
-    """What `parser` makes of the texts, and the places of those that it refuses, which become null.
-    Raises `NeedsRows` if no column holds the values exactly.
+def present_values(chunks: Sequence[Column], nulls: Sequence[str]) -> Column:
+    """Concatenate string columns, and leave out the missing values."""
+    return with_nulls(pyarrow.concat_arrays(chunks), nulls).drop_null()
+
+
+def to_check(texts: Column, parser: Parser, grammar: str = "") -> Iterator[str]:
+    """Yield the strings that decide whether `parser` accepts a whole column without nulls.
+
+    These are the first string, and the strings outside the grammar that `parse` would use.
+    """
+    yield (first := str(texts[0]))
+    if form := _form_of(_parse_or_none(parser, first), first):
+        grammar = grammar or form.grammar
+        if _all_match(texts, grammar):
+            return
+        is_usual = pyarrow.compute.match_substring_regex(texts, rf"\A(?:{grammar})\z")
+        texts = texts.filter(pyarrow.compute.invert(is_usual))
+    yield from map(str, texts.unique())
+
+
+def parse(name: str, texts: Column, parser: Parser, grammar: str = "") -> tuple[Column, list[int]]:
+    """Convert a string column, and return it with the places of the strings that `parser` refuses.
+
+    The refused strings become null. A parser that accepts less than Arrow needs a `grammar` for the
+    strings that Arrow may convert. Raises `NeedsRows` if no column holds the values exactly.
 
     >>> numbers, refused = parse("n", pyarrow.array(["7", "0x1F", None, "+5"]), int)
     >>> numbers.to_pylist(), refused
@@ -82,6 +99,7 @@ def parse(name: str, texts: Column, parser: Parser) -> tuple[Column, list[int]]:
     form = _choose_form(name, filled, parser)
     if form is None:
         return pyarrow.nulls(len(texts)), _places(texts.is_valid())
+    form = form._replace(grammar=grammar or form.grammar)
     if _all_match(filled, form.grammar):
         return form.prepare(texts).cast(form.type), []
     is_usual = pyarrow.compute.match_substring_regex(texts, rf"\A(?:{form.grammar})\z")

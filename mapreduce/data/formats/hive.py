@@ -284,7 +284,11 @@ def _with_columns(batch: Batch, part: Slice) -> Batch:
     else:
         whole = Batch(list(added(batch.pairs, part.path, dict(part.hive_columns))))
     for own in exact_columns.each_in(batch.column_types):
-        in_path = {name: kind for name, (_, kind) in values(part).items() if name not in own}
+        in_path = {
+            name: exact_columns.UNTYPED if kind == "string" else kind
+            for name, (_, kind) in values(part).items()
+            if name not in own
+        }
         whole.column_types = exact_columns.line_for({**own, **in_path})
     return whole
 

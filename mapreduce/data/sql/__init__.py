@@ -5,7 +5,7 @@
     database     the connection                                   these need DuckDB and pyarrow
     purity       what an expression must not contain
     nulls        where the type of a null can't change a result
-    comparisons  warnings of numbers and gaps that are compared as texts
+    comparisons  the warning that a string is compared with a number
     parsing      from a text to an `Expression`, at the call
     input_types  the types of fields
     results      the types of results

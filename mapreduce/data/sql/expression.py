@@ -23,21 +23,15 @@ class Expression:
     """The plain operands of each: the path of a field, or "text" or "number" for a constant."""
     duckdb_version: str
     """Only for fingerprints: another version may compute another result."""
-    orderings: tuple[Paths, ...] = ()
-    """The fields of each comparison by order, if its other operands are texts such as '10'."""
+    orderings: tuple[tuple[Path | str, ...], ...] = ()
+    """The operands of each comparison by order, if they are fields and strings such as '10'."""
     null_rules: tuple[tuple[Path, str], ...] = ()
     """The fields that have one of the rules in `nulls`."""
-    null_tests: Paths = ()
-    """The fields that are operands of `is null`, `is not null` or `coalesce`."""
 
     @property
     def fields(self) -> Mapping[str, Paths]:
         """The fields of a row that it names, each with the paths into its value."""
         return branches(self.paths)
-
-    def spells(self, gap: str) -> bool:
-        """True if it knows of this text for a missing value, as `nullif(town, 'NA')` does."""
-        return f"'{gap}'" in self.text or gap in self.values.values()
 
     def __str__(self) -> str:
         text = " ".join(self.text.split())

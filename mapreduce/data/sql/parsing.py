@@ -11,7 +11,6 @@ from mapreduce.data.formats import tabular
 from mapreduce.data.formats.arrow import column_building, columns
 from mapreduce.data.formats.arrow.column_casts import UNFIT
 from mapreduce.data.formats.contract import shown
-from mapreduce.data.sql.comparisons import NUMBER
 from mapreduce.data.sql.database import (
     TOO_DEEP,
     VERSION,
@@ -34,8 +33,8 @@ from mapreduce.errors import JobError
 Scope = Mapping[str, Path | None]
 """The variables of lambdas, each with the path of its values if these are parts of the row."""
 
-MOST_TOKENS = 250_000
-"""DuckDB parses an expression again for each batch, which takes seconds at this size."""
+MOST_TOKENS = 2_500_000
+"""DuckDB parses an expression again for each batch, which takes many seconds at this size."""
 
 _BARE_SELECT = {
     "type": "SELECT_NODE",
@@ -45,7 +44,7 @@ _BARE_SELECT = {
 }
 _EXTRACTIONS = ("struct_extract", "array_extract", "list_extract")
 _ORDERS = re.compile(r"compare_((less|greater)than(orequalto)?|between)|least|greatest")
-_NULL_TESTS = ("operator_is_null", "operator_is_not_null", "operator_coalesce")
+_NUMBER = re.compile(r"\s*[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?\s*")
 _CLEANINGS = ("operator_coalesce", "nullif", "trim", "replace")
 """What these make of a number in a text is still that."""
 
@@ -75,8 +74,7 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
         raise JobError(f"can't use the SQL {shown(text)}: {cause(error)}") from None
     operands = (_operands(node) for node in all_nodes if node["type"].startswith("COMPARE_"))
     comparisons = tuple(tuple(_plain_operand(one, own) for one in sides) for sides in operands)
-    orderings = (_ordered_fields(one, own) for one in all_nodes if _ORDERS.fullmatch(_name(one)))
-    tested = (one for node in all_nodes if _name(node) in _NULL_TESTS for one in _operands(node))
+    orderings = (_ordered_operands(one, own) for one in all_nodes if _ORDERS.fullmatch(_name(one)))
     return Expression(
         text,
         paths,
@@ -87,7 +85,6 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
         duckdb_version=VERSION,
         orderings=tuple(dict.fromkeys(filter(None, orderings))),
         null_rules=tuple(nulls.rules_of_fields(uses).items()),
-        null_tests=tuple(dict.fromkeys(filter(None, (_path(one, {}) for one in tested)))),
     )
 
 
@@ -172,17 +169,20 @@ def _plain_operand(node: Node, values: Mapping[str, Any]) -> Path | str:
     return "number" if isinstance(value, int | float | Decimal) else ""
 
 
-def _ordered_fields(comparison: Node, values: Mapping[str, Any]) -> Paths:
-    """For `Expression.orderings`."""
+def _ordered_operands(comparison: Node, values: Mapping[str, Any]) -> tuple[Path | str, ...]:
+    """Return an entry of `Expression.orderings`, or () if the comparison has other operands."""
     paths = []
+    constants = []
     for node in _operands(comparison):
         while _name(node) in _CLEANINGS and _operands(node):
             node = _operands(node)[0]
         if path := _path(node, {}):
             paths.append(path)
-        elif not re.match(NUMBER, _constant_text(node, values)):
+        elif _NUMBER.fullmatch(text := _constant_text(node, values)):
+            constants.append(text)
+        else:
             return ()
-    return tuple(paths)
+    return (*paths, *constants) if paths else ()
 
 
 def _constant_text(node: Node, values: Mapping[str, Any]) -> str:

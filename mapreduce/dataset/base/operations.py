@@ -5,7 +5,7 @@ is the specification of that form.
 """
 
 import enum
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from typing import Any, ClassVar, NamedTuple, NoReturn
 
@@ -63,6 +63,13 @@ class TypesAround(NamedTuple):
     after: KnownTypes
 
 
+class Ordering(NamedTuple):
+    """Fields and string constants that an operation compares by their order."""
+
+    fields: tuple[str, ...]
+    constants: tuple[str, ...] = ()
+
+
 class Operation:
     """A link in the chain that a task runs. It keeps no state between runs.
 
@@ -79,6 +86,8 @@ class Operation:
     """True if it begins a chain, and makes items of the records in the user's files."""
     stops_early: ClassVar[bool] = False
     """True if it may not read all its items."""
+    checks_strings: bool = False
+    """True if it begins a chain that warns when CSV numbers are used as strings."""
 
     @property
     def on_tables(self) -> OnTables:
@@ -108,6 +117,10 @@ class Operation:
     def orders(self) -> tuple[str, ...]:
         """The fields that the user has named, and whose order decides its results."""
         return ()
+
+    def orderings(self, names: Collection[str]) -> list[Ordering]:
+        """Return the comparisons by order that involve no other fields than `names`."""
+        return [Ordering((name,)) for name in self.orders if name in names]
 
     def wanted(self, following: Wanted) -> Wanted:
         """What it needs of each row, if later operations need `following` of its results."""

@@ -2,7 +2,7 @@
 
 import operator
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from mapreduce.api import Context, Pair
 from mapreduce.data.columnar.tables import ItemTable, Same
@@ -44,6 +44,7 @@ class Values(KeepsRows):
 
     table_format: str = ""
     """The format of the input, if it can be read as tables too."""
+    checks_strings: bool = field(default=False, kw_only=True)
     reads_files = True
 
     def apply(self, items: Items, context: Context) -> Items:

@@ -2,12 +2,13 @@
 
 import functools
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import cast
 
 from mapreduce.api import Context, Step, TaskObject, inputs_in
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.formats.wanted import ALL, Wanted
-from mapreduce.dataset.base import text_order
+from mapreduce.dataset.base import string_order
 from mapreduce.dataset.base.fields import names_in
 from mapreduce.dataset.base.operations import (
     Aliasing,
@@ -22,6 +23,7 @@ from mapreduce.dataset.shuffles.portions import ToPortions
 from mapreduce.dataset.verbs.batches import FromFile, ToRows, ToTables, limits
 from mapreduce.dataset.verbs.field_types import Typed
 from mapreduce.dataset.verbs.groups import AllValues
+from mapreduce.dataset.verbs.inferred_types import Inferred
 from mapreduce.dataset.verbs.keying import KeyBy
 from mapreduce.dataset.verbs.summaries import First
 from mapreduce.engine.usercode import current
@@ -78,9 +80,11 @@ class _Method(OwnMethod):
         self.converted = {
             name
             for operation in chain.operations
-            if isinstance(operation, Typed)
+            if isinstance(operation, Typed | Inferred)
             for name in operation.types
+            if isinstance(name, str)
         }
+        self.checks_csv_numbers = _checks_strings(chain.operations, with_types=False)
         self.wanted = _wanted(
             chain.operations, chain.wanted_after, table_path.gains_from_tables(chain.operations)
         )
@@ -102,7 +106,10 @@ class _Method(OwnMethod):
         context = self._task.context
         types = context.input_types
         aliasing = Aliasing.NONE
-        operations = self.__self__.operations
+        operations = [
+            replace(operation, used=self.wanted) if isinstance(operation, Inferred) else operation
+            for operation in self.__self__.operations
+        ]
         wanted_after = self.__self__.wanted_after
         knows_input = any(first.reads_files for first in operations[:1])
         current.set_input_known(knows_input)
@@ -147,9 +154,24 @@ def _run(
         items = iter(items)
     if isinstance(operation, ToRows) and table_path.begins_tables(operations, at):
         return operation.in_tables(items, context)
-    if operation.orders:
-        items = text_order.watched(operation, items, context)
+    if operation.orders and _checks_order_after(operations[:at]):
+        items = string_order.watch(operation, items, types.before, context)
     return operation.run(items, types, context)
+
+
+def _checks_strings(operations: Sequence[Operation], *, with_types: bool) -> bool:
+    """Return whether a chain begins with a `read` that warns, and has `types` or not."""
+    if not (operations and operations[0].checks_strings):
+        return False
+    return any(isinstance(operation, Typed) for operation in operations) == with_types
+
+
+def _checks_order_after(operations: Sequence[Operation]) -> bool:
+    """Return whether the next operation should warn if it orders undeclared CSV fields."""
+    # After a join, a field may come from another read, which has asked for strings.
+    return _checks_strings(operations, with_types=True) and not any(
+        isinstance(operation, LookupJoin) for operation in operations
+    )
 
 
 def _mixes_files(operation: Operation) -> bool:

@@ -28,6 +28,7 @@ from mapreduce.dataset.shuffles.portions import ToPortions
 from mapreduce.dataset.verbs.batches import FromFile, TablesToParquet, ToRows, ToTables
 from mapreduce.dataset.verbs.functions import Filter
 from mapreduce.dataset.verbs.groups import OwnValues
+from mapreduce.dataset.verbs.inferred_types import InferredTypes
 from mapreduce.dataset.verbs.keying import KeyBy, OwnKeys
 from mapreduce.dataset.verbs.sql_verbs import UsesSql
 from mapreduce.dataset.verbs.writers import Rows
@@ -76,6 +77,7 @@ def steps_of(
     small_sides: sizes.SmallSides,
     times: str,
     *,
+    inferred_types: Mapping[Source, InferredTypes],
     makes_files: bool,
     takes_paths: bool = False,
     job_has_scan: bool = False,
@@ -84,9 +86,8 @@ def steps_of(
     the user will see the files of the output. With `takes_paths`, the items of the output may be
     paths that are valid only in the task that has made them. `job_has_scan` is True if a scan is
     among the `JOB_INPUTS`."""
-    compiler = _Compiler(
-        input_format, dict(zip(sizes.joins_of(last), small_sides, strict=True)), times
-    )
+    side_of_join = dict(zip(sizes.joins_of(last), small_sides, strict=True))
+    compiler = _Compiler(input_format, side_of_join, inferred_types, times)
     nodes = in_order(last)
     readers = Counter(parent for node in nodes for parent in node.parents)
     unstored = _last_per_task(last) if takes_paths else set()
@@ -124,7 +125,11 @@ class _Compiler:
     """Each of its methods may add to `steps`."""
 
     def __init__(
-        self, input_format: str, small_sides: Mapping[Join, int | None], times: str
+        self,
+        input_format: str,
+        small_sides: Mapping[Join, int | None],
+        inferred_types: Mapping[Source, InferredTypes],
+        times: str,
     ) -> None:
         self.steps: list[Step] = []
         self.shared_scans: set[Origin] = set()
@@ -132,6 +137,7 @@ class _Compiler:
         self._scanned: dict[Input, _Stream] = {}
         self._input_format = input_format
         self._small_sides = small_sides
+        self._inferred_types = inferred_types
         self._times = times
         self._sql_texts: Counter[tuple[str, ...]] = Counter()
         self._policy_labels: Counter[str] = Counter()
@@ -166,7 +172,8 @@ class _Compiler:
         stream = _Stream(time_forms.of_input(given, self._times), (reader,))
         if given.path in self.shared_scans:
             stream = self._scanned[given] = self._scanned.get(given) or self.store([stream])
-        return stream.then(*map(self._adapt, sources.conversions_of(given, source)))
+        conversions = sources.conversions_of(given, source, self._inferred_types.get(source))
+        return stream.then(*map(self._adapt, conversions))
 
     def _adapt(self, operation: Operation) -> Operation:
         """An operation of the graph, as this job runs it."""
@@ -313,7 +320,7 @@ def _numbered(stream: _Stream, small_sides: list[Step]) -> list[Operation]:
 def _mapper(operations: list[Operation]) -> Chain:
     """Files whose rows would only be made into tables are read as tables."""
     match operations:
-        case [records.Values(table_format=name), ToTables(), *rest] if name:
-            return Chain("map_tables", [FromFile(name), *rest])
+        case [records.Values(table_format=name) as reader, ToTables(), *rest] if name:
+            return Chain("map_tables", [FromFile(name, reader.checks_strings), *rest])
         case _:
             return Chain("map_all", operations)

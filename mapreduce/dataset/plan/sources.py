@@ -13,8 +13,10 @@ from mapreduce.api import JOB_INPUTS, Input, Items, Origin, Result
 from mapreduce.data import formats, inputs
 from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.delimited import item_tables
+from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.data.formats.delimited.row_borders import FIELD_CHARACTERS
 from mapreduce.data.formats.delimited.rows import ReadRows
+from mapreduce.data.formats.delimited.strict_types import DEFAULT_NULLS
 from mapreduce.data.formats.options import Spelling
 from mapreduce.data.inputs import Files, InputSpec, content_sizes
 from mapreduce.data.inputs.numbers import parsed
@@ -32,6 +34,8 @@ from mapreduce.dataset.base.records import (
     Values,
 )
 from mapreduce.dataset.plan.nodes import Node, Source
+from mapreduce.dataset.verbs.field_types import Typed
+from mapreduce.dataset.verbs.inferred_types import Inferred, InferredTypes
 from mapreduce.runners.result import RunResult
 
 ITEM_BYTES = 100
@@ -43,6 +47,8 @@ RANGE_NUMBERS = 1_000_000
 MOST_TASKS = 10_000
 """By default a range has `RANGE_TASKS` tasks. If each would have more than `RANGE_NUMBERS` numbers,
 it has more, up to `MOST_TASKS`."""
+MAY_BE_CSV = ("auto", "csv", "tsv")
+"""The formats that can read CSV or TSV files."""
 _DEFAULTS = {"json": {"values": "yes"}, "jsonlines": {"values": "yes"}, "parquet": {"split": "yes"}}
 """The options in which the formats of a dataset differ from those of a job."""
 
@@ -97,14 +103,41 @@ def _input(origin: Origin, source: Source, job_format: str) -> tuple[Input, Oper
     if source.rejects_invalid and hasattr(read_format, "invalid"):
         form = form.with_defaults(invalid="bytes")
     has_tables = hasattr(read_format, "read_tables") and getattr(read_format, "header", True)
-    return Input(origin, str(form)), Values(str(form) if has_tables else "")
+    checks_strings = source.infer_types is None and form.name in MAY_BE_CSV
+    reader = Values(str(form) if has_tables else "", checks_strings=checks_strings)
+    return Input(origin, str(form)), reader
 
 
-def conversions_of(given: Input, source: Source) -> tuple[Operation, ...]:
-    """The operations that follow the one that makes the items of an input."""
+def conversions_of(
+    given: Input, source: Source, inferred: InferredTypes | None
+) -> tuple[Operation, ...]:
+    """Return the operations that follow the reader of an input."""
+    conversions = source.conversions
+    if inferred is not None and given.format:
+        conversions = _with_inferred(source, inferred, given.format)
     if source.rejects_invalid and Spelling.of(given.format or "").options.get("invalid") == "bytes":
-        return RejectInvalid(), *source.conversions
-    return source.conversions
+        return RejectInvalid(), *conversions
+    return conversions
+
+
+def _with_inferred(
+    source: Source, types: InferredTypes, input_format: str
+) -> tuple[Operation, ...]:
+    inferred = Inferred(types, declared_fields(source), source.nulls, input_format)
+    match source.conversions:
+        case [Typed() as typed, *rest]:
+            # Declared fields have the same missing values as inferred fields. They are converted
+            # first, so that a rejected row is kept as it was read.
+            defaults = DEFAULT_NULLS if source.nulls is None else ()
+            typed = replace(typed, nulls=("", *typed.nulls), non_string_nulls=defaults)
+            return typed, inferred, *rest
+    return inferred, *source.conversions
+
+
+def declared_fields(source: Source) -> tuple[FieldName, ...]:
+    """Return the fields that the `types` of a source names."""
+    typed = (operation for operation in source.conversions if isinstance(operation, Typed))
+    return tuple(name for operation in typed for name in operation.types)
 
 
 def with_header(input_format: str) -> str:
@@ -192,7 +225,7 @@ def has_tables(given: Input, store: Callable[[], Store | None]) -> bool:
     if name == "pickle" and isinstance(given.path, RunResult):
         frames = (frame.pairs for frame in given.path._frames() if frame.size)
         return isinstance(next(frames, None), ItemTable)
-    if name in ("auto", "csv", "tsv") and (files := _files(given, store())):
+    if name in MAY_BE_CSV and (files := _files(given, store())):
         form = formats.reading(given.format or "")
         parses = item_tables.are_worthwhile(files)
         forms = (form.of_file(file.path) for file in files if not file.stand_in)
@@ -205,15 +238,20 @@ def has_tables(given: Input, store: Callable[[], Store | None]) -> bool:
     return name == "parquet"
 
 
-def _files(given: Input, store: Store | None) -> list[Slice] | None:
-    """None if they can't be listed."""
+def locate(given: Input, store: Store | None) -> tuple[Files, InputSpec]:
+    """Return where the client finds an input. `store` is None unless the job is for a cluster."""
     origin = given.path
     path = glob.escape(origin.output) if isinstance(origin, Result) else str(origin)
-    if is_open_file(path) or is_scan(path):
-        return None
     files: Files = "local" if store is None or is_uploaded(path) else "store"
+    return files, InputSpec(path, given.format or "auto", partitions=given._partitions)
+
+
+def _files(given: Input, store: Store | None) -> list[Slice] | None:
+    """None if they can't be listed."""
+    files, spec = locate(given, store)
+    if is_open_file(spec.path) or is_scan(spec.path):
+        return None
     try:
-        spec = InputSpec(path, given.format or "auto", partitions=given._partitions)
         store = MemoryStore() if store is None else store
         splits = inputs.plan(files, [spec], store, split_bytes=1 << 40)
     except DynamoError:

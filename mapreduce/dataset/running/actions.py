@@ -16,6 +16,7 @@ from mapreduce.dataset.base.operations import (
 from mapreduce.dataset.plan import (
     compiler,
     explanation,
+    inference,
     layout,
     pruning,
     sizes,
@@ -63,6 +64,7 @@ def job_of(
     files = layout.taken_from(options, output)
     times = time_forms.checked(options.pop("times", time_forms.DEFAULT))
     job_has_scan = bool(options.pop("_scan", ""))  # from the command that runs a job file
+    inferred = inference.decode(last, options["input_format"], options.pop(inference.OPTION, ""))
     if options.pop("rejects", False):
         options["outputs"] = {**(options.get("outputs") or {}), REJECTED: "jsonlines:keys=no"}
     if wrong := sorted(options.keys() - _OF_JOB):
@@ -99,6 +101,7 @@ def job_of(
             name,
             small_sides,
             times,
+            inferred_types=inferred,
             makes_files=makes_files,
             takes_paths=takes_paths,
             job_has_scan=job_has_scan,
@@ -162,12 +165,22 @@ def prepared(
         if name in _OF_WRITE or (name == "files" and layout.is_count(value)):
             raise JobError(f"{name}={value!r} is an option of write: this action has no files")
     how = run_options(last, options)
+    options = with_inferred_types(last, options)
     of_job = {name: value for name, value in options.items() if name not in _OF_RUN}
     small_sides = _small_sides(last, how)
     makes_files = bool(output) and not output.startswith(KEYS)
     job = job_of(last, output, output_format, small_sides, of_job, rewrite, makes_files=makes_files)
     job.needs_folder = bool(output)
     return job, how
+
+
+def with_inferred_types(last: Node, options: Options) -> Options:
+    """Add the inferred CSV types to an action's options, unless they are there already."""
+    if inference.OPTION in options:
+        return options
+    input_format = options.get("input_format", "auto")
+    types = inference.infer(last, lambda: _store(run_options(last, options)), input_format)
+    return {**options, inference.OPTION: types}
 
 
 def run_options(last: Node, options: Options) -> dict[str, Any]:

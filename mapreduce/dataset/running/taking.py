@@ -45,6 +45,7 @@ class Limits(NamedTuple):
 def taken(last: Node, count: int, options: actions.Options) -> tuple[list[Any], RunResult]:
     """The first `count` items, and the result that they are from."""
     actions.check_has_inputs(last)
+    options = actions.with_inferred_types(last, options)  # once for all jobs
     limits = Limits(splits=1, first_bytes=FIRST_BYTES, surplus=1)
     while True:
         result = _run(last, count, limits, options)

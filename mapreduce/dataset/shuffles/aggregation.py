@@ -37,11 +37,9 @@ from mapreduce.dataset.base.operations import (
     MakesKeys,
     OnTables,
     Operation,
-    TypesAround,
     check_function,
     fail,
 )
-from mapreduce.dataset.base.untyped_texts import GAPS, NO_GAPS, GapCheck
 from mapreduce.dataset.shuffles import spread
 from mapreduce.dataset.verbs.batches import lists
 from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
@@ -222,13 +220,6 @@ class PartialRows(MakesKeys):
         return OnTables.FOLDS.only_if(
             self.wanted(ALL) != ALL and all(one.fold in _IN_TABLES for one in self.columns)
         )
-
-    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
-        folded = {field for field, _ in self._fields()[1]}
-        check = GapCheck(
-            self.label, lambda name: GAPS if name in folded else NO_GAPS, types.before, context
-        )
-        return super().run(check.watched(items), types, context)
 
     def of_table(self, table: ItemTable) -> ItemTable:
         keys, results = self._fields()

@@ -21,7 +21,6 @@ from mapreduce.dataset.base.batch_formats import CONVERSIONS, empty_times, group
 from mapreduce.dataset.base.fields import Field, key_in
 from mapreduce.dataset.base.operations import Aliasing, Call, Items, OnTables, TypesAround, fail
 from mapreduce.dataset.base.result_check import ResultCheck
-from mapreduce.dataset.base.untyped_texts import FrameCheck
 from mapreduce.dataset.shuffles import group_results
 from mapreduce.dataset.verbs.batches import MakesTimes
 from mapreduce.dataset.verbs.functions import watched
@@ -66,9 +65,6 @@ class MapWholeGroups(Call, MakesTimes):
             neighbours = iter(items.map(lambda keys: self._of_range(keys, types.before), of_rows))
         else:
             neighbours = of_rows(items)
-        if self.batch_format == "pandas":
-            texts = FrameCheck(self.label, types.before, context)
-            neighbours = (some._replace(rows=texts.given(some.rows)) for some in neighbours)
         check = ResultCheck(self.label, context, self.batch_format)
         parts = (part for some in neighbours for part in self._results(some, types, check))
         results = TableStream(parts, context)

@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from mapreduce.api import Context, exact_columns
-from mapreduce.api.exact_columns import TEXT, UNTYPED
 from mapreduce.api.known_types import KnownTypes, hints_in
 from mapreduce.data import batching, columnar
 from mapreduce.data.columnar.stream import Part, TableStream
@@ -29,7 +28,6 @@ from mapreduce.dataset.base.operations import (
 )
 from mapreduce.dataset.base.result_check import ResultCheck
 from mapreduce.dataset.base.retries import Retryable, fail_at_table, materialize
-from mapreduce.dataset.base.untyped_texts import FrameCheck
 from mapreduce.dataset.verbs.functions import watched
 from mapreduce.engine.shuffle.columns import Results
 
@@ -178,15 +176,12 @@ class FromFile(Operation):
     """Tables that `input_format` has read, with the columns that `ToTables` would give them."""
 
     input_format: str
+    checks_strings: bool = False
 
-    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+    def apply(self, items: Items, context: Context) -> Items:
         for table in items:
             name = self.input_format
             name = by_ending.format_of(context.input) if name.startswith("auto") else name
-            if name.startswith(("csv", "tsv")):
-                kinds = {field.name: str(field.type) for field in table.schema}
-                texts = {one: UNTYPED for one, kind in kinds.items() if kind == TEXT}
-                types.after.add(exact_columns.line_for(kinds | texts))
             is_text = name.startswith("text")
             yield table.select(["line"]).rename_columns(["value"]) if is_text else table
 
@@ -217,8 +212,6 @@ class MapTables(Call, MakesTimes, Retryable):
         return remembered.beside_tables(types)
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
-        if self.batch_format == "pandas":
-            items = map(FrameCheck(self.label, types.before, context).given, items)
         for table in self.apply(items, context):
             self._note(table, types.after, context)
             yield table

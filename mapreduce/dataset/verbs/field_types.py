@@ -1,7 +1,4 @@
-"""`Dataset.read(types=)`: converts fields of rows from texts.
-
-Types are named, never guessed: a guess would depend on the rows that a task happens to get.
-"""
+"""The operation that converts the fields that `Dataset.read(types=)` names."""
 
 import functools
 import re
@@ -84,6 +81,8 @@ class Typed(Operation):
     """True if a row with a field that does not fit is rejected, instead of an error."""
     columns: tuple[str, ...] = ()
     """Those of `read`, which are selected next. A row may lack them."""
+    non_string_nulls: tuple[str, ...] = ()
+    """Further strings that stand for None, unless the type is `str` or a user's function."""
 
     def __post_init__(self) -> None:
         if not isinstance(self.types, Mapping) or not all(map(callable, self.types.values())):
@@ -107,14 +106,16 @@ class Typed(Operation):
         return {**columns, **{name: _COLUMN_TYPES.get(self.types[name], NO_TYPE) for name in named}}
 
     def apply(self, items: Items, context: Context) -> Items:
-        parsers = [(name, _PARSERS.get(kind, kind)) for name, kind in self.types.items()]
-        nulls = self.nulls
+        parsers = [
+            (name, _PARSERS.get(kind, kind), self._nulls_for(kind))
+            for name, kind in self.types.items()
+        ]
         rejects = self.rejects
         lacking: set[Any] = set()
         copies = rejects or bool(self.columns)
         for given in map(as_row, items) if self.columns else items:
             row = given.copy() if copies and isinstance(given, dict | list) else given
-            for name, parse in parsers:
+            for name, parse, nulls in parsers:
                 try:
                     value = row[name]
                 except (LookupError, TypeError):
@@ -138,6 +139,10 @@ class Typed(Operation):
                     ) from error
             else:
                 yield row
+
+    def _nulls_for(self, kind: Callable[[str], Any]) -> tuple[str, ...]:
+        is_non_string = kind is not str and kind in _COLUMN_TYPES
+        return self.nulls + self.non_string_nulls if is_non_string else self.nulls
 
     def _refuse_lacking(self, row: Any, name: Any, context: Context, *, is_first: bool) -> None:
         """Reject a row that lacks a field, or raise `JobError`."""
@@ -176,19 +181,20 @@ class Typed(Operation):
     def _convert_column(self, name: str, column: Column) -> tuple[Column, list[int]]:
         """The new column, and the places of the texts that don't fit."""
         parse = _PARSERS.get(kind := self.types[name], kind)
+        nulls = self._nulls_for(kind)
         if not columnar.parsing.is_text(column):
             return columnar.arrays.convert(
-                name, column, functools.partial(self._convert, parse)
+                name, column, functools.partial(self._convert, parse, nulls)
             ), []
         if kind is str:
-            return columnar.parsing.with_nulls(column, self.nulls), []
-        texts = columnar.parsing.with_nulls(column, ("", *self.nulls))
+            return columnar.parsing.with_nulls(column, nulls), []
+        texts = columnar.parsing.with_nulls(column, ("", *nulls))
         return columnar.parsing.parse(name, texts, parse)
 
-    def _convert(self, parse: Callable[[str], Any], value: Any) -> Any:
+    def _convert(self, parse: Callable[[str], Any], nulls: Collection[str], value: Any) -> Any:
         """As in `apply`, which saves the call."""
         is_empty = value is None or (value == "" and parse is not str)
-        return None if is_empty or (text := str(value)) in self.nulls else parse(text)
+        return None if is_empty or (text := str(value)) in nulls else parse(text)
 
 
 def _reject(row: Any, name: Any) -> None:

@@ -1,7 +1,7 @@
 """`filter` and `with_columns` with expressions in SQL (`mapreduce.data.sql`)."""
 
 import itertools
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -17,8 +17,14 @@ from mapreduce.data.formats.wanted import Wanted
 from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.paths import lower
 from mapreduce.dataset.base import remembered
-from mapreduce.dataset.base.operations import Items, KeepsRows, OnTables, TypesAround, label_of
-from mapreduce.dataset.base.untyped_texts import GAPS, GapCheck
+from mapreduce.dataset.base.operations import (
+    Items,
+    KeepsRows,
+    OnTables,
+    Ordering,
+    TypesAround,
+    label_of,
+)
 from mapreduce.dataset.verbs import batches, conditions
 from mapreduce.dataset.verbs.sql_names import NameCheck
 from mapreduce.errors import JobError
@@ -88,16 +94,28 @@ class UsesSql(batches.MakesTimes):
             return TableStream(to_the_end(items.map(of_table, of_rows).parts), context)
         return to_the_end(of_rows(items))
 
-    def _misleading_gaps(self, name: str) -> set[str]:
-        """For `GapCheck`. Of empty texts in a test for null, `sql.comparisons` warns already."""
-        path = (lower(name),)
-        return {
-            gap
-            for one in self.expressions
-            if path in one.paths
-            for gap in (GAPS - {""} if path in one.null_tests else GAPS)
-            if not one.spells(gap)
-        }
+    @property
+    def orders(self) -> tuple[str, ...]:
+        """The ordered fields, in lower case."""
+        return tuple(name for ordering in self._all_orderings() for name in ordering.fields)
+
+    def orderings(self, names: Collection[str]) -> list[Ordering]:
+        spellings = {lower(name): name for name in names}
+        return [
+            Ordering(tuple(spellings[name] for name in fields), constants)
+            for fields, constants in self._all_orderings()
+            if all(name in spellings for name in fields)
+        ]
+
+    def _all_orderings(self) -> list[Ordering]:
+        return [
+            Ordering(
+                fields=tuple(".".join(path) for path in operands if isinstance(path, tuple)),
+                constants=tuple(text for text in operands if isinstance(text, str)),
+            )
+            for expression in self.expressions
+            for operands in expression.orderings
+        ]
 
     def _items_with(self, items: list[Any], results: Sequence[list[Any]]) -> Items:
         """`results` has a list for each expression."""
@@ -113,18 +131,6 @@ class SqlFilter(UsesSql, KeepsRows):
     @property
     def label(self) -> str:
         return conditions.filter_label(str(self.expressions[0]))
-
-    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
-        """A null would be dropped, so a gap misleads only in a row that is kept, unless the
-        condition looks for nulls."""
-
-        def in_any_row(name: str) -> set[str]:
-            is_tested = (lower(name),) in self.expressions[0].null_tests
-            return self._misleading_gaps(name) if is_tested else set()
-
-        items = GapCheck(self.label, in_any_row, types.before, context).watched(items)
-        kept = super().run(items, types, context)
-        return GapCheck(self.label, self._misleading_gaps, types.before, context).watched(kept)
 
     def _items_with(self, items: list[Any], results: Sequence[list[Any]]) -> Items:
         for result in results[0]:
@@ -166,10 +172,6 @@ class WithColumns(UsesSql):
             return "\n".join([text, *(sql.input_types.hint(one, self.names) for one in schemas)])
 
         return KnownTypes(remembered.without(types, self.names), change=with_hints)
-
-    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
-        check = GapCheck(self.label, self._misleading_gaps, types.before, context)
-        return super().run(check.watched(items), types, context)
 
     def _items_with(self, items: list[Any], results: Sequence[list[Any]]) -> Items:
         rows = [as_row(item).copy() for item in items]

@@ -16,6 +16,8 @@ NOTES_LIMIT = 100
 """A run has at most this many, as its record is read twice a second."""
 SHARED = "shared:"
 """How the subject of one of `Context.shared_warnings` begins."""
+ONCE_PER_PROGRAM = "once:"
+"""The prefix of a subject about which a program prints only its first warning."""
 OF_ALL_WRITERS = "output"
 """The subject of a note that counts only if each task that writes the output has one."""
 
@@ -58,4 +60,8 @@ def distinct(notes: Iterable[Note]) -> tuple[Note, ...]:
     first: dict[tuple[str, int, str], Note] = {}
     for note in notes:
         first.setdefault((note.topic, note.step, note.subject or note.text), note)
-    return tuple(first.values())[:NOTES_LIMIT]
+    # Many inputs with the same fields would otherwise repeat one warning.
+    unrepeated: dict[object, Note] = {}
+    for key, note in first.items():
+        unrepeated.setdefault(note.text if note.subject.startswith(ONCE_PER_PROGRAM) else key, note)
+    return tuple(unrepeated.values())[:NOTES_LIMIT]

@@ -33,6 +33,10 @@ def map_split(task: AttemptContext) -> Iterator[Pair]:
     needs_rows = task.selection.may_leave_out or task.map_task.limit is not None
     wanted = None if own is None or needs_rows else own.wanted
     records = _read_selected(task, wanted, as_tables=calling.maps_tables(mapper))
+    if own is not None and own.checks_csv_numbers:
+        from mapreduce.engine.tasks import csv_numbers  # only datasets need it
+
+        records = csv_numbers.watch(task, records, own.wanted)
     return call_mapper(task, mapper, records, task.map_task.split)
 
 

@@ -74,7 +74,9 @@ class OwnMethod:
     wanted_for_keys = Wanted()
     """The same, if only the keys of its pairs are used."""
     converted: Collection[str] = ()
-    """The fields whose types the user has named."""
+    """The fields whose types are declared or inferred."""
+    checks_csv_numbers = False
+    """True if the task should warn of CSV fields that hold numbers."""
 
 
 def instantiate(make: Callable[[], Any], context: Context) -> Any:

@@ -221,3 +221,13 @@ def test_a_command_adds_to_a_table_and_replaces_its_partitions(tmp_path, monkeyp
         assert result.exit_code == 0, result.output
     rows = Dataset.read("t.jsonl").collect(runner="inline")
     assert rows == [{"n": 3, "day": 1}, {"n": 2, "day": 2}]
+
+
+def test_a_job_file_keeps_the_types_that_the_command_has_inferred() -> None:
+    source = Path("load.py")
+    source.write_text("from mapreduce import Dataset\njob = Dataset.read(infer_types=True)")
+    Path("in").write_text("n\n0.5\n")
+    spec, code = describe("load", source, ("in",), "out.jsonl", input_format="csv")
+    Path("in").write_text("n\n1\n")
+    inline.run(spec, code)
+    assert repr(json.loads(*lines_in("out.jsonl"))) == "{'n': 1.0}"

@@ -128,34 +128,25 @@ def test_a_text_that_is_compared_with_a_number_warns(text, warnings, capsys):
     [
         ("price > cost", 1),
         ("price between '1' and $most", 1),
-        ("greatest(who.age, cost)", 1),
+        ("greatest(price, cost)", 1),
         ("nullif(trim(price), 'NA') <= cost", 1),
         ("day >= '2024' and day <= day and price < 'M'", 0),
         ("price = cost or price::text < cost", 0),
     ],
 )
-def test_texts_that_look_like_numbers_warn_if_they_are_ordered(text, warnings, capsys):
-    two = table(
-        price=["NA", "9,5"], cost=["", "-10"], day=["2024-03-01"] * 2, who=[{"age": "7"}] * 2
-    )
-    for source in (two, two.map(dict)):
-        computed(source, text, most="20")
-        assert capsys.readouterr().err.count("orders texts") == warnings
+def test_undeclared_csv_numbers_warn_if_they_are_ordered(text, warnings, capsys):
+    Path("a.csv").write_text("price,cost,day\nNA,,2024-03-01\n9.5,10,2024-03-01\n")
+    computed(Dataset.read("a.csv", types={}), text, most="20")
+    assert capsys.readouterr().err.count("orders the numbers") == warnings
 
 
-@pytest.mark.parametrize(
-    ("text", "warnings"),
-    [
-        ("sex is null", 1),
-        ("coalesce(sex, '?')", 1),
-        ("nullif(sex, '') is null or id is null", 0),
-        ("sex is null or sex = ''", 0),
-    ],
-)
-def test_a_search_for_nulls_among_empty_texts_warns(text, warnings, capsys):
-    Path("a.csv").write_text("id,sex\n1,f\n2,\n")
-    computed(Dataset.read("a.csv"), text)
-    assert capsys.readouterr().err.count("empty texts are not null") == warnings
+def test_a_default_for_a_missing_field_can_be_added_to_a_date():
+    table("a", billed=[date(2023, 5, 1)])
+    table("b", billed=[date(2024, 5, 1)], terms=pyarrow.array([14], "int32"))
+    due = "billed + coalesce(terms, 30)"
+    assert computed(Dataset.read("*.parquet"), due) == [date(2023, 5, 31), date(2024, 5, 15)]
+    for missing in {}, {"terms": None}:
+        assert computed(rows({"billed": date(2023, 5, 1), **missing}), due) == [date(2023, 5, 31)]
 
 
 def test_a_difference_has_the_same_parts_in_a_column_as_in_duckdb():
@@ -350,9 +341,10 @@ def test_a_long_sum(count):
 
 @pytest.mark.parametrize(
     ("term", "count", "message"),
-    [("n + ", 1100, r"fewer than 1,000 levels.*c\]\)$"), ("1, ", 200_000, "the limit is 250,000")],
+    [("n + ", 1100, r"fewer than 1,000 levels.*c\]\)$"), ("1, ", 20_000, "the limit is 25,000")],
 )
-def test_too_large_an_expression_is_refused_with_the_limit(term, count, message):
+def test_too_large_an_expression_is_refused_with_the_limit(term, count, message, monkeypatch):
+    monkeypatch.setattr(parsing, "MOST_TOKENS", parsing.MOST_TOKENS // 100)
     with pytest.raises(JobError, match=message):
         rows().filter(f"n in ({term * count} 1)")
 

@@ -26,7 +26,7 @@ COMPRESSION = 4
 def are_worthwhile(slices: Sequence[Slice]) -> bool:
     """True if the files of these slices are large enough on average, and the libraries are there.
     A task decides once for all its files, because rows don't become tables again."""
-    return sum(map(_file_bytes, slices)) >= LEAST_BYTES * len(slices) and _has_libraries()
+    return sum(map(_file_bytes, slices)) >= LEAST_BYTES * len(slices) and has_libraries()
 
 
 def _file_bytes(part: Slice) -> int:
@@ -35,7 +35,8 @@ def _file_bytes(part: Slice) -> int:
 
 
 @functools.cache
-def _has_libraries() -> bool:
+def has_libraries() -> bool:
+    """Return whether pyarrow and numpy are installed."""
     return has_kernels() and importlib.util.find_spec("pyarrow") is not None
 
 

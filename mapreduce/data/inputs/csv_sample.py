@@ -1,0 +1,125 @@
+"""The sample of CSV and TSV files from which types are inferred.
+
+The sample consists of the rows that begin in the first bytes of some files. It depends only on the
+files' order and contents, so it is the same for every runner, with or without pyarrow.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple
+
+from dynamo.store import Store
+from mapreduce.data.codecs import archive_of
+from mapreduce.data.formats import ReadFormat, TableBatch
+from mapreduce.data.formats.delimited import item_tables
+from mapreduce.data.formats.delimited.batch_columns import FieldName, first_values
+from mapreduce.data.formats.delimited.rows import ReadRows
+from mapreduce.data.formats.ranges import Lookahead
+from mapreduce.data.formats.wanted import Wanted
+from mapreduce.data.inputs.reader import files_of, open_reader
+from mapreduce.data.locations import file_name
+from mapreduce.data.slices import Reader, Slice
+
+SAMPLE_BYTES = 16 << 20
+"""The size of the sample, after decompression."""
+MAX_FILES = 100
+"""The number of files in the sample of an input that is larger than `SAMPLE_BYTES`."""
+MIN_TABLE_BYTES = 256 << 10
+"""Python parses a smaller input in less time than it takes to import pyarrow."""
+EXTRA_BYTES = 4 << 10
+"""The size of the blocks in which the last sampled row of a file is completed."""
+
+
+class ListedFile(NamedTuple):
+    """A whole input file and the format of its input."""
+
+    part: Slice
+    input_format: ReadFormat
+
+
+class SampledRows(NamedTuple):
+    """Some rows of one file."""
+
+    path: str
+    file_format: ReadRows
+    separator: str
+    columns: dict[FieldName, Any]
+    """The values of each field, as a tuple or an Arrow array."""
+
+
+def sample(files: Sequence[ListedFile], store: Store) -> Iterator[SampledRows]:
+    """Read the sample. Files in other formats are ignored."""
+    chosen = _spread([file for file in files if _may_contain_csv(file)])
+    # Small files come first, so that larger files can use what they leave of their shares.
+    chosen.sort(key=lambda file: file.part.size_bytes)
+    is_large = sum(file.part.size_bytes for file in chosen) >= MIN_TABLE_BYTES
+    as_tables = is_large and item_tables.has_libraries()
+    reader = open_reader(store)
+    reader.prepare([file.part for file in chosen])
+    remaining_bytes = SAMPLE_BYTES
+    for number, (part, input_format) in enumerate(chosen):
+        share_bytes = max(1, remaining_bytes // (len(chosen) - number))
+        for member, member_reader in files_of(part, reader, input_format):
+            file_format = input_format.of_file(member.path)
+            if not isinstance(file_format, ReadRows):
+                continue
+            metered = _MeteredReader(member_reader, share_bytes)
+            yield from _first_rows(member, file_format, metered, as_tables=as_tables)
+            used_bytes = min(metered.position, share_bytes)
+            remaining_bytes -= used_bytes
+            share_bytes -= used_bytes
+            if not share_bytes:
+                break
+
+
+def _may_contain_csv(file: ListedFile) -> bool:
+    path = file.part.path
+    is_csv = isinstance(file.input_format.of_file(path), ReadRows)
+    return file.part.size_bytes > 0 and (is_csv or archive_of(file_name(path)) is not None)
+
+
+def _spread(files: list[ListedFile]) -> list[ListedFile]:
+    """Choose evenly spaced files of a large input, including the first and the last."""
+    if len(files) <= MAX_FILES or sum(file.part.size_bytes for file in files) <= SAMPLE_BYTES:
+        return files
+    return [files[n * (len(files) - 1) // (MAX_FILES - 1)] for n in range(MAX_FILES)]
+
+
+class _MeteredReader:
+    """A reader for one file that returns small blocks after the first `limit_bytes`.
+
+    The parser takes whole blocks, so it then parses little more than the sample needs.
+    """
+
+    def __init__(self, reader: Reader, limit_bytes: int) -> None:
+        self._reader = reader
+        self.limit_bytes = limit_bytes
+        self.position = 0
+        """The end of the bytes that were returned so far."""
+
+    def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
+        for block in self._reader.read(part, start, stop):
+            rest = memoryview(block)
+            while rest:
+                piece = rest[: max(self.limit_bytes - start, EXTRA_BYTES)]
+                rest = rest[len(piece) :]
+                start += len(piece)
+                self.position = max(self.position, start)
+                yield bytes(piece)
+
+
+def _first_rows(
+    part: Slice, file_format: ReadRows, reader: _MeteredReader, *, as_tables: bool
+) -> Iterator[SampledRows]:
+    """Read the rows that begin before the reader's limit, and one more row."""
+    ahead = Lookahead(part, reader)
+    separator = file_format.detect_separator(part, ahead)
+    wanted = Wanted(as_tables=as_tables, parses_tables=as_tables)
+    for batch in file_format.read_wanted(part, ahead, wanted):
+        count = batch.size
+        if reader.position > reader.limit_bytes:
+            positions = batch.keys() if isinstance(batch, TableBatch) else dict(batch.pairs)
+            count = sum(position < reader.limit_bytes for position in positions)
+        columns = first_values(batch, min(count + 1, batch.size))
+        yield SampledRows(part.path, file_format, separator, columns)
+        if count < batch.size:
+            return

@@ -1,0 +1,65 @@
+"""The warning that a dataset without `types` or `infer_types` reads CSV numbers as strings."""
+
+import itertools
+from collections.abc import Iterator
+
+from mapreduce.data import formats
+from mapreduce.data.formats import Batch
+from mapreduce.data.formats.delimited.batch_columns import FieldName, first_values
+from mapreduce.data.formats.delimited.rows import ReadRows
+from mapreduce.data.formats.delimited.strict_types import DEFAULT_NULLS, FLOAT, INT
+from mapreduce.data.formats.wanted import Wanted
+from mapreduce.data.slices import NUMBERED
+from mapreduce.engine.plan.notes import ONCE_PER_PROGRAM, Note
+from mapreduce.engine.tasks.attempt_context import AttemptContext
+
+MAX_ROWS = 200
+MAX_FIELDS = 200
+"""Each task checks only its first rows, and the first fields that it uses."""
+SHOWN_FIELDS = 8
+
+
+def watch(task: AttemptContext, batches: Iterator[Batch], wanted: Wanted) -> Iterator[Batch]:
+    """Yield the same batches, and add a note to the task if a wanted field holds numbers."""
+    input_format = formats.reading(task.input.format)
+    subject = ONCE_PER_PROGRAM + task.input.path
+    holds_numbers: dict[FieldName, bool] = {}
+    reads_files = all(part.source not in NUMBERED for part in task.map_task.split.slices)
+    remaining = MAX_ROWS if reads_files else 0
+    for batch in batches:
+        if remaining > 0 and isinstance(input_format.of_file(task.context.input), ReadRows):
+            for name, strings in _strings_by_field(batch, min(remaining, batch.size), wanted):
+                holds_numbers[name] = holds_numbers.get(name, True) and all(
+                    map(_is_number, strings)
+                )
+            remaining -= batch.size
+            # The note is updated now, because the mapper may never ask for the next batch.
+            task.notes[:] = [note for note in task.notes if note.subject != subject]
+            if names := list(filter(holds_numbers.get, holds_numbers)):
+                task.notes.append(Note(topic="warning", text=_warning(names), subject=subject))
+        yield batch
+
+
+def _strings_by_field(
+    batch: Batch, count: int, wanted: Wanted
+) -> Iterator[tuple[FieldName, set[str]]]:
+    """Yield the wanted fields that contain strings other than missing values."""
+    columns = first_values(batch, count)
+    names = (name for name in columns if not isinstance(name, str) or wanted.includes(name))
+    for name in itertools.islice(names, MAX_FIELDS):
+        values = columns[name] if isinstance(columns[name], tuple) else columns[name].to_pylist()
+        if strings := {value for value in values if type(value) is str} - {"", *DEFAULT_NULLS}:
+            yield name, strings
+
+
+def _is_number(text: str) -> bool:
+    return FLOAT.accepts(text) or INT.accepts(text)
+
+
+def _warning(names: list[FieldName]) -> str:
+    listed = ", ".join(map(repr, names[:SHOWN_FIELDS]))
+    others = " and other fields" if len(names) > SHOWN_FIELDS else ""
+    return (
+        f"the numbers in {listed}{others} are read from CSV as strings: give read "
+        "infer_types=True to convert them, or infer_types=False to keep the strings"
+    )

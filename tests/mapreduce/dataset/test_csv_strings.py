@@ -1,0 +1,115 @@
+"""CSV fields without a type are strings, and two warnings say when that may be a mistake."""
+
+import re
+from datetime import timedelta
+
+import pandas
+import pyarrow
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.data.formats.delimited import item_tables
+from mapreduce.errors import JobError
+
+HERE = {"runner": "inline"}
+ORDERINGS = {
+    "aggregate": lambda rows: rows.aggregate("k", n=("N", "max")),
+    "sort": lambda rows: rows.sort(["k", "N"]),
+    "map_groups": lambda rows: rows.map_groups(lambda _, group: group[-1], by="k", sort="N"),
+    "top": lambda rows: rows.top(1, "N"),
+    "filter": lambda rows: rows.filter("n > '10'"),
+    "with_columns": lambda rows: rows.with_columns(
+        {"m": "greatest(trim(n), $x)"}, values={"x": "10"}
+    ),
+}
+
+
+@pytest.fixture(params=["rows", "tables"])
+def path(request, tmp_path, monkeypatch):
+    if request.param == "tables":
+        monkeypatch.setattr(item_tables, "LEAST_BYTES", 0)
+    path = tmp_path / "in.csv"
+    path.write_text("k,N,zip,year\na,9,01067,2009\na,10,80331,2011\n,NA,10115,\n")
+    return path
+
+
+@pytest.fixture
+def warnings_of(capsys):
+    def run(dataset, **options):
+        dataset.to_arrow(**HERE, **options)
+        return capsys.readouterr().err.splitlines()
+
+    return run
+
+
+def test_numbers_warn_once_per_program_and_input(path, warnings_of):
+    assert not warnings_of(Dataset.read(path).select("k", "zip"))
+    [warning] = warnings_of(Dataset.read(path).sort("N"))
+    assert re.search("in 'N', 'year' are .*infer_types=True", warning)
+    assert not warnings_of(Dataset.read(path).select("N"))
+    other = Dataset.read(path.rename(path.with_name("other.csv")))
+    assert warnings_of(other.map_batches(lambda table: table, format="arrow")) == [warning]
+
+
+def test_take_warns_too(path, capsys):
+    Dataset.read(path).take(1, **HERE)
+    assert capsys.readouterr().err.count("infer_types=True") == 1
+
+
+def test_inputs_with_the_same_fields_share_a_note(tmp_path):
+    paths = [tmp_path / f"{n}.csv" for n in range(3)]
+    for path in paths:
+        path.write_text("n\n1\n")
+    result = Dataset.read(*paths).write(tmp_path / "out", **HERE)
+    assert sum("infer_types" in note.text for note in result.notes) == 1
+
+
+@pytest.mark.parametrize("operation", ORDERINGS)
+def test_ordering_an_undeclared_field_warns(path, warnings_of, operation):
+    [warning] = warnings_of(ORDERINGS[operation](Dataset.read(path, types={"k": str})))
+    assert "orders the numbers in 'N' as strings" in warning
+
+
+def test_a_constant_can_show_the_wrong_order(path, warnings_of):
+    rows = Dataset.read(path, types={"k": str})
+    assert not warnings_of(rows.filter("year >= '2010'").sort("zip"))
+    assert len(warnings_of(rows.filter("year >= '999'"))) == 1
+
+
+def test_the_advice_orders_numbers(path, warnings_of):
+    [warning] = warnings_of(Dataset.read(path, types={}).sort("N"))
+    arguments = re.search("add (.*) to read", warning)[1]
+    assert eval(f"Dataset.read(path, {arguments})").max("N", **HERE) == 10
+
+
+def test_strings_that_the_user_has_chosen_do_not_warn(path, warnings_of):
+    pandas.read_csv(path, dtype=str).to_parquet(parquet := path.with_suffix(".parquet"))
+    strings = Dataset.read(path, infer_types=False)
+    for rows in (
+        strings,
+        Dataset.read(path, types={"k": str}, infer_types=False),
+        Dataset.read(path, types={"N": str}),
+        Dataset.read(path, types={"k": str}).select("k").join(strings, on="k"),
+        Dataset.read(parquet),
+        Dataset.read(parquet, types={"k": str}),
+    ):
+        assert not warnings_of(rows.filter("n > '1' or k is null").sort("N"))
+
+
+def test_untyped_and_typed_texts_are_one_type(tmp_path):
+    (path := tmp_path / "in.csv").write_text("town\nOslo\n")
+    both = Dataset.read(path).union(Dataset.read(path, types={"town": str})).sort("town")
+    assert both.filter("town = 'Rome'").to_arrow(**HERE).schema.types == [pyarrow.string()]
+
+
+def test_a_mean_of_durations_names_its_remedy():
+    laps = Dataset.from_arrow(pyarrow.table({"took": [timedelta(days=1), None, timedelta(0)]}))
+    with pytest.raises(JobError, match=r"mean needs numbers.*epoch\(took\)"):
+        laps.mean("took", **HERE)
+    assert laps.with_columns({"seconds": "epoch(took)"}).mean("seconds", **HERE) == 43_200
+
+
+def test_nullif_of_a_typed_field_is_not_advised_to_try(tmp_path):
+    (path := tmp_path / "in.csv").write_text("n\n3\n")
+    with pytest.raises(JobError, match="a typed field needs no nullif"):
+        Dataset.read(path, types={"n": float}).filter("nullif(n, '') > 2").count(**HERE)

@@ -1,0 +1,104 @@
+"""Ordinary files can be read, at once or by running the advice in the first error."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.data.formats.delimited import item_tables
+from mapreduce.errors import JobError
+
+HERE = {"runner": "inline"}
+ROWS = [{"name": "ann", "town": "Oslo"}, {"name": "bo", "town": ""}]
+
+
+@pytest.fixture(autouse=True)
+def in_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture(params=["rows", "tables"])
+def both_paths(request, monkeypatch):
+    if request.param == "tables":
+        monkeypatch.setattr(item_tables, "LEAST_BYTES", 0)
+
+
+def advice(action, pattern):
+    with pytest.raises(JobError) as failure:
+        action()
+    return re.search(pattern, str(failure.value))[1]
+
+
+def rows_of(path, **options):
+    return Dataset.read(path, **options).to_arrow(**HERE).to_pylist()
+
+
+@pytest.mark.parametrize(
+    ("text", "options"),
+    [
+        ("name,town\nann,Oslo\nbo\n", {}),
+        ("name\ttown\nann\tOslo\nbo\n", {"format": "tsv"}),
+        ("Staff,\nname,town\nann,Oslo\nbo,\n", {}),
+        ("Staff~\nname~town\nann~Oslo\nbo~\n", {"format": "csv:delimiter=~"}),
+        ("ann;Oslo\nbo;\n", {"format": "csv:header=name,town"}),
+        ("ann,Oslo\nbo\n", {"format": "csv:header=name,town"}),
+        ("name:town\nann:Oslo\nbo:\n", {"sep": ":", "encoding": "latin-1"}),
+    ],
+)
+def test_the_advised_format_reads_the_file(both_paths, text, options):
+    Path("in.csv").write_text(text)
+    advised = advice(lambda: rows_of("in.csv", **options), r'format="(.*?)"')
+    assert rows_of("in.csv", format=advised) == ROWS
+
+
+def test_the_advised_format_keeps_partition_columns():
+    Path("in/year=2024").mkdir(parents=True)
+    Path("in/year=2024/a.csv").write_text("name,town\nann,Oslo\nbo\n")
+    advised = advice(lambda: rows_of("in"), r'format="(.*?)"')
+    assert rows_of("in", format=advised) == [row | {"year": 2024} for row in ROWS]
+
+
+def test_padding_does_not_hide_long_rows():
+    Path("in.csv").write_text("a,b\n1,2\n1,2,3\n")
+    with pytest.raises(JobError, match="the row has 3"):
+        rows_of("in.csv", format="csv:pad=yes")
+
+
+@pytest.mark.parametrize("name", ["csv:multiline=no:delimiter=tab", "tsv"])
+def test_given_names_apply_to_every_split(both_paths, name):
+    Path("in").write_text("\n" + "".join(f"{n}\tx\n" for n in range(30)))
+    rows = Dataset.read("in", format=f"{name}:header=n,mark", infer_types=True)
+    assert rows.to_arrow(split_bytes=50, **HERE)["n"].to_pylist() == list(range(30))
+
+
+def test_names_need_a_comma_and_must_differ():
+    Path("in.csv").write_text("ann\n")
+    assert rows_of("in.csv", format="csv:header=name,") == [{"name": "ann"}]
+    for header, message in ("true", "yes, no.*with a comma"), ("a,a", "differ"), (",", "empty"):
+        with pytest.raises(JobError, match=message):
+            Dataset.read("in.csv", format=f"csv:header={header}")
+
+
+def test_the_advice_for_a_nested_field_gives_its_values():
+    events = Dataset.from_items([{"order": {"by": name}} for name in "aba"], per_task=3)
+    for failing in events.count_by("order.by"), events.select("order.by"):
+        call = advice(lambda rows=failing: rows.collect(**HERE), r"(with_columns\(.*?\))")
+        assert dict(eval(f"events.{call}").count_by("order.by").collect(**HERE)) == {"a": 2, "b": 1}
+
+
+@pytest.mark.parametrize(
+    ("pattern", "program"),
+    [(r"(columns=\[.*?\])", "Dataset.read('in.jsonl', {})"), (r"(map\(.*\}\))", "events.{}")],
+)
+def test_the_advice_for_optional_fields_writes_all_of_them(pattern, program):
+    Path("in.jsonl").write_text('{"a": "x"}\n{"b": "y"}\n{"c": "z"}\n')
+    events = Dataset.read("in.jsonl")
+    advised = advice(lambda: events.write("out.csv", **HERE), pattern)
+    eval(program.format(advised)).write("out.csv", **HERE)
+    assert Path("out.csv/part-00000.csv").read_text() == "a,b,c\nx,,\n,y,\n,,z\n"
+
+
+def test_jsonl_is_a_format_name():
+    Dataset.from_items(ROWS).write("out", format="jsonl", partition_by="name", **HERE)
+    assert rows_of("out", format="jsonl:hive=yes") == ROWS
