@@ -1,12 +1,12 @@
-"""Admission control: while an application's requests are late, bulk work yields.
+"""Admission control, which throttles bulk work while an application's requests are slow.
 
-    monitor       how long the application's requests take
-    controller    how much bulk work may run
-    costs         how much one request counts
-    bulk_queue    where the rest waits
+    monitor       measures the application's latency
+    controller    decides how much bulk work may run; read this first
+    costs         estimates the cost of a bulk request
+    bulk_queue    holds the bulk requests that must wait
 
-Senders mark both kinds of requests in their envelopes (`dynamo.net.traffic`). Unmarked requests
-pass, and so do the copies of admitted work.
+Senders label both kinds of requests in their envelopes (`dynamo.net.traffic`). Unlabelled
+requests are never delayed, and neither is the replication of work that was admitted.
 
 Source: the Dynamo paper, section 6.5. There the controller hands out slices of the database's time.
 """

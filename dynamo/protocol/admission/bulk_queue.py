@@ -1,8 +1,8 @@
-"""Bulk requests of clients that wait for the controller, before they are coordinated.
+"""Queues clients' bulk requests until the admission controller lets them start.
 
-Clients take turns, so a small download does not wait for all that eight loaders have sent. A
-waiting request gets a `Progress` now and then, so that its client neither gives it up nor asks
-another node. After its `may_wait_s` it begins in any case.
+Clients are served round-robin, so a small download does not wait behind large uploads. The
+client of a queued request receives regular `Progress` notices, so that it neither times out
+nor asks another node. A request always starts once it has waited for its `may_wait_s`.
 """
 
 import math
@@ -28,13 +28,13 @@ from dynamo.protocol.messages import (
 from dynamo.protocol.settings import Settings
 
 CHECK_S = 0.1
-"""How often all waiting requests are looked at."""
+"""How often queued requests are checked for deadlines and for due `Progress` notices."""
 REPORTS = 8
-"""A waiting request gets so many `Progress` within its timeout."""
+"""The number of `Progress` notices sent for a queued request per timeout period."""
 STEP_BYTES = 8 << 20
-"""The cost that one step admits, approximately."""
+"""The approximate limit on the total cost of the bulk requests that one step starts."""
 KEY_BYTES = 256
-"""Estimated memory of a waiting key without its value."""
+"""The estimated memory use of one key in a queued request, excluding its value."""
 
 
 @dataclass(eq=False)
@@ -47,7 +47,7 @@ class _Waiting:
 
 
 class BulkQueue:
-    """The waiting requests of one node. `coordinate` are the handlers that begin them."""
+    """A node's queue of bulk requests. The `coordinate` handlers start the admitted requests."""
 
     def __init__(self, controller: Controller, settings: Settings, coordinate: Handlers) -> None:
         self._controller = controller
@@ -55,7 +55,7 @@ class BulkQueue:
         self._coordinate = coordinate
         self._costs = Costs()
         self._lines: dict[str, deque[_Waiting]] = {}
-        """By client, in the order of their turns. None is empty."""
+        """Each client's queued requests, with clients in round-robin order. No queue is empty."""
         self.waiting = 0
         self._held_bytes = 0
         self._check_at = -math.inf
@@ -63,17 +63,19 @@ class BulkQueue:
 
     @property
     def is_in_use(self) -> bool:
-        """True beside an application, and until the queue has drained: after a stall, an
-        application may only seem to have stopped."""
+        """Whether an application is active, or requests are still queued.
+
+        The queue stays in use until it drains, because a stalled application can look inactive.
+        """
         return bool(self._controller.latency_s or self._lines)
 
     def takes(self, envelope: Envelope) -> bool:
-        """True for bulk work that has time to wait."""
+        """Return whether `envelope` is a bulk request that should go through the queue."""
         may_wait = envelope.may_wait_s > CHECK_S and self.is_in_use
         return may_wait and isinstance(envelope.message, BulkRequest)
 
     def add(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
-        """Queue a request, which `tick` may still begin in this step; or decline it."""
+        """Queue a request, or decline it if the queue is full. It may still start in this step."""
         request: BulkRequest = envelope.message  # type: ignore[assignment]
         limits = self._settings
         if self.waiting >= limits.pending_limit or self._held_bytes >= limits.pending_bytes:
@@ -96,7 +98,7 @@ class BulkQueue:
             self.idle_until = min(self.idle_until, self._controller.retry_at)
 
     def take_returnable(self) -> list[Envelope]:
-        """Remove the requests that `may_return`."""
+        """Remove and return the queued requests that are marked `may_return`."""
         return [one.envelope for one in self._take(lambda one: one.envelope.may_return)]
 
     def status(self) -> dict[str, Any]:
@@ -113,7 +115,7 @@ class BulkQueue:
         return self.idle_until
 
     def tick(self, now: float) -> Iterable[Envelope]:
-        """Begin the requests whose turn has come, and report on the others."""
+        """Start the requests that are admitted or due, and send `Progress` for the rest."""
         if now < self.idle_until:
             return []
         sent = list(self._begin_admitted(now))
@@ -144,7 +146,8 @@ class BulkQueue:
     def _begin(self, one: _Waiting, request: BulkRequest, now: float) -> Iterator[Envelope]:
         if waited_s := now - one.arrived_at:
             yield one.envelope.reply(Progress(request.id))
-        if one.envelope.may_wait_s < request.timeout_s:  # the caller's own, which nothing renews
+        if one.envelope.may_wait_s < request.timeout_s:
+            # The caller set a fixed timeout, so the time in the queue counts against it.
             if waited_s >= request.timeout_s:
                 detail = f"it waited on {one.envelope.receiver} for {waited_s:.1f} s"
                 yield one.envelope.decline(ErrorReason.OVERLOADED, detail)
@@ -154,7 +157,10 @@ class BulkQueue:
         yield from self._coordinate[type(request)](envelope, now)
 
     def _deadline(self, one: _Waiting) -> float:
-        """The reaper counts on no write being under way for `reap_after_s`."""
+        """Return when a queued request must start at the latest.
+
+        The wait is capped because the reaper assumes that no write takes `reap_after_s`.
+        """
         longest_s = self._settings.reap_after_s / 2 or math.inf
         return one.arrived_at + min(longest_s, one.envelope.may_wait_s)
 

@@ -1,16 +1,19 @@
-"""Decides how much bulk work a node admits, by the latency of the application.
+"""Decides how much bulk work a node admits, based on the application's latency.
 
-    the application    bulk requests of clients                  the node's own sweeps
-    is absent          pass, once none waits any more            run
+The *window* limits the total cost of the bulk requests in progress. The application is *late*
+when its latency nears the target. A *rest* is a pause in proportion to the preceding work.
+
+    the application    clients' bulk requests                    background sweeps
+    is absent          pass, once the queue is empty             run
     is on time         share a window, which grows               run
     is late            share a window, which shrinks; each       rest after each slice
-                       keeps its room for a rest after its reply
+                       holds its share during a rest afterwards
 
-The window begins small, like that of TCP: one burst at full speed would spoil the 99th percentile
-of a whole minute before any feedback came.
+The window starts small, as in TCP, because one burst at full speed would spoil a whole
+minute's 99th percentile before any feedback arrived.
 
-With a slow disk or link no window meets the target, and the smallest one for each round trip would
-starve bulk work. So a node that mostly waits admits a *least rate*, even if its window is full.
+With a slow disk or link no window meets the target, and the minimum window would starve bulk
+work. So a node whose CPU is mostly idle admits a *minimum rate* even if its window is full.
 """
 
 import math
@@ -18,24 +21,32 @@ from collections.abc import Hashable
 from typing import NamedTuple
 
 MARGIN = 0.5
-"""The application is late from this share of the target on: a node does not see the time that
-requests spend in the client and on the network."""
+"""The fraction of the latency target above which the application counts as late.
+
+The margin allows for time spent in the client and the network, which a node can't measure.
+"""
 SMALLEST_WINDOW_BYTES = 1 << 20
-"""One chunk, or a batch that costs as much."""
+"""The initial and minimum limit on bulk work in progress: the cost of one file chunk."""
 LEAST_BYTES_PER_S = 32 << 20
+"""The rate of bulk work that a node with an idle CPU admits even when its window is full."""
 BUSY_SHARE = 1 / 3
-"""The least rate of a node that only waits. It falls to none for one that computes for this share
-of the time."""
+"""The fraction of time spent computing at which the minimum rate of bulk work falls to zero."""
 REQUEST_REST, SWEEP_REST = 1, 2
-"""A rest is so many times as long as the work before it. Requests rest less, because the small
-window slows them too. Both keep about a quarter of their rate."""
+"""The pause after throttled work, as a multiple of the time that the work took.
+
+Bulk requests pause less than background sweeps because the small window slows them too. Both
+keep about a quarter of their full rate.
+"""
 LONGEST_S = 1.0
-"""No rest is longer, and no request keeps its room for longer: it may wait for a node that is down.
-After so long without bulk requests the window begins anew."""
+"""The maximum length of a pause, and of a request's hold on its share of the window.
+
+The hold is limited because a request may be waiting for a node that is down. The window also
+resets to its minimum after this long without bulk requests.
+"""
 
 
 class _Room(NamedTuple):
-    """The part of the window that one request has."""
+    """The share of the admission window that one bulk request occupies."""
 
     cost_bytes: int
     began_at: float
@@ -43,7 +54,9 @@ class _Room(NamedTuple):
 
 
 class Controller:
-    """`target_s` is for the 99th percentile; 0.0 for none. Times are monotonic.
+    """Throttles bulk work to keep the application's 99th-percentile latency below `target_s`.
+
+    A target of 0.0 turns throttling off. All times are monotonic.
 
     >>> controller, chunk = Controller(target_s=0.1), 1 << 20
     >>> controller.update(latency_s=0.3); controller.resume(now=0.0)
@@ -57,55 +70,59 @@ class Controller:
     def __init__(self, target_s: float = 0.0) -> None:
         self.target_s = target_s
         self.latency_s = 0.0
-        """That of the application; 0.0 if there is none."""
+        """The application's 99th-percentile latency, or 0.0 if no application is active."""
         self.is_late = False
         self.window_bytes: float = SMALLEST_WINDOW_BYTES
         self.rested_s = 0.0
-        """The sum of all rests so far."""
+        """The total length of all pauses imposed on bulk work so far."""
         self._rooms: dict[Hashable, _Room] = {}
         self._full_at = -math.inf
         """When a request last found the window full."""
         self._due_at = -math.inf
-        """When the least rate admits the next request."""
+        """When the guaranteed minimum rate admits the next request, even if the window is full."""
 
     def update(self, latency_s: float) -> None:
-        """Take the monitor's figure."""
+        """Record the application's current latency, as measured by the `Monitor`."""
         self.latency_s = latency_s if self.target_s else 0.0
         self.is_late = self.latency_s > MARGIN * self.target_s
 
     def on_step(self, work_s: float, now: float) -> None:
-        """The driver tells for how long a step has computed, without its commit."""
+        """Charge a step's computing time, without its commit, against the minimum bulk rate."""
         self._due_at = min(self._due_at + work_s / BUSY_SHARE, now + LONGEST_S)
 
     # Sweeps --------------------------------------------------------------------------------------
 
     def rest_s(self, work_s: float, times: int = SWEEP_REST) -> float:
-        """How long to rest after work that has taken `work_s`."""
+        """Return how long to pause after `work_s` of bulk work; 0.0 unless latency is too high."""
         rest_s = min(times * work_s, LONGEST_S) if self.is_late else 0.0
         self.rested_s += rest_s
         return rest_s
 
     def pause_s(self, usual_s: float) -> float:
-        """The time from one slice of a sweep to the next."""
+        """Return the interval between a sweep's slices: `usual_s`, or more if throttled."""
         return usual_s + self.rest_s(usual_s)
 
     # Requests of clients -------------------------------------------------------------------------
 
     def resume(self, now: float) -> None:
-        """A bulk request has arrived, and no other one waits. The idle time earns nothing."""
+        """Handle a bulk request's arrival at an empty queue.
+
+        A long idle period resets the window. Idle time earns no credit towards the minimum rate.
+        """
         if all(room.free_at < now - LONGEST_S for room in self._rooms.values()):
             self.window_bytes = SMALLEST_WINDOW_BYTES
         self._due_at = max(self._due_at, now)
 
     def admit(self, request: Hashable, cost_bytes: int, now: float) -> bool:
-        """True if a request may begin now. Otherwise ask again at `retry_at`."""
+        """Try to admit a request, and return whether it may start. If not, retry at `retry_at`."""
         self._rooms = {one: room for one, room in self._rooms.items() if room.free_at > now}
         used_bytes = sum([room.cost_bytes for room in self._rooms.values()])
         if used_bytes and used_bytes + cost_bytes > self.window_bytes:
             self._full_at = now
             if now < self._due_at:
                 return False
-        behind_s = min(max(now - self._due_at, 0.0), LONGEST_S)  # after a slow commit
+        # Let the minimum rate make up for time that was lost, for example in a slow commit.
+        behind_s = min(max(now - self._due_at, 0.0), LONGEST_S)
         self._due_at = now - behind_s + cost_bytes / LEAST_BYTES_PER_S
         self._rooms[request] = _Room(cost_bytes, now, now + LONGEST_S)
         return True
@@ -115,8 +132,11 @@ class Controller:
         return min([self._due_at, *(room.free_at for room in self._rooms.values())])
 
     def end(self, request: Hashable, now: float) -> None:
-        """A request is answered. The replies of one window together scale it by the application's
-        headroom. Only a window that was full grows."""
+        """Record that a bulk request was answered, and resize the window.
+
+        A full window's worth of replies multiplies the window by `_headroom`. The window grows
+        only if it was full.
+        """
         room = self._rooms.get(request)
         if room is None:
             return
@@ -127,8 +147,11 @@ class Controller:
             self.window_bytes = max(grown_bytes, SMALLEST_WINDOW_BYTES)
 
     def _headroom(self, took_s: float) -> float:
-        """From 0.5 to 2. The time of the bulk request counts too: a request of the application that
-        waits behind it is not timed yet."""
+        """Return the ratio of the allowed to the observed latency, clamped to 0.5 to 2.
+
+        The bulk request's duration `took_s` counts as observed latency too, because application
+        requests that are waiting behind it have not been measured yet.
+        """
         if not self.latency_s:
             return 2.0
         return min(max(MARGIN * self.target_s / max(self.latency_s, took_s), 0.5), 2.0)

@@ -1,4 +1,4 @@
-"""What a bulk request costs the nodes, as the size of a value that would take them as long."""
+"""Estimates the cost of bulk requests, as the size of a value that takes as long to process."""
 
 import msgspec
 
@@ -11,13 +11,13 @@ BulkRequest = Put | Get | ListKeys
 WRITTEN_KEY_BYTES = 16 << 10
 READ_KEY_BYTES = 8 << 10
 LISTED_KEY_BYTES = 4 << 10
-"""The cost of a key without its value."""
+"""The fixed cost of writing, reading or listing one key, in addition to its value's size."""
 REQUEST_BYTES = 32 << 10
-"""That of a request without its keys."""
+"""The fixed cost of a bulk request, in addition to the cost of its keys."""
 
 
 def size_bytes(message: Message) -> int:
-    """The size of the values in a client's request, or in the reply to it."""
+    """Return the total size of the values in a client's request or in a reply."""
     if isinstance(message, Put):
         return sum([len(item.value or b"") for item in message.items])
     if isinstance(message, GetReply):
@@ -26,19 +26,21 @@ def size_bytes(message: Message) -> int:
 
 
 class Costs:
-    """The size of a get is known only afterwards, so earlier replies stand for it."""
+    """Estimates the cost of bulk requests. A get's size is predicted from earlier replies."""
 
     def __init__(self) -> None:
         self._value_bytes: dict[bytes, int] = {}
 
     def learn(self, get: Get, reply: GetReply) -> None:
-        """An estimate rises at once, and falls by halves."""
+        """Update the estimated value size from a reply. It rises at once, but at most halves."""
         mean_bytes = size_bytes(reply) // max(len(reply.siblings), 1)
         self._value_bytes[_kind(get)] = max(mean_bytes, self._value_bytes.get(_kind(get), 0) // 2)
 
     def fit(self, request: BulkRequest, window_bytes: float) -> tuple[BulkRequest, int]:
-        """The request to begin, and its cost. Gets and pages are cut to the window: their
-        clients ask again for what a reply lacks."""
+        """Return the request, shortened to fit `window_bytes` if possible, and its cost.
+
+        Gets and listings can be shortened because their clients ask again for the remainder.
+        """
         if isinstance(request, Put):
             cost_bytes = len(request.items) * WRITTEN_KEY_BYTES + size_bytes(request)
         elif isinstance(request, Get):
@@ -54,5 +56,5 @@ class Costs:
 
 
 def _kind(get: Get) -> bytes:
-    """The first byte of a key tells chunks, pieces and manifests apart."""
+    """Return the first byte of the get's key, which tells chunks, pieces and manifests apart."""
     return get.key.encode()[:1] if get.keys else b""

@@ -1,4 +1,4 @@
-"""The latency of an application, as far as one node knows it.
+"""Measures the application's latency, and shares it with the nodes that can affect it.
 
 Only a coordinator can time a request, but the bulk work that delays the request may come from any
 node that shares a replica with it. So the figure travels two hops, in `Envelope.latency_s`:
@@ -17,17 +17,19 @@ from dynamo.protocol.admission.costs import size_bytes
 from dynamo.protocol.messages import Envelope, KeyRequest, Message, Request
 
 SAMPLES = 100
-"""The slowest of so many requests stands for the 99th percentile."""
+"""The 99th-percentile latency is estimated as the maximum of this many recent requests."""
 RECENT_S = 2.0
-"""Older figures count no more."""
+"""Latency measurements older than this are ignored."""
 FEWEST_REQUESTS = 20
-"""With fewer in `RECENT_S`, a node has no application."""
+"""The number of requests within `RECENT_S` at which an application counts as active."""
 SMALL_BYTES = 64 << 10
-"""A larger value may be slow by its own size, and does not count."""
+"""Requests with larger values are not measured, because their size alone can make them slow."""
 
 
 class Monitor:
-    """Times are monotonic. A latency of 0.0 means that there is no application.
+    """Tracks the application's 99th-percentile latency, which is 0.0 while none is active.
+
+    All times are monotonic.
 
     >>> monitor = Monitor()
     >>> monitor.add(took_s=0.2, requests=1, now=5.0); monitor.latency_s(5.0)
@@ -46,29 +48,30 @@ class Monitor:
         self._of_replicas = _Heard()
 
     def on_answered(self, request: Message, reply: Message, took_s: float, now: float) -> None:
-        """This node has answered a request of an application, or several coalesced ones."""
+        """Record the latency of an application's request. Each key of a batch is one sample."""
         requests = len(request.keys) if isinstance(request, KeyRequest) else 0
         if requests and size_bytes(request) + size_bytes(reply) <= requests * SMALL_BYTES:
             self.add(took_s, requests, now)
 
     def add(self, took_s: float, requests: int, now: float) -> None:
-        """An application whose callers wait for slow replies sends fewer requests. It still counts,
-        or bulk work would be let loose at the worst moment."""
+        """Record that this many `requests` each took `took_s`."""
         if self._answered_at[-1] < now - RECENT_S:
             self._took_s.clear()
         self._took_s.extend([took_s] * requests)
         self._answered_at.extend([now] * requests)
+        # An application that waits for slow replies sends fewer requests. It must still count as
+        # active, or throttling would stop at the worst moment.
         is_held_up = took_s > RECENT_S / FEWEST_REQUESTS and now - took_s < self._present_until
         if is_held_up or self._answered_at[0] >= now - RECENT_S:
             self._present_until = now + RECENT_S
 
     def hear(self, envelope: Envelope, now: float) -> None:
-        """Take the figure of another member."""
+        """Record the latency that another member reports in `envelope`."""
         is_request = isinstance(envelope.message, Request)
         (self._of_coordinators if is_request else self._of_replicas).add(envelope.latency_s, now)
 
     def tell(self, envelopes: list[Envelope], now: float) -> list[Envelope]:
-        """The envelopes of a step, with this node's figures."""
+        """Return a step's outgoing envelopes with `latency_s` filled in."""
         in_requests = self._own_s(now)
         in_replies = max(in_requests, self._of_coordinators.latency_s(now))
         if not in_replies:
@@ -81,7 +84,7 @@ class Monitor:
         ]
 
     def latency_s(self, now: float) -> float:
-        """The highest 99th percentile that bulk work of this node may add to."""
+        """Return the highest application latency that this node's bulk work could worsen."""
         heard = self._of_coordinators.latency_s(now), self._of_replicas.latency_s(now)
         return max(self._own_s(now), *heard)
 
@@ -90,7 +93,10 @@ class Monitor:
 
 
 class _Heard:
-    """The highest figure of several members. A lower one replaces it before it expires."""
+    """The highest latency that other members have reported recently.
+
+    A lower report replaces it after `RECENT_S / 8`, well before it would expire.
+    """
 
     def __init__(self) -> None:
         self._latency_s = 0.0

@@ -1,1 +1,4 @@
-"""The cluster: its members, who owns what, and which nodes are up."""
+"""A node's knowledge of its cluster: the members, their partitions, and which are up.
+
+Read `view.py` first, then `gossip.py`.
+"""

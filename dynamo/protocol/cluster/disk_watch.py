@@ -1,7 +1,7 @@
 """Whether a node's own disk is slow or hangs, and which requests the node turns away meanwhile.
 
-A node makes no step during a commit, but its process answers, so nobody considers it down. Only its
-driver can tell, and times each commit:
+A node runs no step during a commit, but its process still responds, so no peer considers it
+down. Only its own driver can notice a slow disk, by timing each commit:
 
     state     from                           what the node does
     sound     a commit in time               everything
@@ -20,9 +20,9 @@ from dynamo.protocol.messages import Envelope, ErrorReason, FetchCopies, GetRing
 from dynamo.protocol.node import Node, Step
 
 OVERDUE_S = 0.5
-"""How long a small commit may take."""
+"""How long a small commit may take before the disk counts as slow (*overdue*)."""
 SLOWEST_BYTES_PER_S = 4 << 20
-"""A large commit has the additional time that it takes at this rate."""
+"""The slowest acceptable write rate. A commit's deadline is extended by its size at this rate."""
 HUNG_S = 1.5
 RECOVERY_S = 3.0
 
@@ -63,14 +63,16 @@ class DiskWatch:
         self.due_at = math.inf
 
     def with_probe(self, step: Step, now: float) -> Step:
-        """`step`, with an fsync if it is time to try the disk: an avoided node may have no work."""
+        """Return `step`, with an fsync added if it is time to test whether the disk recovered.
+
+        Clients avoid a slow node, so it may have no other writes that would show the recovery.
+        """
         if now < self.probe_at:
             return step
         return step._replace(writes=step.writes or [Write(SYNC_MARKER, b"")], sync=True)
 
     def overdue_s(self, now: float) -> float:
-        """How long the overdue commit has taken so far, or the last one took; 0.0 if the disk is
-        sound."""
+        """Return the duration of the current or last overdue commit; 0.0 if the disk is healthy."""
         return max(self._late_s, now - self._began_at if now >= self.due_at else 0.0)
 
     def is_overdue(self, now: float) -> bool:
@@ -80,11 +82,11 @@ class DiskWatch:
         return now >= self.due_at + HUNG_S
 
     def reply_to(self, request: Envelope, node: Node, now: float) -> Envelope | None:
-        """The reply to a request that has arrived or waits, if it is not to wait for a step."""
+        """Return an immediate reply because the disk is slow, or None if `request` should wait."""
         message = request.message
         if not self.is_overdue(now):
             return None
-        if isinstance(message, GetRing):  # new clients ask for nothing else until they have it
+        if isinstance(message, GetRing):  # a new client is blocked until it receives the ring
             return node.coordinator.ring_reply(request)
         if request.may_return:
             return node.coordinator.give_back(request, now)

@@ -38,7 +38,7 @@ class FailureDetector:
         self.up: frozenset[str] = self._members
         """The members that are considered up, including this node."""
         self.others_up = self.others
-        """The same without this node, in order of name."""
+        """The other members that are considered up, sorted by name."""
         self.handlers: Handlers = {Ping: self._on_ping}
 
     def set_members(self, members: Iterable[str]) -> None:
@@ -52,34 +52,34 @@ class FailureDetector:
             self._update()
 
     def mark_alive(self, envelope: Envelope) -> None:
-        """The sender of `envelope` is up."""
+        """Mark the sender of `envelope` as up, because a message from it has arrived."""
         if envelope.sender in self._down and not isinstance(envelope.message, RequestLost):
             del self._down[envelope.sender], self._down_since[envelope.sender]
             self._update()
 
     def mark_down(self, member: str, now: float) -> None:
-        """A member is silent: its outstanding requests will get no reply."""
+        """Mark a member as down, and schedule pings to detect its return."""
         if member in self._members and member != self._me and member not in self._down:
             self._down[member] = now + self._settings.ping_s
             self._down_since[member] = now
             self._update()
 
     def is_long_down(self, member: str, now: float) -> bool:
-        """True if a member has been down too long for requests to wait for it.
+        """Return whether a member has been down too long for requests to wait for it.
 
         A slow member is down only briefly: any reply marks it as up.
         """
         return now - self._down_since.get(member, now) >= self._settings.suspect_s
 
     def status(self) -> dict[str, bool]:
-        """For each other member, whether this node considers it up."""
+        """Return, for each other member, whether this node considers it up."""
         return {member: member in self.up for member in self.others}
 
     def next_wake(self) -> float:
         return self.idle_until
 
     def tick(self, now: float) -> Iterable[Envelope]:
-        """Ping the members that are down, each when its time has come."""
+        """Ping each member that is down and due for a ping."""
         due = [member for member, at in self._down.items() if at <= now]
         for member in due:
             self._down[member] = now + self._settings.ping_s

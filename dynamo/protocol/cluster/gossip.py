@@ -7,12 +7,14 @@ that it has *seen* a ring state and is *ready* for the next phase only when that
 disk.
 
 A node that starts knows only the state on its disk, which may be missing or long out of date. It
-serves no reads until it has heard from another member, or has waited for one in vain. The nodes of
-a new cluster serve none until all of them have connected. A starting node does not announce its new
-incarnation until it has heard from a member. If that member knows a later incarnation than the
-node's own disk, the node has run on another disk before. Then it bootstraps all its partitions from
-the other replicas. Its entry says which disk it *stands in for* meanwhile. So if that disk was only
-not mounted, and returns, it can be told from an old copy, and vouches for its partitions.
+serves no reads until it has *settled*: it has heard from another member, or has given up
+waiting. The nodes of a new cluster serve nothing until all of them have connected.
+
+A starting node does not announce its new incarnation until it has heard from a member. If that
+member knows a later incarnation than the one on the node's disk, the node last ran on another
+disk, so it bootstraps all its partitions from the other replicas. Meanwhile its member entry
+records which disk it *stands in for*. If that disk was merely unmounted and returns, this
+distinguishes it from an old backup, so its data is trusted to lack only recent writes.
 
 Sources: the Dynamo paper, sections 4.8.1 and 4.8.2; Demers et al., "Epidemic Algorithms for
 Replicated Database Maintenance" (1987): rumour mongering, backed up by anti-entropy.
@@ -50,28 +52,36 @@ from dynamo.values.ring import Ring
 from dynamo.values.wording import listed
 
 FANOUT = 4
-"""How many members a rumour is sent to. Those to which it is new send it to as many others."""
+"""How many members receive a rumour. Each that learns something new passes it on likewise."""
 RUMOUR_S = 0.1
-"""Changes within this time are sent together."""
+"""The minimum interval between a node's rumours. Changes in between are sent together."""
 REPLY_PERIODS = 5
-"""So many times `suspect_s` a node waits after its start for the cluster state of a member that is
-up. The state may show that this node's disk is an old copy, which must not serve reads."""
+"""How many `suspect_s` periods a starting node waits for a live member's cluster state.
+
+That state may show that this node's disk is an old copy, which must not serve reads.
+"""
 
 _encode = msgspec.msgpack.Encoder().encode
 _encode_in_order = msgspec.msgpack.Encoder(order="deterministic").encode
-"""Sorts its output, so that equal states give equal bytes on all nodes."""
+"""An encoder that sorts mappings, so that equal states give equal bytes on all nodes."""
 _decoder = msgspec.msgpack.Decoder(ClusterState)
 
 
 class Gossiper(Requester):
     """One node's cluster state, and its gossip with other members.
 
-    `address` is this node's present address. The incarnation also seeds the choice of peers. A
-    `silent` node reports nothing about itself, because it can't store what it would report, so
-    membership changes wait for it. A removed node that still has its old copies (`has_old_copies`)
-    does not join again, because deleted keys would come back with them. `begin_fill` starts the
-    bootstrap of partitions, `begin_rebuild` that of lost ones, and `catch_up` that of complete
-    ones. `filling` returns those that have not ended, and `lacks_any` whether some are `LACKING`.
+    Args:
+        node: The node's shared state. Its incarnation seeds the random choice of peers.
+        address: This node's current address.
+        begin_fill: Starts bootstrapping the given partitions.
+        begin_rebuild: Starts bootstrapping partitions whose data was lost.
+        catch_up: Syncs the given partitions again while they keep serving reads.
+        filling: Returns the partitions that are still syncing.
+        lacks_any: Returns whether any partition is `Completeness.LACKING`.
+        has_old_copies: Returns whether this node was removed and still stores its old copies.
+            It must then not rejoin, because deleted keys would come back.
+        silent: Whether the node must report nothing about itself, because its disk can't store
+            the reports. Membership changes then wait for this node.
     """
 
     def __init__(
@@ -105,14 +115,14 @@ class Gossiper(Requester):
         self._has_other_disk = False
         """True if this node has found that its last incarnation ran on another disk."""
         self.on_other_disk: list[Callable[[Iterable[int]], None]] = []
-        """Called with this node's partitions when it finds that."""
+        """Called with this node's partitions when it learns that it last ran on another disk."""
         self.incompatible = ""
         """Why this new node can never join, or ""."""
         self._next_round = -math.inf
         self._rumours_at = math.inf
         self._rumours_sent_at = -math.inf
         self._announced = node.view.cluster
-        """The state that the other members know from this node, or need not learn from it."""
+        """The cluster state at the last rumour. The next rumour contains the changes since."""
         self._is_saved = True
         """False while other members' entries on the disk are out of date."""
         self._digest: bytes | None = None
@@ -142,11 +152,11 @@ class Gossiper(Requester):
 
     @property
     def knows_its_disk(self) -> bool:
-        """False while this node could not tell if its disk were an old copy."""
+        """Whether this node has had the chance to find out if its disk is an outdated copy."""
         return self._has_heard_peer or self._has_other_disk or not self._members.others
 
     def obstacle(self) -> str:
-        """Why this node has not settled, for operators; "" if it has."""
+        """Return a message that says why this starting node can't serve yet, or "" if it can."""
         if self.settled:
             return ""
         me = self._view.me
@@ -185,7 +195,7 @@ class Gossiper(Requester):
         return sent
 
     def _round(self, now: float) -> Iterable[Envelope]:
-        """Compare digests with one member; with several until the first has answered."""
+        """Send the state's digest to a random member, or to several if none has answered yet."""
         self._next_round = math.inf
         interval_s = self._interval_s if self._has_heard_peer else self._settings.resend_s
         self._schedule_round(now + interval_s)
@@ -200,12 +210,12 @@ class Gossiper(Requester):
             self._next_round = min(self._next_round, at)
 
     def _send_rumours(self, now: float) -> Iterable[Envelope]:
-        """Send changes to some members, and save those that did not need a commit of their own."""
+        """Send recent changes to `FANOUT` random members, and save any unsaved member entries."""
         if not self._is_saved:
             self._save(durable=False)
         delta = states.delta(self._view.cluster, self._announced)
         self._rumours_at, self._rumours_sent_at, self._announced = math.inf, now, self._view.cluster
-        self._schedule_round(now + self._interval_s)  # there may have been no members before
+        self._schedule_round(now + self._interval_s)  # none is scheduled if the node was alone
         return [self._rumour(peer, delta) for peer in self._random_peers(FANOUT)] if delta else []
 
     def _schedule_rumours(self, now: float) -> None:
@@ -215,7 +225,7 @@ class Gossiper(Requester):
         return Envelope(self._view.me, peer, Rumour(self._next_id(), delta))
 
     def _random_peers(self, count: int) -> list[str]:
-        """Random members that are up; if none is, any members."""
+        """Return up to `count` random members that are up, or any members if all are down."""
         peers = self._members.others_up or self._members.others
         return self._random.sample(peers, min(count, len(peers)))
 
@@ -252,9 +262,10 @@ class Gossiper(Requester):
         return [envelope.reply(RumourReply(envelope.message.id))]
 
     def _accepts(self, ring_state: RingState, sender: str) -> bool:
-        """False if the ring state is of another cluster, or does not fit the configuration.
+        """Return whether a received ring state fits this node's cluster and configuration.
 
-        A node with an empty folder believes only members: others may never have heard that it ran.
+        A node with an empty data folder trusts only members, because a non-member may not know
+        that this node has run before.
         """
         mine = self._view.table
         if mine.ring_version.epoch == 0 and sender not in ring_state.members:
@@ -293,10 +304,14 @@ class Gossiper(Requester):
             self._schedule_rumours(now)
 
     def _on_other_disk(self, last: Member, partitions: Iterable[int]) -> None:
-        """The entry `last` shows that this node has run on another disk since it used this one."""
+        """Bootstrap `partitions`, because this node has run on another disk since using this one.
+
+        `last` is the member entry that the node announced from the other disk.
+        """
         self._has_other_disk = True
         has_returned = 0 < last.stands_in_for <= self._disk_version
-        # The other disk would start with the next version, which must not hide this entry from it.
+        # Skip a version: a restart on the other disk would use `last.version + 1`, and must still
+        # see this entry as newer.
         self._own_entry = self._own_entry._replace(
             version=last.version + 2,
             stands_in_for=0 if has_returned else last.stands_in_for or last.version,
@@ -306,14 +321,14 @@ class Gossiper(Requester):
         (self._start_bootstrap if has_returned else self._start_rebuild)(partitions)
 
     def _end_stand_in(self, now: float) -> None:
-        """This disk has replaced the other one, which is an old copy from now on."""
+        """Announce that the rebuild is done, so the missing disk now counts as an old copy."""
         entry = self._own_entry
         self._own_entry = entry._replace(version=entry.version + 1, stands_in_for=0)
         self._update(self._view.cluster)
         self._schedule_rumours(now)
 
     def _wait_for_others(self, now: float) -> None:
-        """Settle without the state of another member if none is up, or none replies for long."""
+        """Stop waiting for another member's state if no member is up, or none replies in time."""
         suspect_s = self._settings.suspect_s
         if self._settles_at is None:
             self._settles_at = now + suspect_s
@@ -327,7 +342,7 @@ class Gossiper(Requester):
                 self._settle(now)
 
     def _settle(self, now: float) -> None:
-        """Trust the cluster state: no reachable member has a later one."""
+        """Start serving requests, assuming that no reachable member has a newer cluster state."""
         self.settled = True
         if self._has_heard_peer:
             self._next_round = now + self._interval_s
@@ -335,7 +350,7 @@ class Gossiper(Requester):
         self._rumours_at = now
 
     def _update(self, cluster: ClusterState) -> None:
-        """Make `cluster` this node's state, with its own reports, and begin phases that are due."""
+        """Adopt `cluster`, add this node's reports to it, and begin any phases that are due."""
         while True:
             reported = self._with_own_reports(cluster)
             self._bootstrap_for(reported)
@@ -350,7 +365,7 @@ class Gossiper(Requester):
         )
 
     def _with_own_reports(self, cluster: ClusterState) -> ClusterState:
-        """`cluster` with this node's reports about itself, if it is a member.
+        """Return `cluster` with this node's `Seen` and `Member` entries updated, if it is a member.
 
         The disk may be an old copy. So until another member has sent its state, this node must not
         announce its new incarnation: that would replace the entry which reveals the old disk.
@@ -387,7 +402,7 @@ class Gossiper(Requester):
         self._staging.put(CLUSTER, record.seal(_encode(self._view.cluster)), durable=durable)
 
     def _current_digest(self) -> bytes:
-        """A digest of the cluster state; the ring version represents the ring state."""
+        """Return a digest of the cluster state. Of the ring state, only the version is hashed."""
         if self._digest is None:
             known = self._view.cluster
             encoded = _encode_in_order((known.ring_state.ring_version, known.members, known.seen))
@@ -397,11 +412,11 @@ class Gossiper(Requester):
     # Bootstrap for a membership change -----------------------------------------------------------
 
     def _bootstrap_for(self, cluster: ClusterState) -> None:
-        """Bootstrap the partitions that this node gains: at first sight of the new ring state, and
-        again when all members have seen it.
+        """Bootstrap the partitions that this node gains in a membership change.
 
-        Before that a member may still complete a write with a quorum of the old owners only, which
-        the first bootstrap may miss.
+        This happens when the node first sees the new ring state, and again when all members have
+        seen it. Until then, a member may complete a write with a quorum of only the old owners,
+        and the first bootstrap may miss that write.
         """
         ring_state = cluster.ring_state
         me = self._view.me
@@ -415,7 +430,10 @@ class Gossiper(Requester):
             self._catch_up(_to_catch_up(ring_state, me))
 
     def _is_ready(self, cluster: ClusterState) -> bool:
-        """True if this node has all copies that it should store. It can't retract such a report."""
+        """Return whether this node has all the copies that it needs for the next phase.
+
+        Once the node has reported that it is ready, the report can't be retracted.
+        """
         if cluster.seen.get(self._view.me) == Seen(cluster.ring_state.ring_version, ready=True):
             return True
         return (
@@ -436,7 +454,7 @@ class Gossiper(Requester):
         return self._change(envelope, now, lambda known, me: changes.commit(known, me, plan.layout))
 
     def depart(self, now: float) -> None:
-        """Leave the cluster: this node was leaving, and is not needed any more."""
+        """Remove this leaving node from the cluster, now that it has handed off its data."""
         self._update(changes.depart(self._view.cluster, self._view.me))
         self._schedule_rumours(now)
 
@@ -460,7 +478,7 @@ class Gossiper(Requester):
 
 
 def load(staging: WriteBatch) -> ClusterState | None:
-    """The cluster state on the disk; None if there is none or it is corrupt."""
+    """Return the cluster state stored on disk, or None if it is missing or corrupt."""
     try:
         stored = staging.get(CLUSTER)
         return None if stored is None else _decoder.decode(record.unseal(stored))
@@ -473,14 +491,17 @@ def _owned(rings: Iterable[Ring], me: str) -> set[int]:
 
 
 def _gained(ring_state: RingState, me: str) -> list[int]:
-    """The partitions that `me` owns only after the change in progress."""
+    """Return the partitions that `me` gains through the change in progress."""
     before, after = ring_state.writing
     return sorted(_owned([after], me) - _owned([before], me))
 
 
 def _to_catch_up(ring_state: RingState, me: str) -> list[int]:
-    """The partitions that `me` keeps while their lists get shorter. A read quorum of the new owners
-    may then lack a write that a quorum of the old ones has."""
+    """Return the partitions that `me` keeps while the number of replicas shrinks.
+
+    They must be synced, because a read quorum of the remaining owners could miss a write that a
+    quorum of the old owners acknowledged.
+    """
     before, after = ring_state.writing
     if after.replicas >= before.replicas:
         return []

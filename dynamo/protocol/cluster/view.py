@@ -11,8 +11,8 @@ class View:
     """The cluster as the node `me` sees it. Components keep the same `View`, which is updated.
 
     While partitions move there are two rings (see `dynamo.values.cluster`): reads use one of them,
-    writes need a quorum in each. They may differ in their number of replicas; an `n` of 0 stands
-    for that of each ring.
+    and writes need a quorum in each. The rings may differ in their number of replicas, so
+    methods take `n=0` to mean each ring's own number.
     """
 
     def __init__(self, me: str, cluster: ClusterState) -> None:
@@ -21,7 +21,7 @@ class View:
         """Number of partitions; it never changes."""
         self.cluster = cluster
         self._addresses: dict[str, str] | None = None
-        """Computed when needed, because member entries change often while a cluster starts."""
+        """The cache of `addresses`, filled lazily because entries change often during startup."""
         self._apply(cluster.ring_state)
 
     def change(self, cluster: ClusterState) -> None:
@@ -48,8 +48,10 @@ class View:
         self.ring: Ring = self.rings[self.rings.index(ring_state.reading)]
         """The ring that reads use."""
         self.members: Collection[str] = dict.fromkeys(ring_state.live).keys()
-        """The live members in order of name, with fast `in`. This node is among them, unless it has
-        not joined yet or has left."""
+        """The members not declared dead, sorted by name, with a fast `in` test.
+
+        This node is included unless it has not joined yet or has left.
+        """
         held = (ring.held_by(self.me, ring.n) for ring in self.rings)
         self.local_partitions: tuple[int, ...] = tuple(sorted({*chain.from_iterable(held)}))
         """The partitions that this node should store, now or after the change in progress."""
@@ -58,16 +60,16 @@ class View:
         return self.ring.partition_of(key)
 
     def replicas(self, partition: int) -> tuple[str, ...]:
-        """The nodes that should store a partition, now or after the change in progress."""
+        """Return the nodes that should store a partition, now or after the change in progress."""
         lists = (ring.partition_owners(partition, ring.n) for ring in self.rings)
         return tuple(dict.fromkeys(node for owners in lists for node in owners))
 
     def write_preference_lists(self, key: str, n: int = 0) -> tuple[tuple[str, ...], ...]:
-        """The preference lists of `key`; a write needs a quorum in each."""
+        """Return the preference list of `key` in each ring. A write needs a quorum in each."""
         return tuple([ring.preference_list(key, n or ring.n) for ring in self.rings])
 
     def representatives(self, keys: Iterable[str], n: int) -> tuple[str, ...]:
-        """One key for each set of owners among `keys`; with two rings, for each pair of sets."""
+        """Return one key from each group of `keys` that have the same owners in every ring."""
         by_partition = {self.partition_of(key): key for key in keys}
         by_owners = {
             tuple(map(frozenset, self.write_preference_lists(key, n))): key
@@ -76,7 +78,7 @@ class View:
         return tuple(by_owners.values())
 
     def placements(self, key: str, n: int, up: Collection[str]) -> list[Placement]:
-        """The nodes that take part in a write while only those in `up` answer.
+        """Return the nodes that take part in a write if only the nodes in `up` answer.
 
         Each owner that is down is replaced by a fallback: see `Ring.with_fallbacks`.
         """

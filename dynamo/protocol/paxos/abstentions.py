@@ -1,8 +1,9 @@
-"""A node whose disk was lost or replaced has forgotten its votes, and must not contradict them.
+"""Stops a node that has lost its disk from contradicting the Paxos votes it has forgotten.
 
-It abstains in a partition until it has the records of *all* other owners, whatever W is. A quorum
-of them would do for finished rounds. But a round in progress may have counted the lost vote, and
-be known only to its proposer. That is an owner, and always votes first.
+The node abstains in a partition until it has copied the records of *all* other owners,
+whatever W is. A quorum would suffice for finished rounds. But a round in progress may have
+counted the lost vote and be known only to its proposer. The proposer is an owner and always
+votes first, so its records include that round.
 """
 
 from collections.abc import Iterable
@@ -14,7 +15,7 @@ from dynamo.protocol.paxos.records import Records
 
 
 class Abstentions:
-    """The partitions in which one node abstains. They are marked on its disk."""
+    """The partitions in which this node must not vote. Markers on disk survive a restart."""
 
     def __init__(self, node: NodeContext, records: Records) -> None:
         self._view = node.view
@@ -36,7 +37,7 @@ class Abstentions:
             self._synced[partition] = set()
 
     def on_synced(self, partition: int, peer: str) -> None:
-        """This node has all that `peer` has in a partition."""
+        """Record a full sync of `partition` with `peer`, and resume voting after the last owner."""
         if partition in self._synced:
             self._synced[partition].add(peer)
             if not self.awaited(partition):
@@ -44,7 +45,7 @@ class Abstentions:
                 self._staging.delete(abstention_key(partition))
 
     def awaited(self, partition: int) -> list[str]:
-        """The owners whose records this node needs before it votes. Removed ones don't count."""
+        """Return the owners that this node must sync with before it votes, except removed ones."""
         synced = self._synced.get(partition)
         view = self._view
         if synced is None:

@@ -1,4 +1,4 @@
-"""An owner's votes. Each is on its disk before the reply leaves, like every write of a node."""
+"""The Paxos acceptor on each owner of a key. Every vote is on disk before it is sent."""
 
 from collections.abc import Callable, Iterable
 
@@ -23,7 +23,11 @@ from dynamo.values.wording import listed
 
 
 class Acceptor:
-    """`knows_its_disk` is false until another member has shown whether the disk is an old one."""
+    """Votes on `Prepare`, `Accept` and `Commit` requests.
+
+    It refuses while `knows_its_disk` returns False, which means that no other member has shown
+    yet whether this node's disk is an outdated copy.
+    """
 
     def __init__(
         self,
@@ -60,9 +64,10 @@ class Acceptor:
 
     def _prepare(self, trip: Prepare) -> Vote | Outbid:
         copy = intact(self._replica.read(trip.key))
-        if not trip.ballot:  # only a look
+        if not trip.ballot:  # ballot 0 only reads, and promises nothing
             return Vote(trip.id, copy, read_only=self.read_only)
-        # Never twice the same ballot: so only one round can use it, even if two callers pick it.
+        # An equal ballot is refused too, so that only one round can use a ballot even if two
+        # callers pick it.
         if trip.ballot <= (promised := self._records.promised(trip.key)):
             return Outbid(trip.id, promised)
         accepted = self._records.accepted(trip.key)
@@ -76,17 +81,21 @@ class Acceptor:
         return Vote(trip.id)
 
     def _commit(self, trip: Commit) -> Vote:
-        """Unlike a put, a commit never gets a later time: it would undo what was chosen since."""
+        """Merge the chosen copy into the local copy.
+
+        Unlike a put, a commit is never retried with a later timestamp, because that could undo
+        values that were chosen since.
+        """
         self._replica.merge(trip.key, trip.copy, durable=True)
         return Vote(trip.id)
 
     @property
     def read_only(self) -> str:
-        """Why this node can't record a vote, or "". It still answers looks, which write nothing."""
+        """Why this node can't store a vote, or "". Reads with ballot 0 work regardless."""
         return f"{self._view.me} is read-only" if self._staging.read_only else self._staging.full
 
     def obstacle(self, key: str) -> str:
-        """Why this node must not speak for `key`, not even in a look, or ""."""
+        """Return why this node may neither vote nor serve Paxos reads for `key`, or ""."""
         view = self._view
         me = self._view.me
         partition = view.partition_of(key)
@@ -96,7 +105,8 @@ class Acceptor:
             return f"{me} has reached no other member since it started"
         if awaited := self._abstentions.awaited(partition):
             return f"{me} has another disk, and must first copy from {listed(awaited)}"
-        # A future owner votes while it copies: until it is complete, the old owners decide too.
+        # A future owner may vote while it bootstraps, because until it has finished, each round
+        # also needs a majority of the old owners.
         is_read = me in view.ring.partition_owners(partition, view.ring.n)
         is_lacking = is_read and not self._replica.has_complete(key)
         return self._replica.obstacle(key) if is_lacking else ""

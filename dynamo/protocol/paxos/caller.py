@@ -1,7 +1,8 @@
-"""The client's part: it picks the ballot of each try, and one request is one round.
+"""The client's side of compare-and-set, which picks a ballot for each try.
 
-If the coordinator picked it, a delayed request could run after its repetition was answered. Here
-each try shuts out the earlier ones, so an answer also settles what they have left open.
+Each try is one request and one Paxos round. If the coordinator picked the ballot, a delayed
+request could still take effect after its retry was answered. With the client's rising ballots,
+each try blocks the earlier ones, so its answer also decides their outcome.
 """
 
 from collections.abc import Callable
@@ -19,10 +20,10 @@ class Doubts:
 
     def __init__(self) -> None:
         self._ballots: dict[str, dict[int, int]] = {}
-        """Key -> id of a call -> ballot."""
+        """The ballot of each undecided call, by key and then by call id."""
 
     def ballot(self, key: str) -> int:
-        """The highest one; 0 if nothing is in doubt."""
+        """Return the highest ballot among the undecided writes of `key`, or 0 if there are none."""
         return max(self._ballots.get(key, {}).values(), default=0)
 
     def add(self, key: str, call: int, ballot: int) -> None:
@@ -35,17 +36,18 @@ class Doubts:
             self._ballots.pop(key, None)
 
     def settle(self, key: str, ballot: int) -> None:
-        """A round with `ballot` has ended with a verdict."""
+        """Forget the undecided writes up to `ballot`, because its round has reached a verdict."""
         for call, tried in list(self._ballots.get(key, {}).items()):
             if tried <= ballot:
                 self.remove(key, call)
 
 
 class Call:
-    """One compare-and-set, or one read. `id` is a random number, `version` what a put expects.
+    """The client's state for one compare-and-set or consistent read, across all its tries.
 
-    `wall` is the client's clock in seconds since 1970, and `monotonic` one that never jumps. A read
-    that is to `settle` what other clients have left open is always a round.
+    `id` is a random number, and `version` is the version that a put expects. `wall` is the
+    client's clock in seconds since 1970, and `monotonic` is a clock that never jumps. With
+    `settle`, a read always runs a full round, which decides other clients' unfinished writes.
     """
 
     def __init__(
@@ -67,9 +69,12 @@ class Call:
         self._first_ballot = 0
         self._ballot = 0
         self._outbid: tuple[int, float] | None = None
-        """The highest ballot of others that is known, and when this call was first outbid."""
+        """The highest known ballot of other callers, and when this call was first outbid."""
         self.needs_round = bool(settle or isinstance(request, Put) or doubts.ballot(request.key))
-        """A look would miss a write of this client that is accepted and not committed."""
+        """Whether the call needs a full Paxos round rather than a quick read with ballot 0.
+
+        A quick read would miss this client's writes that are accepted but not yet committed.
+        """
         self._looks = not self.needs_round
 
     @property
@@ -77,7 +82,7 @@ class Call:
         return bool(self._first_ballot)
 
     def next_request(self, id: int) -> KeyRequest:
-        """The next try. Whoever sends it a second time must mark it as `repeated`."""
+        """Return the request for the next try. To resend it, pass it through `repeated` first."""
         request = self._request
         clock = self._wall()
         if self._looks:
@@ -92,26 +97,33 @@ class Call:
         return msgspec.structs.replace(request, id=id, round=one)
 
     def _ballot_of_others(self) -> int:
-        """Their clocks may be ahead of ours, and have gone on since we were outbid. Counting from
-        the first time gives a call more lead with each loss, so a slow clock does not starve."""
+        """Estimate the ballot that competing callers have reached, or return 0 if never outbid.
+
+        Their clocks may be ahead of ours, and keep running. Adding the time since the first loss
+        gives this call a larger lead after each loss, so a caller with a slow clock can't starve.
+        """
         if self._outbid is None:
             return 0
         ballot, at = self._outbid
         return ballot + int((self._monotonic() - at) * BALLOTS_PER_S)
 
     def withdraw(self) -> None:
-        """The latest try has proposed nothing. If no earlier one has, there is nothing to settle,
-        and no win that the key's later writers could push out of memory."""
+        """Record that the latest try proposed nothing.
+
+        If no earlier try did either, the call can't have written. Its outcome is then not in
+        doubt, however many other writes follow.
+        """
         if self._first_ballot == self._ballot:
             self._first_ballot = 0
             self._doubts.remove(self._request.key, self._id)
 
     def is_ended_by(self, reply: RoundReply | ErrorReply) -> bool:
-        """Take the reply to the latest request. False if the call needs another."""
+        """Process the reply to the latest try, and return whether the call is finished."""
         if reply.is_unwritten:
             self.withdraw()
         if isinstance(reply, ErrorReply):
-            self._looks = not self.needs_round  # that may work at another owner, on full disks too
+            # Go back to a quick read, which may succeed at another owner, even on full disks.
+            self._looks = not self.needs_round
             return False
         if reply.verdict is not Verdict.AGAIN:
             if not self._looks:

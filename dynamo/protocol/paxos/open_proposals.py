@@ -1,7 +1,7 @@
-"""The values that a key does not have yet, and may still get: for the collector of chunks.
+"""Lists the values of unfinished Paxos proposals, so that the collector keeps their chunks.
 
-A proposal is *open* on a node that has accepted it and has not seen its commit. Any later round may
-finish it, after any time, even if no other node has it.
+A proposal is *open* on a node that has accepted it but has not seen its commit. A later round
+may finish it at any time, even if no other node stores it.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -22,11 +22,11 @@ from dynamo.values.ring import ACCEPTED
 from dynamo.values.versions import reconcile
 
 PAGE_KEYS, PAGE_BYTES = 256, 1 << 20
-"""A page ends when it has read so much, because the node does nothing else meanwhile."""
+"""A page ends after reading this many keys or bytes, because building it blocks the node."""
 
 
 def values_of(ask: Callable[[ListProposals], ListProposalsReply], prefix: str) -> Iterator[bytes]:
-    """The client's side: all pages of one node."""
+    """Yield the values of one node's open proposals, calling `ask` to fetch each page."""
     after: tuple[int, str] | None = (0, "")
     while after:
         page = ask(ListProposals(0, prefix, after))
@@ -35,7 +35,7 @@ def values_of(ask: Callable[[ListProposals], ListProposalsReply], prefix: str) -
 
 
 class OpenProposals:
-    """A node's side. It refuses if anything is corrupt: an answer must be complete."""
+    """Serves `ListProposals`. Any corrupt data causes an error, as the list must be complete."""
 
     def __init__(self, node: NodeContext, replica: Replica, records: Records) -> None:
         self._view = node.view
@@ -62,7 +62,7 @@ class OpenProposals:
         return ListProposalsReply(request.id, tuple(values))
 
     def _keys(self, prefix: str, first: int, after: str) -> Iterator[tuple[int, str]]:
-        """The keys that have a proposal, from behind the key `after` of the partition `first`."""
+        """Yield (partition, key) for each proposal, starting after `after` in partition `first`."""
         for partition in range(max(first, 0), self._view.partitions):
             behind = ACCEPTED + after if partition == first else ""
             span = copy_range(partition, ACCEPTED + prefix, behind)

@@ -1,7 +1,8 @@
-"""The coordinator of rounds: it sends each trip to all owners, and counts their votes.
+"""The Paxos proposer, which sends each request of a round to all owners and counts the votes.
 
-A trip needs a majority of the owners, and during a membership change one of each ring. No fallback
-node votes. Rounds for one key would outbid each other, so a node runs them one after the other.
+Each round trip (*trip*) needs a majority of the owners. During a membership change it needs a
+majority in both rings. Fallback nodes never vote. Concurrent rounds for one key would outbid
+each other, so a node runs them one at a time.
 """
 
 import math
@@ -33,14 +34,17 @@ from dynamo.protocol.paxos.caller import BALLOTS_PER_S
 from dynamo.protocol.requests.pending import RequestContext
 
 WAITING_LIMIT = 1000
-"""Rounds that one node holds at the same time. `Settings.pending_bytes` limits their values."""
+"""The most rounds, running or queued, on one node. `Settings.pending_bytes` limits their size."""
 OVERTAKING_S = 1
-"""A round goes before waiting ones only if its ballot is at most so much earlier. Otherwise a
-caller whose clock is ahead would wait for as long as others keep coming."""
+"""How far a round's ballot may lag behind the highest queued ballot and still join the queue.
+
+The lowest ballot runs first. Without this limit, a caller with a fast clock would wait for as
+long as other callers keep arriving.
+"""
 
 
 class _Pending:
-    """A round, and the votes of its current trip."""
+    """A queued or running Paxos round, and the votes received for its current request."""
 
     def __init__(self, ctx: RequestContext, request: KeyRequest, round: Round) -> None:
         self.ctx = ctx
@@ -55,7 +59,7 @@ class _Pending:
         self.votes: dict[str, Vote] = {}
         self.refusals: dict[str, str] = {}
         self.full: set[str] = set()
-        """The owners that have refused because of their disks."""
+        """The owners that can't take part because their disks are full or read-only."""
         self.has_proposed = False
         self.wake_at = math.inf
         self.has_ended = False
@@ -69,12 +73,15 @@ class _Pending:
         return len(ring) // 2 + 1 - len(self.votes.keys() & ring)
 
     def lacks_disks(self, ring: Sequence[str]) -> bool:
-        """True if the owners that can write are no majority."""
+        """Return whether so many disks in `ring` are unwritable that no majority is possible."""
         return 2 * len(self.full.intersection(ring)) >= len(ring)
 
     def add(self, voter: str, reply: object) -> None:
-        """Count a vote or a refusal. A look passes over another copy on a full disk: no round could
-        update that copy, and the other owners may still agree."""
+        """Record a vote or a refusal.
+
+        In a read with ballot 0, a differing copy on a full disk is treated as a refusal. No round
+        could update that copy, and the other owners may still form a majority that agrees.
+        """
         self.full.discard(voter)
         if isinstance(reply, ErrorReply):
             self.refusals[voter] = reply.detail
@@ -95,16 +102,19 @@ class Proposer(Requester):
         super().__init__(node)
         self._acceptor = acceptor
         self._running: dict[int, _Pending] = {}
-        """By the id of their trip."""
+        """The running rounds, by the id of their current request to the acceptors."""
         self._waiting: dict[str, list[_Pending]] = {}
-        """Key with a running round -> its further rounds, the lowest ballot first."""
+        """The queued rounds of each key that has a running round, lowest ballot first."""
         self.ended: list[_Pending] = []
         """The rounds that have ended in the last step. Their replies wait for its commit."""
         self._held = self._held_bytes = 0
         self.idle_until = math.inf
 
     def refusal(self, request: KeyRequest, round: Round) -> ErrorReply | None:
-        """Why this node can't coordinate a round, or None. It must be an owner that reads use."""
+        """Return an error if this node can't be the round's proposer, otherwise None.
+
+        A proposer must own the key in the ring that reads use, and must be able to vote.
+        """
         view = self._view
         is_full = False
         if view.me not in view.ring.preference_list(request.key, view.ring.n):
@@ -137,8 +147,10 @@ class Proposer(Requester):
         return self._start_next(pending.request.key, now)
 
     def give_back(self) -> list[Envelope]:
-        """The node's commit is overdue: tell callers to try again, which takes them to another
-        owner. Their rounds here may go on, as any delayed request does."""
+        """Return replies that make callers retry at another owner, as the commit is overdue.
+
+        The rounds may continue here, which is as harmless as any other delayed request.
+        """
         held = chain(self.ended, self._running.values(), *self._waiting.values())
         again = RoundReply(0, Verdict.AGAIN)
         return [one.ctx.answer(again) for one in held if one.ctx.request.may_return]
@@ -148,9 +160,10 @@ class Proposer(Requester):
     def _start(self, pending: _Pending, now: float) -> list[Envelope]:
         key = pending.request.key
         round = pending.round
-        if now >= pending.ctx.deadline or self.refusal(pending.request, round):  # after a wait
+        # The round may have been queued, so check its deadline and this node's role again.
+        if now >= pending.ctx.deadline or self.refusal(pending.request, round):
             return self._end(pending, RoundReply(0, Verdict.AGAIN))
-        # One clock that is far ahead deletes nothing.
+        # Use both the node's and the client's clock, so that one fast clock can't expire values.
         wall = min(self._wall(), round.clock + self._settings.clock_slack_s)
         pending.ring_version = self._view.table.ring_version
         pending.rings = self._rings(key)
@@ -163,7 +176,10 @@ class Proposer(Requester):
         return self._view.write_preference_lists(key)
 
     def _send(self, pending: _Pending, trip: Trip, now: float) -> list[Envelope]:
-        """Begin a trip. This node votes first: see `dynamo.protocol.paxos.abstentions`."""
+        """Cast this node's vote on `trip`, then send it to the other owners.
+
+        Recovery from a lost disk relies on this order; see `dynamo.protocol.paxos.abstentions`.
+        """
         pending.trip = trip = msgspec.structs.replace(trip, id=self._next_id())
         pending.votes, pending.refusals, pending.full = {}, {}, set()
         pending.has_proposed = not isinstance(trip, Prepare)
@@ -182,6 +198,7 @@ class Proposer(Requester):
         return [pending.ctx.ask(owner, pending.trip) for owner in others]
 
     def _count(self, pending: _Pending, voter: str, reply: object, now: float) -> list[Envelope]:
+        """Count a voter's reply, and advance the round once every ring has a majority."""
         if voter in pending.votes:
             return []
         if isinstance(reply, Outbid):
@@ -210,7 +227,8 @@ class Proposer(Requester):
         return self._end(pending, failed)  # type: ignore[arg-type]
 
     def _end(self, pending: _Pending, reply: RoundReply | ErrorReply) -> list[Envelope]:
-        # Of a request that was repeated, another copy may have got further than this one.
+        # Only a first try is certainly unwritten. A duplicate of a resent request may have made
+        # a proposal elsewhere.
         if is_first_try(pending.request) and not pending.has_proposed:
             reply = msgspec.structs.replace(reply, is_unwritten=True)
         if pending.rings:
@@ -233,7 +251,7 @@ class Proposer(Requester):
         return sent
 
     def _go_on(self, pending: _Pending, sent: list[Envelope], now: float) -> list[Envelope]:
-        """`sent`, and if that has ended the round, the beginning of the next one."""
+        """Return `sent`, plus the envelopes that start the key's next round if `pending` ended."""
         if pending.has_ended and pending.round.ballot:
             return sent + self._start_next(pending.request.key, now)
         return sent
@@ -250,7 +268,11 @@ class Proposer(Requester):
         return self._go_on(pending, sent, now)
 
     def _is_outdated(self, pending: _Pending) -> bool:
-        """A change of phase ends a round: new owners may have copied the records before it."""
+        """Return whether the ring state has changed since the round began.
+
+        The round must then end, because new owners may have copied the Paxos records before its
+        votes were stored.
+        """
         return pending.ring_version != self._view.table.ring_version
 
     def on_progress(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
@@ -261,7 +283,7 @@ class Proposer(Requester):
         return self.idle_until
 
     def tick(self, now: float) -> Iterable[Envelope]:
-        """Repeat overdue trips, and fail those that can't get a majority."""
+        """Resend unanswered requests, and fail the rounds that can't reach a majority."""
         sent: list[Envelope] = []
         for pending in [one for one in self._running.values() if one.wake_at <= now]:
             sent += self._go_on(pending, self._on_wake(pending, now), now)

@@ -1,12 +1,13 @@
 """What an acceptor has promised and accepted for each key.
 
-Both only grow with the ballot, as a copy grows with the time of its blind writes. So they *are*
-copies, of two reserved keys in the partition of the key, with the ballot in place of the time.
-Anti-entropy, handoff, the scrub and the repair of corrupt copies treat them like all others. A
-promise is a tombstone, and a proposal a value that has expired long ago: no reader sees them, and
-the reaper drops them when all owners have had the same for hours.
+A higher ballot replaces a lower one, just as a later blind write replaces an earlier one. So
+the promise and the proposal are stored as ordinary copies of two reserved keys in the key's
+partition, with the ballot in place of the timestamp. Anti-entropy, handoff, the scrub and
+corruption repair then need no special code. A promise is a tombstone, and a proposal is a
+long-expired value. So readers never see them, and the reaper drops them once all owners have
+agreed on them for hours.
 
-The tombstone of a key waits for its records, because a proposal may still have the deleted value.
+A key's tombstone is reaped only after its proposal, which may still contain the deleted value.
 If corrupt data on an old disk hides a record from both the scan and the index, `discard` misses it.
 """
 
@@ -27,7 +28,7 @@ _decoder = msgspec.msgpack.Decoder(Proposal)
 
 
 class Records:
-    """The records of one node. All reads raise `CorruptData` until a corrupt one is repaired."""
+    """A node's stored promises and proposals. Reading a corrupt record raises `CorruptData`."""
 
     def __init__(self, staging: WriteBatch, replica: Replica, trees: Trees) -> None:
         self._staging = staging
@@ -35,7 +36,7 @@ class Records:
         self._trees = trees
 
     def promised(self, key: str) -> int:
-        """The highest ballot that was promised or accepted; 0 for none."""
+        """Return the highest ballot promised or accepted for `key`, or 0 if there is none."""
         return max(self._ballot(PROMISED + key), self._ballot(ACCEPTED + key))
 
     def accepted(self, key: str) -> Proposal:
@@ -52,12 +53,15 @@ class Records:
         self._write(ACCEPTED + key, proposal.ballot, msgspec.msgpack.encode(proposal))
 
     def discard(self, partition: int) -> None:
-        """Forget the records of an old disk: those that had replaced them may have been reaped."""
+        """Delete a partition's Paxos records because they come from an outdated disk.
+
+        The newer records that would supersede them may already have been reaped.
+        """
         for key in sorted(self._keys(partition)):
             self._replica.drop(key)
 
     def _keys(self, partition: int) -> set[str]:
-        """The reserved keys on the disk. Where a scan ends at corrupt data, the index has them."""
+        """Return the keys of a partition's Paxos records, using the index if a scan fails."""
         keys: set[str] = set()
         for prefix in RECORDS:
             try:
@@ -70,13 +74,16 @@ class Records:
     # For the reaper ------------------------------------------------------------------------------
 
     def holds_back(self, key: str) -> bool:
-        """True while the tombstone of `key` must stay: a proposal may have the deleted value."""
+        """Return whether `key` has a proposal that could revive it if its tombstone were reaped."""
         proposal = self._replica.read_outline(ACCEPTED + key)
         return proposal is None or bool(proposal.context)
 
     def before_drop(self, reserved: str) -> None:
-        """Commit a proposal that is about to be reaped. All owners have it, so it is chosen, but
-        its proposer may have failed in the middle of the commit."""
+        """Commit a proposal that is about to be reaped.
+
+        All owners store the proposal, so it is chosen, but its proposer may have failed before
+        the commit reached all of them.
+        """
         if reserved.startswith(ACCEPTED):
             key = reserved.removeprefix(ACCEPTED)
             self._replica.merge(key, self.accepted(key).copy, durable=False)

@@ -1,7 +1,7 @@
-"""One round, from top to bottom. It yields each trip, and gets the votes of a majority.
+"""One Paxos round, as a generator that yields each request and receives a majority's votes.
 
-A "no" and a read take the same path as a "yes": what they have seen may be an unfinished proposal,
-and must be chosen and committed before anyone is told.
+A read or a failed comparison goes through the same steps as a successful write. The value that
+it saw may be an unfinished proposal, which must be chosen and committed before it is reported.
 """
 
 from collections.abc import Generator, Sequence
@@ -31,8 +31,12 @@ Trips = Generator[Trip, Sequence[Vote], RoundReply | ErrorReply]
 
 
 def look(key: str, wall: float) -> Trips:
-    """A read without a round. Copies hold only chosen writes, and a majority has each write that
-    was answered. So if a majority has equal copies, no later read can find an older one."""
+    """Try to read `key` in one round trip, without a ballot.
+
+    Copies contain only chosen writes, and every acknowledged write is on a majority. So if a
+    majority has equal copies, no later read can find an older value. Otherwise the verdict is
+    `AGAIN`, and the caller runs a full round.
+    """
     votes = yield Prepare(0, key, ballot=0)
     copy = votes[0].copy
     is_plain = not versions.is_ephemeral(copy) and register.without_expired(copy, wall) == copy
@@ -42,10 +46,11 @@ def look(key: str, wall: float) -> Trips:
 
 
 def run(request: KeyRequest, round: Round, wall: float) -> Trips:
-    """Values count as expired at `wall`."""
+    """Run Prepare, Accept and Commit for `request`. `wall` is the time for checking expiry."""
     promises = yield Prepare(0, request.key, round.ballot)
     base = max((vote.accepted for vote in promises), key=lambda proposal: proposal.ballot)
-    copy = versions.reconcile([base.copy, *(vote.copy for vote in promises)])  # with plain writes
+    # Merge the acceptors' copies too, because ordinary puts may have changed the key.
+    copy = versions.reconcile([base.copy, *(vote.copy for vote in promises)])
     if versions.is_ephemeral(copy):
         return ErrorReply(0, ErrorReason.REQUEST, register.NOT_EPHEMERAL)
     found = Proposal(round.ballot, register.without_expired(copy, wall), base.winners)
@@ -56,7 +61,7 @@ def run(request: KeyRequest, round: Round, wall: float) -> Trips:
 
 
 def decide(request: KeyRequest, round: Round, found: Proposal) -> tuple[RoundReply, Proposal]:
-    """The reply, and what must be chosen before it is sent."""
+    """Return the reply to `request`, and the proposal that must be chosen before it is sent."""
     version = register.version_of(found.copy)
     if not isinstance(request, Put):
         return RoundReply(0, Verdict.YES, version, found.copy), found
@@ -66,7 +71,9 @@ def decide(request: KeyRequest, round: Round, found: Proposal) -> tuple[RoundRep
     may_be_forgotten = (
         len(found.winners) == WINNERS and found.winners[0].ballot > round.first_ballot
     )
-    is_unchanged = version == round.version != register.ABSENT  # no other version ever returns
+    # A replaced version never recurs, except for ABSENT. So if the key still has the expected
+    # version, no earlier try of this call can have succeeded.
+    is_unchanged = version == round.version != register.ABSENT
     if may_be_forgotten and not is_unchanged:
         return RoundReply(0, Verdict.UNKNOWN), found
     if version != round.version:
