@@ -99,7 +99,7 @@ class BulkQueue:
 
     def take_returnable(self) -> list[Envelope]:
         """Remove and return the queued requests that are marked `may_return`."""
-        return [one.envelope for one in self._take(lambda one: one.envelope.may_return)]
+        return [entry.envelope for entry in self._take(lambda entry: entry.envelope.may_return)]
 
     def status(self) -> dict[str, Any]:
         controller = self._controller
@@ -121,8 +121,8 @@ class BulkQueue:
         sent = list(self._begin_admitted(now))
         if now >= self._check_at:
             self._check_at = now + CHECK_S
-            for one in self._take(lambda one: self._deadline(one) <= self._check_at):
-                sent += self._begin(one, one.request, now)
+            for entry in self._take(lambda entry: self._deadline(entry) <= self._check_at):
+                sent += self._begin(entry, entry.request, now)
             sent += self._report(now)
         self.idle_until = min(self.idle_until, self._check_at) if self._lines else math.inf
         return sent
@@ -131,56 +131,56 @@ class BulkQueue:
         controller = self._controller
         left_bytes = STEP_BYTES
         while self._lines and left_bytes > 0:
-            client, line = next(iter(self._lines.items()))
-            request, cost_bytes = self._costs.fit(line[0].request, controller.window_bytes)
+            client, queue = next(iter(self._lines.items()))
+            request, cost_bytes = self._costs.fit(queue[0].request, controller.window_bytes)
             if not controller.admit((client, request.id), cost_bytes, now):
                 self.idle_until = controller.retry_at
                 return
             left_bytes -= cost_bytes
             admitted = self._lines.pop(client).popleft()
-            if line:
-                self._lines[client] = line
+            if queue:
+                self._lines[client] = queue
             self._count(admitted, -1)
             yield from self._begin(admitted, request, now)
 
-    def _begin(self, one: _Waiting, request: BulkRequest, now: float) -> Iterator[Envelope]:
-        if waited_s := now - one.arrived_at:
-            yield one.envelope.reply(Progress(request.id))
-        if one.envelope.may_wait_s < request.timeout_s:
+    def _begin(self, entry: _Waiting, request: BulkRequest, now: float) -> Iterator[Envelope]:
+        if waited_s := now - entry.arrived_at:
+            yield entry.envelope.reply(Progress(request.id))
+        if entry.envelope.may_wait_s < request.timeout_s:
             # The caller set a fixed timeout, so the time in the queue counts against it.
             if waited_s >= request.timeout_s:
-                detail = f"it waited on {one.envelope.receiver} for {waited_s:.1f} s"
-                yield one.envelope.decline(ErrorReason.OVERLOADED, detail)
+                detail = f"it waited on {entry.envelope.receiver} for {waited_s:.1f} s"
+                yield entry.envelope.decline(ErrorReason.OVERLOADED, detail)
                 return
             request = msgspec.structs.replace(request, timeout_s=request.timeout_s - waited_s)
-        envelope = msgspec.structs.replace(one.envelope, message=request)
+        envelope = msgspec.structs.replace(entry.envelope, message=request)
         yield from self._coordinate[type(request)](envelope, now)
 
-    def _deadline(self, one: _Waiting) -> float:
+    def _deadline(self, entry: _Waiting) -> float:
         """Return when a queued request must start at the latest.
 
         The wait is capped because the reaper assumes that no write takes `reap_after_s`.
         """
-        longest_s = self._settings.reap_after_s / 2 or math.inf
-        return one.arrived_at + min(longest_s, one.envelope.may_wait_s)
+        max_wait_s = self._settings.reap_after_s / 2 or math.inf
+        return entry.arrived_at + min(max_wait_s, entry.envelope.may_wait_s)
 
     def _report(self, now: float) -> Iterator[Envelope]:
-        for line in self._lines.values():
-            for one in line:
-                if now >= one.reported_at + one.request.timeout_s / REPORTS:
-                    one.reported_at = now
-                    yield one.envelope.reply(Progress(one.request.id))
+        for queue in self._lines.values():
+            for entry in queue:
+                if now >= entry.reported_at + entry.request.timeout_s / REPORTS:
+                    entry.reported_at = now
+                    yield entry.envelope.reply(Progress(entry.request.id))
 
     def _take(self, is_taken: Callable[[_Waiting], bool]) -> list[_Waiting]:
-        taken = [one for line in self._lines.values() for one in line if is_taken(one)]
-        for one in taken:
-            line = self._lines[one.envelope.sender]
-            line.remove(one)
-            self._count(one, -1)
-            if not line:
-                del self._lines[one.envelope.sender]
+        taken = [entry for queue in self._lines.values() for entry in queue if is_taken(entry)]
+        for entry in taken:
+            queue = self._lines[entry.envelope.sender]
+            queue.remove(entry)
+            self._count(entry, -1)
+            if not queue:
+                del self._lines[entry.envelope.sender]
         return taken
 
-    def _count(self, one: _Waiting, sign: int) -> None:
+    def _count(self, entry: _Waiting, sign: int) -> None:
         self.waiting += sign
-        self._held_bytes += sign * one.held_bytes
+        self._held_bytes += sign * entry.held_bytes

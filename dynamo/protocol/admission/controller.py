@@ -109,14 +109,14 @@ class Controller:
 
         A long idle period resets the window. Idle time earns no credit towards the minimum rate.
         """
-        if all(room.free_at < now - LONGEST_S for room in self._rooms.values()):
+        if all(slot.free_at < now - LONGEST_S for slot in self._rooms.values()):
             self.window_bytes = SMALLEST_WINDOW_BYTES
         self._due_at = max(self._due_at, now)
 
     def admit(self, request: Hashable, cost_bytes: int, now: float) -> bool:
         """Try to admit a request, and return whether it may start. If not, retry at `retry_at`."""
-        self._rooms = {one: room for one, room in self._rooms.items() if room.free_at > now}
-        used_bytes = sum([room.cost_bytes for room in self._rooms.values()])
+        self._rooms = {key: slot for key, slot in self._rooms.items() if slot.free_at > now}
+        used_bytes = sum([slot.cost_bytes for slot in self._rooms.values()])
         if used_bytes and used_bytes + cost_bytes > self.window_bytes:
             self._full_at = now
             if now < self._due_at:
@@ -129,7 +129,7 @@ class Controller:
 
     @property
     def retry_at(self) -> float:
-        return min([self._due_at, *(room.free_at for room in self._rooms.values())])
+        return min([self._due_at, *(slot.free_at for slot in self._rooms.values())])
 
     def end(self, request: Hashable, now: float) -> None:
         """Record that a bulk request was answered, and resize the window.
@@ -137,13 +137,13 @@ class Controller:
         A full window's worth of replies multiplies the window by `_headroom`. The window grows
         only if it was full.
         """
-        room = self._rooms.get(request)
-        if room is None:
+        slot = self._rooms.get(request)
+        if slot is None:
             return
-        took_s = now - room.began_at
-        self._rooms[request] = room._replace(free_at=now + self.rest_s(took_s, REQUEST_REST))
-        if self.is_late or self._full_at >= room.began_at:
-            grown_bytes = self.window_bytes + (self._headroom(took_s) - 1) * room.cost_bytes
+        took_s = now - slot.began_at
+        self._rooms[request] = slot._replace(free_at=now + self.rest_s(took_s, REQUEST_REST))
+        if self.is_late or self._full_at >= slot.began_at:
+            grown_bytes = self.window_bytes + (self._headroom(took_s) - 1) * slot.cost_bytes
             self.window_bytes = max(grown_bytes, SMALLEST_WINDOW_BYTES)
 
     def _headroom(self, took_s: float) -> float:

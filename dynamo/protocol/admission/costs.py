@@ -44,10 +44,10 @@ class Costs:
         if isinstance(request, Put):
             cost_bytes = len(request.items) * WRITTEN_KEY_BYTES + size_bytes(request)
         elif isinstance(request, Get):
-            each = READ_KEY_BYTES + self._value_bytes.get(_kind(request), SMALLEST_WINDOW_BYTES)
-            keys = request.keys[: max(int(window_bytes // each), 1)]
+            per_key = READ_KEY_BYTES + self._value_bytes.get(_kind(request), SMALLEST_WINDOW_BYTES)
+            keys = request.keys[: max(int(window_bytes // per_key), 1)]
             request = msgspec.structs.replace(request, keys=keys)
-            cost_bytes = len(keys) * each
+            cost_bytes = len(keys) * per_key
         else:
             limit = min(request.limit, int(window_bytes // LISTED_KEY_BYTES))
             request = msgspec.structs.replace(request, limit=limit)

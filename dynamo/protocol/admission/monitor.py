@@ -78,9 +78,9 @@ class Monitor:
             return envelopes
         return [
             msgspec.structs.replace(
-                one, latency_s=in_requests if isinstance(one.message, Request) else in_replies
+                sent, latency_s=in_requests if isinstance(sent.message, Request) else in_replies
             )
-            for one in envelopes
+            for sent in envelopes
         ]
 
     def latency_s(self, now: float) -> float:

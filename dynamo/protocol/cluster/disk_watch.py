@@ -52,14 +52,17 @@ class DiskWatch:
 
     def begin(self, step: Step, now: float) -> None:
         size_bytes = sum([len(write.value or b"") for write in step.writes])
-        self._began_at, self._syncs = now, step.sync
+        self._began_at = now
+        self._syncs = step.sync
         self.due_at = now + OVERDUE_S + size_bytes / SLOWEST_BYTES_PER_S
 
     def end(self, now: float) -> None:
         if now >= self.due_at:
-            self._late_s, self.probe_at = now - self._began_at, now + RECOVERY_S
+            self._late_s = now - self._began_at
+            self.probe_at = now + RECOVERY_S
         elif self._syncs and self._began_at >= self.probe_at:
-            self._late_s, self.probe_at = 0.0, math.inf
+            self._late_s = 0.0
+            self.probe_at = math.inf
         self.due_at = math.inf
 
     def with_probe(self, step: Step, now: float) -> Step:

@@ -214,7 +214,9 @@ class Gossiper(Requester):
         if not self._is_saved:
             self._save(durable=False)
         delta = states.delta(self._view.cluster, self._announced)
-        self._rumours_at, self._rumours_sent_at, self._announced = math.inf, now, self._view.cluster
+        self._rumours_at = math.inf
+        self._rumours_sent_at = now
+        self._announced = self._view.cluster
         self._schedule_round(now + self._interval_s)  # none is scheduled if the node was alone
         return [self._rumour(peer, delta) for peer in self._random_peers(FANOUT)] if delta else []
 
@@ -318,7 +320,10 @@ class Gossiper(Requester):
         )
         for callback in self.on_other_disk:
             callback(partitions)
-        (self._start_bootstrap if has_returned else self._start_rebuild)(partitions)
+        if has_returned:
+            self._start_bootstrap(partitions)
+        else:
+            self._start_rebuild(partitions)
 
     def _end_stand_in(self, now: float) -> None:
         """Announce that the rebuild is done, so the missing disk now counts as an old copy."""

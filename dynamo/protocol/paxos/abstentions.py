@@ -26,7 +26,7 @@ class Abstentions:
 
     def _load(self) -> list[int]:
         try:
-            return [partition_of(mark) for mark, _ in self._staging.disk.scan(*ABSTENTIONS)]
+            return [partition_of(marker) for marker, _ in self._staging.disk.scan(*ABSTENTIONS)]
         except CorruptData:
             return list(range(self._view.partitions))
 
@@ -50,5 +50,9 @@ class Abstentions:
         view = self._view
         if synced is None:
             return []
-        others = (one for one in view.replicas(partition) if one != view.me and one in view.members)
-        return [one for one in others if one not in synced]
+        others = (
+            owner
+            for owner in view.replicas(partition)
+            if owner != view.me and owner in view.members
+        )
+        return [owner for owner in others if owner not in synced]

@@ -107,8 +107,8 @@ class Acceptor:
             return f"{me} has another disk, and must first copy from {listed(awaited)}"
         # A future owner may vote while it bootstraps, because until it has finished, each round
         # also needs a majority of the old owners.
-        is_read = me in view.ring.partition_owners(partition, view.ring.n)
-        is_lacking = is_read and not self._replica.has_complete(key)
+        serves_reads = me in view.ring.partition_owners(partition, view.ring.n)
+        is_lacking = serves_reads and not self._replica.has_complete(key)
         return self._replica.obstacle(key) if is_lacking else ""
 
     def _on_trip(self, envelope: Envelope, now: float) -> Iterable[Envelope]:

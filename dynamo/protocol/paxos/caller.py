@@ -93,8 +93,8 @@ class Call:
             self._first_ballot = self._first_ballot or self._ballot
             self._doubts.add(request.key, self._id, self._ballot)
             request = msgspec.structs.replace(request, first_try=True)
-        one = Round(self._ballot, self._first_ballot, self._id, clock, self._version)
-        return msgspec.structs.replace(request, id=id, round=one)
+        next_round = Round(self._ballot, self._first_ballot, self._id, clock, self._version)
+        return msgspec.structs.replace(request, id=id, round=next_round)
 
     def _ballot_of_others(self) -> int:
         """Estimate the ballot that competing callers have reached, or return 0 if never outbid.

@@ -141,7 +141,7 @@ class Proposer(Requester):
             highest = waiting[-1].round.ballot if waiting else 0
             if round.ballot < highest - OVERTAKING_S * BALLOTS_PER_S:
                 return self._end(pending, RoundReply(0, Verdict.AGAIN, promised=highest))
-            insort(waiting, pending, key=lambda one: one.round.ballot)
+            insort(waiting, pending, key=lambda queued: queued.round.ballot)
             return []
         self._waiting[pending.request.key] = [pending]
         return self._start_next(pending.request.key, now)
@@ -153,7 +153,7 @@ class Proposer(Requester):
         """
         held = chain(self.ended, self._running.values(), *self._waiting.values())
         again = RoundReply(0, Verdict.AGAIN)
-        return [one.ctx.answer(again) for one in held if one.ctx.request.may_return]
+        return [pending.ctx.answer(again) for pending in held if pending.ctx.request.may_return]
 
     # Trips ---------------------------------------------------------------------------------------
 
@@ -181,7 +181,9 @@ class Proposer(Requester):
         Recovery from a lost disk relies on this order; see `dynamo.protocol.paxos.abstentions`.
         """
         pending.trip = trip = msgspec.structs.replace(trip, id=self._next_id())
-        pending.votes, pending.refusals, pending.full = {}, {}, set()
+        pending.votes = {}
+        pending.refusals = {}
+        pending.full = set()
         pending.has_proposed = not isinstance(trip, Prepare)
         own = self._acceptor.vote(trip)
         if isinstance(own, ErrorReply):
@@ -203,7 +205,7 @@ class Proposer(Requester):
             return []
         if isinstance(reply, Outbid):
             waiting = self._waiting.get(pending.request.key, ())
-            highest = max([reply.promised, *(one.round.ballot for one in waiting)])
+            highest = max([reply.promised, *(queued.round.ballot for queued in waiting)])
             return self._end(pending, RoundReply(0, Verdict.AGAIN, promised=highest))
         pending.add(voter, reply)
         for ring in pending.rings:
@@ -285,9 +287,9 @@ class Proposer(Requester):
     def tick(self, now: float) -> Iterable[Envelope]:
         """Resend unanswered requests, and fail the rounds that can't reach a majority."""
         sent: list[Envelope] = []
-        for pending in [one for one in self._running.values() if one.wake_at <= now]:
+        for pending in [p for p in self._running.values() if p.wake_at <= now]:
             sent += self._go_on(pending, self._on_wake(pending, now), now)
-        self.idle_until = min((one.wake_at for one in self._running.values()), default=math.inf)
+        self.idle_until = min((p.wake_at for p in self._running.values()), default=math.inf)
         return sent
 
     def _on_wake(self, pending: _Pending, now: float) -> list[Envelope]:

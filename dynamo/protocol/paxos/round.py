@@ -53,32 +53,32 @@ def run(request: KeyRequest, round: Round, wall: float) -> Trips:
     copy = versions.reconcile([base.copy, *(vote.copy for vote in promises)])
     if versions.is_ephemeral(copy):
         return ErrorReply(0, ErrorReason.REQUEST, register.NOT_EPHEMERAL)
-    found = Proposal(round.ballot, register.without_expired(copy, wall), base.winners)
-    reply, proposal = decide(request, round, found)
+    current = Proposal(round.ballot, register.without_expired(copy, wall), base.winners)
+    reply, proposal = decide(request, round, current)
     yield Accept(0, request.key, proposal)
     yield Commit(0, request.key, proposal.copy)
     return reply
 
 
-def decide(request: KeyRequest, round: Round, found: Proposal) -> tuple[RoundReply, Proposal]:
+def decide(request: KeyRequest, round: Round, current: Proposal) -> tuple[RoundReply, Proposal]:
     """Return the reply to `request`, and the proposal that must be chosen before it is sent."""
-    version = register.version_of(found.copy)
+    version = register.version_of(current.copy)
     if not isinstance(request, Put):
-        return RoundReply(0, Verdict.YES, version, found.copy), found
-    for winner in found.winners:
+        return RoundReply(0, Verdict.YES, version, current.copy), current
+    for winner in current.winners:
         if winner.call == round.call:  # an earlier try of the same call
-            return RoundReply(0, Verdict.YES, winner.version), found
+            return RoundReply(0, Verdict.YES, winner.version), current
     may_be_forgotten = (
-        len(found.winners) == WINNERS and found.winners[0].ballot > round.first_ballot
+        len(current.winners) == WINNERS and current.winners[0].ballot > round.first_ballot
     )
     # A replaced version never recurs, except for ABSENT. So if the key still has the expected
     # version, no earlier try of this call can have succeeded.
     is_unchanged = version == round.version != register.ABSENT
     if may_be_forgotten and not is_unchanged:
-        return RoundReply(0, Verdict.UNKNOWN), found
+        return RoundReply(0, Verdict.UNKNOWN), current
     if version != round.version:
-        return RoundReply(0, Verdict.NO, version, versions.without_values(found.copy)), found
-    copy = register.written(found.copy, request.items[0].value, round.clock, request.expires_at)
+        return RoundReply(0, Verdict.NO, version, versions.without_values(current.copy)), current
+    copy = register.written(current.copy, request.items[0].value, round.clock, request.expires_at)
     winner = Winner(round.ballot, round.call, register.version_of(copy))
-    proposal = Proposal(round.ballot, copy, (*found.winners, winner)[-WINNERS:])
+    proposal = Proposal(round.ballot, copy, (*current.winners, winner)[-WINNERS:])
     return RoundReply(0, Verdict.YES, winner.version), proposal
