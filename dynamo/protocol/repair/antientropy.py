@@ -30,7 +30,7 @@ INTERRUPTED = "its exchange was interrupted, because other members were due"
 
 
 class AntiEntropy(Requester):
-    """The exchanges that one node starts, and its answers to those of others."""
+    """Schedules this node's hash tree comparisons (*exchanges*), and answers its peers'."""
 
     def __init__(
         self, node: NodeContext, replica: Replica, trees: Trees, scrub: Scrub, bootstrap: Bootstrap
@@ -55,21 +55,23 @@ class AntiEntropy(Requester):
         self._shared: dict[str, list[int]] = {}
         """Peer -> the partitions that both it and this node replicate."""
         self._shared_since: dict[str, float] = {}
-        """Peer -> since when it shares partitions with this incarnation of the node."""
+        """When each peer began to share partitions with this node, since this node's start."""
         self._due: dict[str, float] = {}
         """Peer -> when to start the next exchange with it."""
         self._both_up_since: dict[str, float] = {}
-        """Peer -> since when both it and this node are up. Writes that one of them missed are
-        older, so trees hashed after this time include them."""
+        """For each peer, the time since which both it and this node have been up.
+
+        Writes that either node missed are older, so trees hashed after this time reveal them.
+        """
         self._begin_at = -math.inf
         """When to start the next exchange, if none is in progress."""
         self._unfinished: dict[str, Exchange] = {}
-        """Peer -> its exchange that was interrupted."""
+        """The interrupted exchange with each peer, which the next exchange resumes."""
         self._up: Collection[str] = ()
         self._finished_at: dict[str, float] = {}
         """Peer -> when an exchange with it last succeeded."""
         self._differing: dict[str, int] = {}
-        """Peer -> number of partitions that differed in that exchange."""
+        """For each peer, how many partitions differed in the last successful exchange."""
         self._failed: dict[str, str] = {}
         """Peer -> why the last exchange with it failed; "" if it succeeded."""
         self.repaired = 0
@@ -84,13 +86,13 @@ class AntiEntropy(Requester):
             self._compare_anew()
 
     def catch_up(self, partitions: Iterable[int]) -> None:
-        """The same for partitions that go on serving reads."""
+        """Sync these partitions with their other owners while they keep serving reads."""
         if partitions := list(partitions):
             self._bootstrap.catch_up(partitions)
             self._compare_anew()
 
     def _compare_anew(self) -> None:
-        if self._exchange is not None:  # what it has compared is outdated
+        if self._exchange is not None:  # comparisons from before the bootstrap must not count
             self._exchange.fail("a bootstrap has begun")
             self._exchange.compared.clear()
             self._exchange = None
@@ -172,13 +174,17 @@ class AntiEntropy(Requester):
         self._finish_bootstraps()
 
     def _comparison_order(self, partition: int) -> bytes:
-        """A sort key for partitions that gives each node another order. Otherwise all peers of a
-        node that was down would repair the same partition at the same time."""
+        """Return a sort key that gives each node a different order of partitions.
+
+        Otherwise all peers of a returning node would repair the same partition at the same time.
+        """
         return blake2b(f"{self._view.me} {partition}".encode()).digest()
 
     def _on_members_up(self, now: float) -> None:
-        """Compare soon with members that are back up: they have usually missed writes. The delay
-        lets their hints arrive first."""
+        """Schedule an early exchange with members that are back up and may have missed writes.
+
+        A short delay lets their hints arrive first.
+        """
         if self._settings.anti_entropy_s:
             for peer in self._members.up - frozenset(self._up) if self._up else ():
                 if peer in self._shared:
@@ -194,7 +200,7 @@ class AntiEntropy(Requester):
         self._begin_at = min(due, default=math.inf)
 
     def _to_bootstrap(self, peer: str) -> list[int]:
-        """The partitions in bootstrap that have not been synced with `peer` yet."""
+        """Return the bootstrapping partitions that have not been synced with `peer` yet."""
         bootstrap = self._bootstrap
         return [
             partition
@@ -203,7 +209,7 @@ class AntiEntropy(Requester):
         ]
 
     def _wait_s(self, peer: str) -> float:
-        """The interval between two exchanges with `peer`."""
+        """Return the interval between exchanges with `peer`, which is short during a bootstrap."""
         if self._bootstrap.pending and self._to_bootstrap(peer):
             return self._settings.suspect_s
         return self._settings.anti_entropy_s or math.inf
@@ -249,7 +255,7 @@ class AntiEntropy(Requester):
         return sent
 
     def _must_yield(self, exchange: Exchange, now: float) -> bool:
-        """True if an exchange has lasted for `timeout_s` and another peer is due."""
+        """Return whether `exchange` has run for `timeout_s` and another peer is due."""
         if now < exchange.began_at + self._settings.timeout_s:
             return False
         up = self._members.up
@@ -276,7 +282,7 @@ class AntiEntropy(Requester):
     # Status --------------------------------------------------------------------------------------
 
     def status(self, now: float) -> dict[str, Any]:
-        """Progress and results, as text, numbers, lists and dicts with text keys only."""
+        """Return anti-entropy's progress and results, using only JSON-compatible types."""
         exchange = self._exchange
         bootstrap = self._bootstrap
         return {

@@ -2,14 +2,12 @@
 
 A corrupt copy is neither read nor written. A write would make a new copy, which would count in
 quorums although it may lack a write that only it and one other replica had. Instead this node reads
-the other owners' copies, merges them, and replaces the corrupt copy by the result. Then it counts
-again.
+the other owners' copies, merges them, and replaces the corrupt copy with the result.
 
-How many copies it needs: an acknowledged write is on W of N owners. If this node was one of them,
-W - 1 others still have it, so at least one of any N - W + 1 others has it (`Settings.sources`).
-Copies of owners that are bootstrapping don't count towards these, and a corrupt one can't be read.
-If they leave too few, all other owners must reply: together they know what there is to know. Until
-then the copy stays corrupt.
+An acknowledged write is on W of N owners. If this node was one of them, W - 1 others still
+store it, so any N - W + 1 other owners include it (`Settings.sources`). The repair needs that
+many copies, not counting bootstrapping owners and corrupt copies. If too few remain, it waits
+for replies from all other owners, which together hold everything that has survived.
 """
 
 import math
@@ -31,16 +29,16 @@ from dynamo.protocol.requests.quorum import ReplicaReads
 from dynamo.values.ring import RECORDS
 
 CONCURRENT = 8
-"""Maximum number of copies in repair at a time: their values are in memory."""
+"""The maximum number of concurrent repairs, limited because each holds values in memory."""
 QUEUE_LIMIT = 10_000
 """Maximum number of keys in the queue. Further ones are found again when they are next read."""
 SHOWN = 5
-"""Number of keys that `status` names."""
+"""The number of corrupt keys that `status` lists by name."""
 NO_OTHER_COPY = "no other copy"
 
 
 class CorruptionRepair(Requester):
-    """The corrupt copies of one node."""
+    """Queues a node's corrupt copies, and replaces them with data from the other replicas."""
 
     def __init__(
         self, node: NodeContext, replica: Replica, on_repaired: Callable[[str], None]
@@ -63,7 +61,7 @@ class CorruptionRepair(Requester):
         self.handlers = {DropCorrupt: self._on_drop}
 
     def enqueue(self, key: str) -> None:
-        """Repair the copy of `key`, which is corrupt."""
+        """Queue the corrupt copy of `key` for repair, unless the queue is full."""
         if key not in self._waits_for and len(self._waits_for) < QUEUE_LIMIT:
             self.found += 1
             self._waits_for[key] = "its turn"
@@ -82,7 +80,7 @@ class CorruptionRepair(Requester):
 
     @property
     def is_behind(self) -> bool:
-        """True if the queue is half full."""
+        """Whether the repair queue is at least half full, in which case the scrub pauses."""
         return 2 * self.waiting >= QUEUE_LIMIT
 
     def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
@@ -161,7 +159,7 @@ class CorruptionRepair(Requester):
     # One copy ------------------------------------------------------------------------------------
 
     def _begin(self, key: str, now: float) -> Iterable[Envelope]:
-        if not self._replica.is_corrupt(key):  # the error has passed, or a write replaced the copy
+        if not self._replica.is_corrupt(key):  # the error was transient, or the copy was replaced
             del self._waits_for[key]
             self.found -= 1
             return []
@@ -170,10 +168,10 @@ class CorruptionRepair(Requester):
         is_record = key.startswith(RECORDS)
         owners = view.ring.partition_owners(partition, view.ring.n)
         needed = self._settings.sources(len(owners))
-        if is_record:  # a lost vote: see `dynamo.protocol.paxos.abstentions`
+        if is_record:  # a lost Paxos vote needs all owners; see `paxos.abstentions`
             owners = view.replicas(partition)
             needed = len(owners)
-        # A removed member does not reply; writes that only it had have been given up.
+        # Skip removed members. Writes that only they stored are accepted as lost.
         others = [owner for owner in owners if owner != view.me and owner in view.members]
         needed = min(len(others), needed)
         id = self._next_id()
@@ -193,7 +191,7 @@ class CorruptionRepair(Requester):
         return repair.ask_silent()
 
     def _finish(self, repair: "_Repair", now: float) -> None:
-        """All that can be known of a copy is known."""
+        """Replace the corrupt copy with the merged replies, or retry later if none had a copy."""
         del self._in_progress[repair.id]
         if not repair.answered:
             self._try_later(repair.key, NO_OTHER_COPY, now)
@@ -217,7 +215,7 @@ class CorruptionRepair(Requester):
 class _Repair(ReplicaReads):
     """The reads of the other owners' copies of one key.
 
-    It also takes the copies of owners that bootstrap, but they don't count as `needed` ones.
+    Copies from bootstrapping owners are merged too, but don't count towards `needed`.
     """
 
     def __init__(
@@ -230,7 +228,7 @@ class _Repair(ReplicaReads):
 
     @property
     def awaited(self) -> list[str]:
-        """The owners that have not replied yet. A corrupt copy is a reply here."""
+        """The owners that have neither sent a copy nor reported that theirs is corrupt."""
         return [owner for owner in self.silent if owner not in self.corrupt]
 
     @property
@@ -238,7 +236,7 @@ class _Repair(ReplicaReads):
         return self.can_succeed(up=())
 
     def can_succeed(self, up: Collection[str]) -> bool:
-        """True if the replies are enough once the owners that are `up` have replied too."""
+        """Return whether there will be enough replies once the owners in `up` have replied."""
         awaited = [owner for owner in self.awaited if owner in up]
         counted = {*self.answered, *awaited} - self.incomplete
         return len(awaited) == len(self.awaited) or len(counted) >= self.needed

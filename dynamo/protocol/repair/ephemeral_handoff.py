@@ -1,11 +1,12 @@
 """Ephemeral handoff: give ephemeral copies to the new owners of partitions that this node keeps.
 
 Ephemeral copies are in no hash tree, so a bootstrap does not fetch them. A node that loses a
-partition sends them to its owners (`ownership_handoff`). But no node loses one if the lists only
-get longer, or if another node becomes the first, where values with one copy are read. So when reads
-begin to use such lists, each earlier owner walks through its index of ephemeral copies.
+partition sends them to the new owners (`ownership_handoff`). But no node loses a partition if
+its preference list only grows, or if it only has a new first owner, which serves the keys that
+have a single replica. So when reads begin to use such a list, each previous owner scans its
+expiry index for ephemeral copies to send.
 
-Like all ephemeral data, the copies have no hints, and a restart ends the walk.
+These transfers use no hints, and a restart abandons the scan.
 """
 
 import math
@@ -25,7 +26,7 @@ PAUSE_S = 0.02
 
 
 class EphemeralHandoff(Requester):
-    """One node's walk, in slices. The next slice follows when all requests have been answered."""
+    """Sends ephemeral copies to new owners in slices, each after the last was acknowledged."""
 
     def __init__(self, node: NodeContext) -> None:
         super().__init__(node)
@@ -64,6 +65,7 @@ class EphemeralHandoff(Requester):
         return list(self._sent.values())
 
     def _begin(self, before: Ring, now: float) -> None:
+        """Start a scan if the change from the ring `before` leaves owners without copies."""
         me = self._view.me
         ring = self._ring
         for partition in ring.held_by(me, ring.n) if before.epoch else ():
@@ -77,7 +79,7 @@ class EphemeralHandoff(Requester):
                 self._work_at = now
 
     def _next_slice(self) -> None:
-        """Make the requests for the next entries of the index."""
+        """Build the `StoreCopies` requests for the next slice of the expiry index."""
         entries = until_corrupt(self._staging.disk.scan(self._position, EXPIRIES[1]))
         notes = [note for note, _ in islice(entries, self._settings.expiry_batch)]
         if not notes:

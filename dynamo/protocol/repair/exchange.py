@@ -11,10 +11,12 @@ either of them had.
     FetchCopies, StoreCopies    in batches (`dynamo.protocol.repair.repairs`)
 
 Under load two trees often differ by the writes in flight, and the segments then turn out to have
-equal digests. Beside release 0.4.0 or earlier, which hash segments in another way, that happens to
-every segment with keys. So the requester pauses after each list without a difference.
+equal digests. With a peer of release 0.4.0 or earlier, which hashes segments differently, this
+happens for every non-empty segment. So the requester pauses after each listing that reveals
+no difference.
 
-Over a slow link each node fetches, and none pushes: several would send it the same copies at once.
+Over a slow link, copies are only fetched and never pushed, because several peers would
+otherwise push the same copies at once.
 
 Sources: the Dynamo paper, section 4.7; Riak's `riak_kv_exchange_fsm`.
 """
@@ -46,15 +48,15 @@ from dynamo.values.hashtree import SEGMENTS, differing_children, differing_keys
 ROOTS_LIMIT = 1024
 """Maximum number of partitions in one `GetTreeRoots`."""
 SEGMENTS_LIMIT = 256
-"""Maximum number of segments in one list."""
+"""Maximum number of segments in one `ListSegments` request."""
 ENTRIES_LIMIT = 1000
-"""A list with this many entries gets no further segment."""
+"""No more segments are added to a `ListSegmentsReply` once it contains this many keys."""
 PAUSE_S = 0.05
-"""Pause after a list without a difference. Each node needs about 2 ms for such a list."""
+"""The pause after a segment listing without differences, which costs each node about 2 ms."""
 
 
 class ExchangeResponder:
-    """The answering side of exchanges. It only reads."""
+    """Answers other nodes' requests for hash tree roots, nodes and segments. It writes nothing."""
 
     def __init__(self, trees: Trees, bootstrap: Bootstrap) -> None:
         self._trees = trees
@@ -103,13 +105,13 @@ class Compared(NamedTuple):
 
     partition: int
     of_peer: Completeness
-    """The least that the peer has reported during the comparison."""
+    """The lowest completeness that the peer reported for the partition during the comparison."""
     complete: bool
     """False if a copy could not be fetched or pushed."""
 
 
 class _TreeWalk:
-    """The descent in the trees of one partition that differs."""
+    """The state of the descent through a partition's hash trees after their roots differed."""
 
     def __init__(self, partition: int, of_peer: Completeness) -> None:
         self.partition = partition
@@ -147,7 +149,7 @@ class Exchange:
         self.differing = 0
         """Number of partitions whose roots differed."""
         self.compared: list[Compared] = []
-        """Partitions that have ended since the caller last emptied this list."""
+        """The partitions that were finished since the caller last emptied this list."""
         self._local = local
         self._trees_from = trees_from
         self._uncompared = dict.fromkeys(partitions)
@@ -160,7 +162,7 @@ class Exchange:
         self._repairs = Repairs(local, peer)
         self._pause_until = now
         self._rests_until = now
-        """While an application is late, each reply is followed by a rest without new requests."""
+        """No new request is sent before this time, while admission control throttles repair."""
         self._roots_at = now
         """When to request roots next: the nodes may have to hash their trees first."""
         self._push_only = push_only
@@ -179,14 +181,16 @@ class Exchange:
 
     @property
     def segments_left(self) -> int:
-        """At most so many segments of the `remaining` partitions must still be listed."""
+        """An upper bound on the segments still to be listed in the `remaining` partitions."""
         walk = self._walk
         done = SEGMENTS - len(walk.segments) if walk is not None and not walk.nodes else 0
         return len(self.remaining) * SEGMENTS - done
 
     def continue_from(self, interrupted: "Exchange") -> None:
-        """Take over the segments that an exchange with the same peer was listing. Otherwise a
-        partition whose lists take longer than one turn might never end."""
+        """Resume at the segment where an interrupted exchange with the same peer stopped.
+
+        Otherwise a partition that takes longer than one turn might never be finished.
+        """
         walk = interrupted._walk
         if walk is not None and walk.segments and walk.partition in self._uncompared:
             del self._uncompared[walk.partition]
@@ -238,7 +242,7 @@ class Exchange:
         self.failed = reason
 
     def advance(self, now: float) -> list[Envelope]:
-        """The requests to send now. Ends the exchange if it is finished or the peer is silent."""
+        """Return the requests to send now, or end the exchange if it is done or has timed out."""
         if now >= self._deadline:
             self.fail(f"{self.peer} has not answered for {now - self._heard_at:.1f} s")
         elif self._interruption and not (self.ended or self._repairs.unanswered):
@@ -282,7 +286,7 @@ class Exchange:
     # Requests ------------------------------------------------------------------------------------
 
     def _next_request(self, now: float) -> list[Envelope]:
-        """The next request about trees, if one can be sent."""
+        """Return the next request for roots, tree nodes or segments, if one can be sent now."""
         if self._walk is None and self._walks:
             self._walk = self._walks.popleft()
             self._repairs.begin(self._walk.partition)
@@ -305,7 +309,7 @@ class Exchange:
         if self.ended or now < self._roots_at:
             return []
         partitions = tuple(islice(self._uncompared, ROOTS_LIMIT))
-        for partition in partitions:  # this node hashes its trees while the peer does
+        for partition in partitions:  # start building the local trees while the peer builds its own
             self._local.trees.tree(partition)
         return self._make_request(GetTreeRoots, partitions, self._max_age_s(now))
 
@@ -315,9 +319,12 @@ class Exchange:
         return [self._request]
 
     def _max_age_s(self, now: float) -> float:
-        """Maximum age of the peer's trees, which lag behind its writes up to release 0.4.0. Those
-        of a bootstrap must be newer than its start. If hashing is slowed, they may be older: else
-        they would expire before they are complete."""
+        """Return how stale the peer's trees may be, which matters for releases up to 0.4.0.
+
+        Their trees lag behind their writes. For a bootstrap, the trees must be newer than its
+        start. While hashing is throttled they may be older than usual, or they would expire before
+        they were complete.
+        """
         bootstrap = self._local.bootstrap
         began = [bootstrap.began_at(p, now) for p in self._uncompared if p in bootstrap.pending]
         oldest = max([self._trees_from, *began])
@@ -374,5 +381,5 @@ class Exchange:
 
 
 def _joined(segments: Iterable[tuple[int, dict[str, bytes]]]) -> dict[str, bytes]:
-    """The entries of all these segments in one dict."""
+    """Return the keys and digests of all `segments` in a single dict."""
     return {key: digest for _, entries in segments for key, digest in entries.items()}

@@ -30,7 +30,7 @@ from dynamo.values.versions import Siblings, reconcile
 
 
 class HintedHandoff(Requester):
-    """The hints that this node stores for others."""
+    """Stores hints for owners that are down, and delivers them when the owners return."""
 
     def __init__(self, node: NodeContext) -> None:
         super().__init__(node)
@@ -80,7 +80,7 @@ class HintedHandoff(Requester):
         self._staging.put(disk_key, record.of_siblings(siblings), durable=durable)
 
     def _read(self, disk_key: bytes) -> bytes | None:
-        """The record of a hint; b"" if it can't be read."""
+        """Return a hint's encoded copy, None if there is no hint, or b"" if it is unreadable."""
         try:
             return self._staging.get(disk_key)
         except CorruptData:
@@ -97,8 +97,7 @@ class HintedHandoff(Requester):
         return [envelope.reply(FetchHintsReply(request.id, hints))]
 
     def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
-        """Delete a hint that its owner has stored; pause if the owner refused it. `tick` sends a
-        lost one again."""
+        """Delete a hint that its owner has stored, or pause deliveries if the owner refused it."""
         message = envelope.message
         delivery = self._sent.pop(message.id, None)
         if delivery is not None and isinstance(message, StoreCopiesReply):
@@ -127,7 +126,7 @@ class HintedHandoff(Requester):
         return min((self._retry_at.get(owner, -math.inf) for owner in reachable), default=math.inf)
 
     def tick(self, now: float) -> Iterable[Envelope]:
-        """Send the next batch to each owner that is up and due."""
+        """Send the next batch to each owner that is up and due, resending unacknowledged hints."""
         sent: list[Envelope] = []
         for owner in list(self.hint_counts):
             if owner not in self._members.up:
@@ -140,7 +139,7 @@ class HintedHandoff(Requester):
         return sent
 
     def status(self, wall: float) -> dict[str, Any]:
-        """Owner -> number and age of its hints, and what their delivery waits for."""
+        """Return, for each owner, the number and age of its hints and what delivery waits for."""
         return {
             owner: {
                 "copies": copies,
@@ -159,19 +158,21 @@ class HintedHandoff(Requester):
         return f"another try: {refusal}" if refusal else "its acknowledgement"
 
     def has_hint(self, key: str) -> bool:
-        """True if there is a hint for `key`, even a corrupt one."""
+        """Return whether this node stores a hint for `key`, even a corrupt one."""
         return any(self._read(hint_key(owner, key)) is not None for owner in self.hint_counts)
 
     def hints_for(self, owner: str) -> Iterator[tuple[bytes, bytes]]:
-        """The disk key and the record of each hint for `owner`, for a batch. The scan begins where
-        the last batch began."""
+        """Yield the disk key and encoded copy of each hint for `owner`.
+
+        The scan starts where the previous batch started, and wraps around.
+        """
         disk = self._staging.disk
         start = hint_key(owner, "")
         middle = self._batch_starts.get(owner, start)
         hints = (
             (disk_key, stored)
             for disk_key, stored in wrapping(disk.scan, start, middle, start + b"\xff")
-            if self._staging.get(disk_key) == stored  # False if this step has changed it
+            if self._staging.get(disk_key) == stored  # skip hints that this step has changed
         )
         if first := next(hints, None):
             self._batch_starts[owner] = first[0]
@@ -184,7 +185,7 @@ class HintedHandoff(Requester):
             batch_bytes += len(stored)
             if len(stored) < batch_bytes > self._settings.handoff_bytes:
                 return
-            if record.siblings_in(stored) is None:  # corrupt, and other replicas have the write
+            if record.siblings_in(stored) is None:  # a corrupt hint; other replicas have the write
                 self.drop(disk_key)
                 continue
             id = self._next_id()
@@ -194,7 +195,7 @@ class HintedHandoff(Requester):
 
     def _count(self, owner: str, siblings: Siblings | None) -> None:
         self.hint_counts[owner] += 1
-        self.idle_until = -math.inf  # `next_wake` checks whether the owner is up
+        self.idle_until = -math.inf  # let `next_wake` decide, which checks whether the owner is up
         for version in siblings.versions if siblings else ():
             self.since[owner] = min(version.written_at, self.since.get(owner, math.inf))
 
@@ -211,5 +212,5 @@ class HintedHandoff(Requester):
             self.idle_until = math.inf
 
     def _forget_deliveries(self, owner: str) -> None:
-        """Forget the unacknowledged deliveries to an owner: their hints are sent again."""
+        """Forget the unacknowledged deliveries to `owner`, so that those hints are sent again."""
         self._sent = {id: entry for id, entry in self._sent.items() if entry[0] != owner}

@@ -8,8 +8,8 @@ delivered, because their owner has left or because this node is leaving, are sen
 replicas of their keys.
 
 A leaving node departs, and may be stopped, when it has nothing left to give away. A node whose join
-lost against another change, committed at the same time, drops what it has fetched: its
-acknowledgements counted in no quorum.
+lost against a concurrently committed change simply drops what it has fetched. That is safe
+because its acknowledgements never counted towards a quorum.
 """
 
 import math
@@ -41,7 +41,7 @@ from dynamo.values.versions import Siblings
 DROP_BATCH = 500
 """Maximum number of copies that one step drops."""
 PAUSE_S = 0.02
-"""Pause between two such steps."""
+"""The pause between two steps that drop copies."""
 
 
 class OwnershipHandoff(Requester):
@@ -80,14 +80,13 @@ class OwnershipHandoff(Requester):
         self._sent: dict[int, tuple[bytes, bytes]] = {}
         """Copies sent and not acknowledged: request id -> disk key and record."""
         self._refusals = 0
-        """How many exchanges have ended before the owner had everything: the next one is with
-        another owner."""
+        """The number of incomplete handoffs so far, used to pick a different owner each time."""
         self._work_at = -math.inf
         """When to continue, or to repeat what was not acknowledged."""
         self._sent_at = 0.0
 
     def on_copy_stored(self, key: str) -> None:
-        """Compare the partition of `key` again if this node does not own it."""
+        """Schedule another handoff of the key's partition if this node does not own it."""
         if not self._not_owned:
             return
         partition = self._view.partition_of(key)
@@ -153,9 +152,9 @@ class OwnershipHandoff(Requester):
             self._work_at = now + PAUSE_S
             return []
         self._sent.clear()
-        was_dropping = self._dropping is not None  # then the next partition follows soon
+        was_dropping = self._dropping is not None  # if so, don't wait long for the next partition
         sent = [*self._reroute_hints(), *self._work(now)]
-        # True if partitions remain, and none of their owners is up:
+        # The handoff is blocked if partitions remain but none of their owners is up.
         is_blocked = self.unowned and self._exchange is None and self._dropping is None
         must_wait = sent or (is_blocked and not was_dropping)
         self._work_at = now + (self._settings.suspect_s if must_wait else PAUSE_S)
@@ -165,7 +164,7 @@ class OwnershipHandoff(Requester):
         return sent
 
     def status(self) -> dict[str, Any]:
-        """What remains to be given away, and how much was dropped."""
+        """Return what remains to be handed off, and how many copies were dropped."""
         return {
             "stray_partitions": len(self.unowned),
             "dropped": self.dropped,
@@ -203,7 +202,7 @@ class OwnershipHandoff(Requester):
             self._dropping = None
 
     def _find_unowned(self) -> Iterator[int]:
-        """The unowned partitions with copies on disk. Skips the ranges of owned ones."""
+        """Yield the partitions that have copies on this disk but are not owned by this node."""
         first = 0
         for owned in (*self._view.local_partitions, self._view.partitions):
             while (unowned := self._first_between(first, owned)) is not None:
@@ -212,13 +211,13 @@ class OwnershipHandoff(Requester):
             first = owned + 1
 
     def _first_between(self, first: int, stop: int) -> int | None:
-        """The first partition with copies on disk, among first <= partition < stop."""
+        """Return the lowest partition in `range(first, stop)` with copies on disk, or None."""
         if first == stop:
             return None
         try:
             copies = self._staging.disk.outlines(*copies_range(first, stop))
             return next((partition_of(disk_key) for disk_key, _ in copies), None)
-        except CorruptData:  # a scan of each partition gets past the corrupt data
+        except CorruptData:  # scan each partition separately to get past the corrupt data
             return next((p for p in range(first, stop) if next(self._copies(p), None)), None)
 
     def _work(self, now: float) -> Iterable[Envelope]:
@@ -251,15 +250,18 @@ class OwnershipHandoff(Requester):
         return sent
 
     def _drop_slice(self, partition: int) -> Iterable[Envelope]:
-        """Drop some copies of a partition. Ephemeral ones are sent to its replicas first, because
-        the hash trees do not include them."""
+        """Drop the next batch of an unowned partition's copies.
+
+        Ephemeral copies are first sent to the owners, because the hash tree comparison did not
+        cover them.
+        """
         sent: list[Envelope] = []
         empty = True
         for disk_key, outline in islice(self._copies(partition), DROP_BATCH):
             if empty:
                 self._slice_start = disk_key
                 empty = False
-            if self._staging.changes(disk_key):  # the next slice has it as it is now
+            if self._staging.changes(disk_key):  # changed in this step; leave it to the next slice
                 continue
             siblings = record.siblings_in(outline)
             is_sent = self._is_member and siblings is not None and versions.is_ephemeral(siblings)
@@ -285,7 +287,7 @@ class OwnershipHandoff(Requester):
         self.dropped += 1
 
     def _copies(self, partition: int) -> Iterator[tuple[bytes, bytes]]:
-        """The disk keys and outlines of a partition, from where its last slice began."""
+        """Scan a partition's copies without large values, starting where the last slice did."""
         start, stop = copy_range(partition, "", "")
         middle = self._slice_start if start <= self._slice_start < stop else start
         return wrapping(self._staging.disk.outlines, start, middle, stop)
@@ -293,7 +295,7 @@ class OwnershipHandoff(Requester):
     # Undeliverable hints -------------------------------------------------------------------------
 
     def _undeliverable(self) -> list[str]:
-        """The owners whose hints must be sent to other nodes."""
+        """Return the owners whose hints must be rerouted, as they left or this node is leaving."""
         view = self._view
         if not self._hints.hint_counts or view.me not in view.members:
             return []
@@ -310,7 +312,7 @@ class OwnershipHandoff(Requester):
                 if len(sent) >= self._settings.handoff_batch:
                     return sent
                 siblings = record.siblings_in(stored)
-                if siblings is None:  # corrupt, and other replicas have the write
+                if siblings is None:  # a corrupt hint; other replicas have the write
                     self._hints.drop(disk_key)
                 else:
                     key = owner_and_key_of_hint(disk_key)[1]
@@ -320,15 +322,19 @@ class OwnershipHandoff(Requester):
     def _send_copy(
         self, disk_key: bytes, stored: bytes, key: str, siblings: Siblings
     ) -> list[Envelope]:
-        """Send a copy to the nodes that would get a write of `key` now. The last member of the
-        cluster keeps a hint as its own copy."""
+        """Send a copy to the nodes that would receive a write of `key` now.
+
+        If this node is an owner, it also merges the copy into its own. The cluster's last member
+        does only that.
+        """
         view = self._view
         me = self._view.me
         places = view.placements(key, 0, self._members.up - {me})
-        if not places and self._members.others:  # wait until one is up
+        if not places and self._members.others:  # wait until another member is up
             return []
         if me in view.replicas(view.partition_of(key)):
-            with suppress(CorruptData):  # corrupt here: a fallback stores it as a hint, see below
+            # If the local copy is corrupt, a fallback in `places` stores a hint for this node.
+            with suppress(CorruptData):
                 self._local.replica.merge(key, siblings, durable=True)
                 if not places:
                     self._hints.drop(disk_key)
@@ -342,7 +348,7 @@ class OwnershipHandoff(Requester):
         return sent
 
     def _on_stored(self, id: int, now: float) -> None:
-        """Drop a copy or hint when all nodes that it was sent to have stored it."""
+        """Handle an acknowledgement, and drop the copy or hint if no others are awaited for it."""
         disk_key, stored = self._sent.pop(id)
         if any(other == disk_key for other, _ in self._sent.values()):
             return
@@ -361,7 +367,7 @@ class OwnershipHandoff(Requester):
         return bool(self._view.local_partitions)
 
     def _may_depart(self) -> bool:
-        """True if this node is leaving and has nothing left to give away."""
+        """Return whether this node is leaving and has nothing left to hand off."""
         table = self._view.table
         if not table.leaving or table.phase is not Phase.STABLE:
             return False

@@ -69,18 +69,18 @@ class _Position(NamedTuple):
 
 
 class _Check(NamedTuple):
-    """A check by all members that is in progress."""
+    """A pending poll of all members on whether a batch of tombstones can be reaped."""
 
     partition: int
     items: dict[str, bytes]
-    """Key -> digest, without the keys that a member did not agree to."""
+    """The digest of each key that no member has objected to so far."""
     silent: set[str]
     """The members that have not answered yet."""
     until: float
 
 
 class Reaper(Requester):
-    """Reaps the partitions whose first owner this node is, and answers the checks of others."""
+    """Reaps tombstones in partitions where this node is first owner, and answers peers' checks."""
 
     def __init__(
         self,
@@ -101,7 +101,7 @@ class Reaper(Requester):
         self.reaped = 0
         """Number of copies that this node has reaped since it started."""
         self._waiting: dict[int, int] = {}
-        """Partition -> number of its index entries in the last pass."""
+        """For each partition, the number of tombstone index entries seen in the latest pass."""
         self._position: _Position | None = None
         self._checks: dict[int, _Check] = {}
         self.idle_until = -math.inf if node.settings.reap_after_s else math.inf
@@ -111,7 +111,7 @@ class Reaper(Requester):
         }
 
     def status(self) -> dict[str, Any]:
-        """How many copies wait to be reaped, what they wait for, and how many were reaped."""
+        """Return how many copies await reaping, what blocks them, and how many were reaped."""
         waiting = sum(self._waiting.values())
         return {
             "waiting": waiting,
@@ -139,7 +139,7 @@ class Reaper(Requester):
     # Checks --------------------------------------------------------------------------------------
 
     def _obstacle(self) -> str:
-        """Why no tombstone at all can be reaped now, or ""."""
+        """Return what all reaping is waiting for, such as a member that is down, or ""."""
         table = self._view.table
         up = self._members.up
         if table.phase is not Phase.STABLE or table.leaving or table.dead:
@@ -148,11 +148,11 @@ class Reaper(Requester):
         return f"{' and '.join(down)} to answer" if down else ""
 
     def _participants(self) -> tuple[str, ...]:
-        """The members that must agree."""
+        """Return the members that must agree before a tombstone is reaped."""
         return self._view.table.members
 
     def _next_partition(self, partition: int) -> _Position | None:
-        """The beginning of the next partition after this one whose first owner this node is."""
+        """Return the start of the next partition of which this node is first owner, or None."""
         mine = self._view.ring.held_by(self._view.me, 1)
         self._waiting = {p: count for p, count in self._waiting.items() if p in mine}
         following = next((p for p in mine if p > partition), None)
@@ -179,7 +179,7 @@ class Reaper(Requester):
             self._position = self._next_partition(position.partition)
             if self._position is None:
                 self._end_pass(now)
-        # There is no entry if another node is the first owner now.
+        # The partition is missing from `_waiting` if another node has become its first owner.
         before = self._waiting.get(position.partition, 0)
         self._waiting[position.partition] = before + count
         sent = self._begin_check(position.partition, check, now) if check else []
@@ -251,7 +251,7 @@ class Reaper(Requester):
         )
 
     def _reap(self, items: dict[str, bytes]) -> list[Envelope]:
-        """Drop these copies here, and request it from the other owners."""
+        """Drop these copies locally, and ask the other owners to drop them too."""
         me = self._view.me
         request = ReapTombstones(
             self._next_id(), self._view.table.ring_version, tuple(items.items())
@@ -268,7 +268,10 @@ class Reaper(Requester):
         return [envelope.reply(CheckTombstonesReply(request.id, self._reapable(request)))]
 
     def _reapable(self, request: CheckTombstones) -> tuple[str, ...]:
-        """The keys that can be reaped as far as this node knows. Also makes this step sync."""
+        """Return the keys that this node agrees to reap.
+
+        This forces an fsync before the reply, so that a crash can't undo the reported state.
+        """
         if self._staging.read_only or request.rank != self._view.table.ring_version:
             return ()
         self._staging.put(SYNC_MARKER, b"", durable=True)
@@ -283,7 +286,7 @@ class Reaper(Requester):
         )
 
     def _has_expired(self, at: float) -> bool:
-        """True if the time `at` is well past by this node's clock; 0.0 stands for a tombstone."""
+        """Return whether the expiry time `at` is `clock_slack_s` past, or is 0.0 (a tombstone)."""
         return not at or at + self._settings.clock_slack_s <= self._wall()
 
     def _can_reap(self, key: str, digest: bytes, is_owner: bool) -> bool:
@@ -306,7 +309,7 @@ class Reaper(Requester):
         for key, digest in request.items:
             copy = self._replica.read_outline(key)
             if copy is not None and copy.context and digest_of(copy) == digest:
-                with suppress(CorruptData):  # it is reaped after its repair
+                with suppress(CorruptData):  # a corrupt copy is reaped later, after its repair
                     self._records.before_drop(key)
                     self._replica.drop(key)
                     dropped += 1

@@ -31,8 +31,7 @@ from dynamo.protocol.settings import Settings
 from dynamo.values.versions import Siblings, reconcile, values_bytes
 
 BATCH_KEYS = 128
-"""Maximum number of keys in a batch. Each of the two nodes needs 1 to 2 ms for that many small
-copies."""
+"""The maximum number of keys in a batch. That many small copies cost each node 1 to 2 ms."""
 WINDOW_BYTES = 4 << 20
 """Approximate limit for the copies in flight."""
 INITIAL_COPY_BYTES = 64 << 10
@@ -62,7 +61,7 @@ class _Batch(NamedTuple):
 
 
 class Repairs:
-    """The batches of one exchange with `peer`, for one partition at a time."""
+    """Fetches and pushes the copies that differ from `peer`'s, one partition at a time."""
 
     def __init__(self, local: LocalSide, peer: str) -> None:
         self.repaired = 0
@@ -80,22 +79,22 @@ class Repairs:
         """Moving average of the size of a copy."""
 
     def begin(self, partition: int) -> None:
-        """Start with the next partition; all requests for the last one have been answered."""
+        """Start on a new partition. All requests for the previous one must have been answered."""
         self._partition = partition
         self.complete = True
 
     def continue_from(self, interrupted: "Repairs") -> None:
-        """Start with the partition and the waiting keys of others, which have none in flight."""
+        """Take over the partition and queue of `interrupted`, which must have nothing in flight."""
         self._partition, self.complete = interrupted._partition, interrupted.complete
         self._waiting, self._copy_bytes = interrupted._waiting, interrupted._copy_bytes
 
     def add(self, keys: Sequence[str], *, fetch: bool) -> None:
-        """Repair these keys, which differ: fetch the peer's copies, or push this node's."""
+        """Queue `keys` for repair, by fetching the peer's copies or else by pushing ours."""
         for start in range(0, len(keys), BATCH_KEYS):
             self._waiting.append(_Batch(tuple(keys[start : start + BATCH_KEYS]), fetch))
 
     def stop_pushing(self) -> None:
-        """Leave it to the peer to fetch what it lacks."""
+        """Stop pushing copies, and leave it to the peer to fetch what it lacks."""
         self._may_push = False
 
     @property
@@ -105,7 +104,7 @@ class Repairs:
 
     @property
     def wants_more(self) -> bool:
-        """True if the waiting keys don't fill a window."""
+        """Whether fewer keys are queued than may be in flight at once."""
         return sum(len(batch.keys) for batch in self._waiting) < self._window
 
     @property
@@ -116,7 +115,7 @@ class Repairs:
         return id in self._in_flight
 
     def send(self) -> list[Envelope]:
-        """Requests for as many waiting keys as the window has room for."""
+        """Return requests for as many queued keys as the in-flight limit allows."""
         sent: list[Envelope] = []
         while self._waiting and (room := self._room) > 0:
             keys, fetch = self._waiting.popleft()
@@ -139,7 +138,9 @@ class Repairs:
             corrupt = isinstance(message, ErrorReply) and message.reason is ErrorReason.CORRUPT
             if not corrupt:  # the peer accepts no writes
                 self._may_push = False
-            elif batch.fetch:  # the first copy is corrupt; a push has stored all others
+            elif batch.fetch:
+                # The peer's first copy is corrupt, so fetch the rest again. A push needs no retry,
+                # because the peer has stored all the other copies.
                 self._add_first(batch.keys[1:], fetch=True)
 
     @property
@@ -162,7 +163,7 @@ class Repairs:
         return [envelope]
 
     def _push(self, keys: tuple[str, ...]) -> list[Envelope]:
-        """Push the copies of `keys`: the first ones if they are large."""
+        """Push the copies of `keys`, up to about `WINDOW_BYTES`, and requeue the remaining keys."""
         copies: list[tuple[str, bytes]] = []
         size_bytes = 0
         for place, key in enumerate(keys):
@@ -181,14 +182,14 @@ class Repairs:
         return self._ask(batch, StoreCopies(self._local.next_id(), tuple(copies)))
 
     def _merge_fetched(self, batch: _Batch, copies: tuple[Siblings, ...]) -> None:
-        """Merge the peer's copies, and push those that lacked something."""
+        """Merge the peer's copies, and queue a push for each key where the peer was behind."""
         self._add_first(batch.keys[len(copies) :], fetch=True)
         fetched = zip(batch.keys, copies)
         stale = [key for key, theirs in fetched if self._merge_from_peer(key, theirs)]
         self._add_first(tuple(stale), fetch=False)
 
     def _merge_from_peer(self, key: str, theirs: Siblings) -> bool:
-        """Merge a copy of the peer. Returns True if the peer's lacks something that is here."""
+        """Merge the peer's copy, and return whether it lacks something that the local copy has."""
         own = self._own(key)
         if own is None:
             self.complete = False
@@ -201,7 +202,7 @@ class Repairs:
         return merged != theirs
 
     def _own(self, key: str) -> Siblings | None:
-        """This node's copy; None if it is corrupt. Corrects its index entry if that is wrong."""
+        """Return the local copy, or None if it is corrupt. Also fix its index entry if wrong."""
         own = self._local.replica.read(key)
         if own is not None and self._local.trees.fix_entry(self._partition, key, own):
             self._local.request_scrub(self._partition)

@@ -36,9 +36,9 @@ SLICE_BYTES = 1 << 20
 PAUSE_S = 0.25
 """Pause between two slices of the regular scrub, which limits it to 4 MiB/s."""
 REQUESTED_PAUSE_S = 0.03
-"""The same for partitions with wrong or missing index entries."""
+"""The pause between two slices when a partition has wrong or missing index entries."""
 POLL_S = 3600.0
-"""Maximum time between two checks for due partitions: a wrong clock may have been corrected."""
+"""The maximum time between checks for due partitions, in case the clock has been corrected."""
 
 
 class _Pass(NamedTuple):
@@ -52,12 +52,14 @@ class _Pass(NamedTuple):
     copies: int = 0
     """Number of copies read."""
     named: tuple[str, ...] | None = None
-    """After a scan has met corrupt data: the keys from the index that are not read yet."""
+    """The unread keys, taken from the index, if corrupt data has stopped the disk scan."""
 
 
 class Scrub:
-    """The scrub of one node's copies. It uses the wall clock, because its interval is longer than
-    most processes run."""
+    """Verifies a node's copies in the background.
+
+    The schedule uses the wall clock, because the interval is longer than most processes run.
+    """
 
     def __init__(self, node: NodeContext, trees: Trees) -> None:
         self._staging = node.staging
@@ -69,14 +71,16 @@ class Scrub:
         self.when_damaged: list[Callable[[str], None]] = []
         """Called with the key of each copy that fails its checksum."""
         self.must_wait: Callable[[], bool] = lambda: False
-        """True while so many copies wait for repair that further ones would be forgotten."""
+        """Returns whether to pause, because the queue of corrupt copies to repair is filling up."""
         self.mended = 0
         """Number of index entries corrected since this node started."""
         self._ended: dict[int, float] = {}
         """Partition -> when its last scrub ended."""
         self._indexed_since: float | None = None
-        """Since when this disk has an index; None until it is read. The interval of partitions that
-        were never scrubbed begins then."""
+        """When this disk's index was built, or None if that time has not been read yet.
+
+        A partition that has never been scrubbed is due one interval after this time.
+        """
         self._is_marked = False
         try:
             self._is_marked = self._read_marks(node.staging.disk)
@@ -88,8 +92,10 @@ class Scrub:
         self.idle_until = -math.inf
 
     def _read_marks(self, disk: Disk) -> bool:
-        """Read when each partition was scrubbed, and whether it has an index. True if the disk is
-        marked as indexed."""
+        """Load the times of the last scrubs, and return whether the disk is marked as indexed.
+
+        If the disk contains copies but no such marker, all partitions are flagged as unindexed.
+        """
         self._ended = {partition_of_scrubbed(k): float(v) for k, v in disk.scan(*SCRUBBED)}
         marked = disk.get(INDEXED) is not None
         if not marked and next(iter(disk.scan(*COPIES)), None) is not None:
@@ -133,12 +139,12 @@ class Scrub:
         return _Pass(partition, requested=False) if self._due_in_s(partition) <= 0.0 else None
 
     def _due_in_s(self, partition: int) -> float:
-        """Seconds until the next scrub of a partition; 0 if the clock was set back meanwhile."""
+        """Return the seconds until a partition's next scrub, or 0 if the clock was set back."""
         age_s = self._wall() - self._ended_at(partition)
         return self._interval_s - age_s if age_s >= 0.0 else 0.0
 
     def _ended_at(self, partition: int) -> float:
-        """When the last scrub of a partition ended, or since when the disk has an index."""
+        """Return when a partition's last scrub ended, or else when the disk's index was built."""
         if self._indexed_since is None:
             since = self._staging.get(INDEXED)
             self._indexed_since = float(since) if since else self._wall()
@@ -149,7 +155,7 @@ class Scrub:
         return min(max(due_in_s, 0.0), self._interval_s, POLL_S)
 
     def _read_slice(self, current: _Pass) -> _Pass | None:
-        """Read the next slice of a partition. Returns None at its end."""
+        """Check a partition's next slice, and return the new position, or None at the end."""
         if current.named is not None:
             return self._read_named(current, current.named)
         copies = 0
@@ -171,7 +177,7 @@ class Scrub:
         return None
 
     def _read_named(self, current: _Pass, named: tuple[str, ...]) -> _Pass | None:
-        """`_read_slice` after corrupt data: read the copies of these keys one by one."""
+        """Check the next slice by looking up each key, because corrupt data stopped the scan."""
         looked_up = size_bytes = 0
         for key in named[:SLICE_COPIES]:
             looked_up += 1
@@ -212,7 +218,7 @@ class Scrub:
         self._trees.hash_anew(partition)
 
     def status(self) -> dict[str, Any]:
-        """Progress of the scrub, as text and numbers only."""
+        """Return the scrub's progress, using only JSON-compatible types."""
         current = self._pass
         return {
             "partition": current.partition if current else None,
