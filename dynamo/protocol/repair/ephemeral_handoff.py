@@ -69,7 +69,8 @@ class EphemeralHandoff(Requester):
         me = self._view.me
         ring = self._ring
         for partition in ring.held_by(me, ring.n) if before.epoch else ():
-            old, new = (one.partition_owners(partition, one.n) for one in (before, ring))
+            old = before.partition_owners(partition, before.n)
+            new = ring.partition_owners(partition, ring.n)
             takers = [node for node in new if node not in old] if len(new) > len(old) else []
             if old[0] == me != new[0]:
                 takers.append(new[0])
@@ -81,14 +82,14 @@ class EphemeralHandoff(Requester):
     def _next_slice(self) -> None:
         """Build the `StoreCopies` requests for the next slice of the expiry index."""
         entries = until_corrupt(self._staging.disk.scan(self._position, EXPIRIES[1]))
-        notes = [note for note, _ in islice(entries, self._settings.expiry_batch)]
-        if not notes:
+        entry_keys = [entry_key for entry_key, _ in islice(entries, self._settings.expiry_batch)]
+        if not entry_keys:
             self._takers = {}
         copies: dict[str, list[tuple[str, bytes]]] = {}
         size_bytes = 0
-        for note in notes:
-            self._position = note + b"\0"
-            disk_key = when_and_copy_of_expiry(note)[1]
+        for entry_key in entry_keys:
+            self._position = entry_key + b"\0"
+            disk_key = when_and_copy_of_expiry(entry_key)[1]
             key = key_of_copy(disk_key)
             takers = self._takers.get(self._view.partition_of(key), ())
             if takers and (stored := self._ephemeral_record(disk_key)):

@@ -183,7 +183,8 @@ class HintedHandoff(Requester):
         batch_bytes = 0
         for disk_key, stored in islice(self.hints_for(owner), self._settings.handoff_batch):
             batch_bytes += len(stored)
-            if len(stored) < batch_bytes > self._settings.handoff_bytes:
+            is_first = batch_bytes == len(stored)
+            if not is_first and batch_bytes > self._settings.handoff_bytes:
                 return
             if record.siblings_in(stored) is None:  # a corrupt hint; other replicas have the write
                 self.drop(disk_key)

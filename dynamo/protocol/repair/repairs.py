@@ -85,8 +85,10 @@ class Repairs:
 
     def continue_from(self, interrupted: "Repairs") -> None:
         """Take over the partition and queue of `interrupted`, which must have nothing in flight."""
-        self._partition, self.complete = interrupted._partition, interrupted.complete
-        self._waiting, self._copy_bytes = interrupted._waiting, interrupted._copy_bytes
+        self._partition = interrupted._partition
+        self.complete = interrupted.complete
+        self._waiting = interrupted._waiting
+        self._copy_bytes = interrupted._copy_bytes
 
     def add(self, keys: Sequence[str], *, fetch: bool) -> None:
         """Queue `keys` for repair, by fetching the peer's copies or else by pushing ours."""
@@ -117,14 +119,14 @@ class Repairs:
     def send(self) -> list[Envelope]:
         """Return requests for as many queued keys as the in-flight limit allows."""
         sent: list[Envelope] = []
-        while self._waiting and (room := self._room) > 0:
+        while self._waiting and (free := self._room) > 0:
             keys, fetch = self._waiting.popleft()
-            self._add_first(keys[room:], fetch)
+            self._add_first(keys[free:], fetch)
             if fetch:
-                request = FetchCopies(self._local.next_id(), keys[:room], even_if_incomplete=True)
-                sent += self._ask(_Batch(keys[:room], fetch=True), request)
+                request = FetchCopies(self._local.next_id(), keys[:free], even_if_incomplete=True)
+                sent += self._ask(_Batch(keys[:free], fetch=True), request)
             elif self._may_push:
-                sent += self._push(keys[:room])
+                sent += self._push(keys[:free])
         return sent
 
     def on_reply(self, message: Message) -> None:

@@ -167,7 +167,8 @@ class Scrub:
             ):
                 key = key_of_copy(disk_key)
                 self._check(current.partition, key, disk_key, stored)
-                copies, size_bytes = copies + 1, size_bytes + len(stored)
+                copies += 1
+                size_bytes += len(stored)
                 if copies >= SLICE_COPIES or size_bytes >= SLICE_BYTES:
                     return current._replace(after=key, copies=current.copies + copies)
         except CorruptData:
