@@ -1,1 +1,4 @@
-"""A node's storage: the `Disk` interface, an in-memory disk, byte formats and storage engines."""
+"""A node's storage: the `Disk` interface, its byte formats, and the storage engines.
+
+Read `contract.py` first, then `local.py`.
+"""

@@ -10,17 +10,19 @@ from dynamo.disk.contract import copy_key
 
 MIN_DEAD_BYTES = 2 << 20
 DEAD_SHARE = 1 / 4
-"""A compaction rewrites the whole database, so this share of it must be dead."""
+"""The share of obsolete data that justifies a compaction, which rewrites the whole database."""
 QUIET_SHARE = 1 / 100
-"""While the dead bytes grow by more than this between two checks, a compaction would soon have to
-be repeated."""
+"""Compaction is postponed while obsolete data grows by more than this share between checks.
+
+A compaction in the middle of many deletes would soon have to be repeated.
+"""
 SLICE_BYTES = 64 << 20
-"""About how much is compacted in one call, which a node that stops has to wait for."""
+"""The approximate amount compacted in one call. A stopping node must wait for that call."""
 END = b"\xff\xff"
 
 
 class Compaction:
-    """The compactions of one database.
+    """Decides when to compact a database, and divides the work into key ranges.
 
     >>> compaction = Compaction()
     >>> compaction.next_slice(8 << 20, 9 << 20, {})  # deletes may still be in progress
@@ -30,18 +32,21 @@ class Compaction:
 
     def __init__(self) -> None:
         self.dead_bytes = 0
-        """The dead bytes at the last check; during a compaction, those that it frees."""
+        """The size of the obsolete data at the last check, which a running compaction frees."""
         self._bounds: list[bytes] = []
 
     @property
     def has_ended(self) -> bool:
-        """True if the last slice has been given out."""
+        """Whether no key ranges are left for `next_slice` to return."""
         return len(self._bounds) < 2
 
     def next_slice(
         self, dead_bytes: int, database_bytes: int, sizes: Mapping[int, int]
     ) -> tuple[bytes, bytes] | None:
-        """Start and stop of the keys to compact now, if any. `sizes` is by partition."""
+        """Return the (start, stop) key range to compact now, or None if no compaction is due.
+
+        `sizes` maps each partition to its size.
+        """
         if self.has_ended:
             grown_bytes = dead_bytes - self.dead_bytes
             self.dead_bytes = dead_bytes
@@ -53,7 +58,7 @@ class Compaction:
 
 
 def _bounds(partitions: list[int], slices: int) -> list[bytes]:
-    """Keys that divide the partitions into about so many slices. No record has one of them."""
+    """Return unused disk keys that divide the partitions into about `slices` ranges."""
     step = max(len(partitions) // slices, 1)
     ends = [copy_key(partition, "") + b"\xff" for partition in partitions[step - 1 : -1 : step]]
     return [b"", *ends, END]

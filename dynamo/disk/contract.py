@@ -9,6 +9,7 @@ Keys on disk:
     b"c"                                                     the node's cluster state
     b"d" | partition, 2 bytes | key                          entry of a tombstone: see `tombstones`
     b"p" | partition, 2 bytes                                the partition is being bootstrapped
+    b"q" | partition, 2 bytes                                the node abstains from Paxos there
     b"mdisk"                                                 the random id of this database
     b"mindexed2"                                             all copies here have an index entry
     b"mlooked"                                               sync marker; the value has no meaning
@@ -36,8 +37,10 @@ from dynamo.errors import CorruptData, ReadOnly
 from dynamo.values.versions import is_ephemeral
 
 LARGE_BYTES = 128 << 10
-"""A record of this size or more is large. For smaller ones a file with its own fsync takes longer
-than an engine's rewrites."""
+"""The size from which a record is stored in its own file rather than in the database.
+
+For smaller records, a separate file and its fsync cost more than the engine's rewrites.
+"""
 
 Space = Literal["ok", "low", "full"]
 
@@ -54,10 +57,10 @@ class Usage(NamedTuple):
 
     used_bytes: int
     free_bytes: int | None
-    """None for a disk in memory."""
+    """The file system's free space, or None for an in-memory disk."""
     space: Space = "ok"
     upgrading: bool = False
-    """True while data of an older format is converted, and partitions seem too small."""
+    """Whether an older data format is being converted. Partition sizes are too low meanwhile."""
     free_inodes: int | None = None
 
 
@@ -66,53 +69,61 @@ class Disk(Protocol):
 
     `get` and scans raise `CorruptData` if they find corrupt data. A large record that is lost,
     or was replaced after its scan began, is returned as b"", which `record.decode` rejects. Reads
-    and commits raise `Unreadable` for an error that may pass, and `NodeFailed` if the disk is gone.
+    and commits raise `Unreadable` for a transient error, and `NodeFailed` if the disk is gone.
     """
 
     engine: str
     """The storage engine: `leveldb` or `rocksdb`, as in cluster.ini, or `memory`."""
     lacks_files: bool
-    """Set by `tidy` if large records are lost; only reading all records shows which."""
+    """Set by `tidy` if files of large records are missing. Only a full scrub can tell which."""
     needs_rebuild: bool
-    """True if the disk has lost acknowledged data when it was opened. A node that starts on it
-    bootstraps all its partitions; the driver resets this when that is committed."""
+    """Whether opening the disk revealed a loss of acknowledged data.
+
+    The node then bootstraps all its partitions. The driver clears the flag once the start of
+    that bootstrap is committed.
+    """
 
     def get(self, key: bytes) -> bytes | None:
-        """The value of `key`, or None."""
+        """Return the value of `key`, or None if there is none."""
 
     def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Keys and values with start <= key < stop, in byte order of the keys."""
+        """Yield the keys and values with start <= key < stop, in byte order of the keys."""
 
     def outline(self, key: bytes) -> bytes | None:
-        """As `get`, but of a large record only its outline is read (`dynamo.disk.record`)."""
+        """Read `key` like `get`, but return a large record without its values (its *outline*)."""
 
     def outlines(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """As `scan`, but of large records only their outlines are read."""
+        """Read a range like `scan`, but yield large records without their values."""
 
     def partition_bytes(self) -> Mapping[int, int]:
-        """Partition -> size of its copies with their keys. Empty partitions may be missing."""
+        """Return each partition's size, including keys. Empty partitions may be omitted."""
 
     def usage(self) -> Usage:
-        """Used and free space. Reads the sizes of many files: call it rarely, and not in a hub."""
+        """Return the used and free space.
+
+        This reads the sizes of many files, so call it rarely, and never on the event loop.
+        """
 
     def commit(self, writes: Sequence[Write], *, sync: bool, use_reserve: bool = False) -> None:
-        """Apply all of `writes` or none. With `sync`, return only when these and all earlier
-        commits would survive a power failure. Raises `ReadOnly` if the disk rejects writes, or is
-        full: only its reserve is left, or with `use_reserve` not even that. After a restart or
-        `recover` the writes may turn out to be applied.
+        """Apply `writes` atomically.
 
-        A later `sync` need not cover a large ephemeral copy that was written without one, under a
-        key that had no record. After a power failure it is intact or absent; its outline may stay.
+        With `sync`, return only when this and all earlier commits would survive a power failure.
+        The exception is a large ephemeral copy that an earlier commit wrote to a new key without
+        `sync`. After a power failure it is either intact or absent, but `outline` may still find it.
+
+        Raises `ReadOnly` if the disk rejects writes or only its reserved space is left. With
+        `use_reserve`, that space may be used too. After a restart or `recover`, the writes of a
+        failed commit may turn out to have been applied.
         """
 
     def accepts_deletes(self) -> bool:
-        """After `ReadOnly`: True if small commits with `use_reserve` are still accepted."""
+        """Return whether small commits with `use_reserve` still work after a `ReadOnly` error."""
 
     def recover(self) -> None:
         """Accept writes again after `ReadOnly`, or raise it again with the current reason."""
 
     def tidy(self) -> bool:
-        """Do one slice of the disk's own work, such as freeing space; True if there is more.
+        """Do one slice of maintenance, such as freeing space, and return whether more remains.
 
         Call it every few seconds, from one thread; another may commit meanwhile.
         """
@@ -122,7 +133,7 @@ class Disk(Protocol):
 
 
 def copy_key(partition: int, key: str) -> bytes:
-    """The disk key of the copy of `key`.
+    """Return the disk key under which the copy of `key` is stored.
 
     >>> copy_key(3, "colour")
     b'v\\x00\\x03colour'
@@ -131,29 +142,29 @@ def copy_key(partition: int, key: str) -> bytes:
 
 
 def key_of_copy(disk_key: bytes) -> str:
-    """The key in a `copy_key` or `tombstone_key`."""
+    """Return the store key contained in a `copy_key` or `tombstone_key`."""
     return disk_key[3:].decode()
 
 
 def copy_range(partition: int, prefix: str, after: str) -> tuple[bytes, bytes]:
-    """Start and stop of a scan over a partition's copies: keys with `prefix`, after `after`."""
+    """Return the scan range for a partition's keys that have `prefix` and sort after `after`."""
     first = copy_key(partition, prefix)
     start = max(first, copy_key(partition, after) + b"\x00") if after else first
     return start, first + b"\xff"
 
 
 def copies_range(first: int, stop: int) -> tuple[bytes, bytes]:
-    """Start and stop of a scan over all copies of the partitions first <= partition < stop."""
+    """Return the scan range for all copies in the partitions `range(first, stop)`."""
     return copy_key(first, ""), copy_key(stop - 1, "") + b"\xff"
 
 
 def partition_of(disk_key: bytes) -> int:
-    """The partition of a `copy_key`, `index_key` or `bootstrap_key`."""
+    """Return the partition encoded in a `copy_key`, `index_key` or `bootstrap_key`."""
     return int.from_bytes(disk_key[1:3], "big")
 
 
 def hint_key(owner: str, key: str) -> bytes:
-    """The disk key of the hint for `owner` with a copy of `key`.
+    """Return the disk key under which a copy of `key` is stored as a hint for `owner`.
 
     >>> hint_key("n1", "colour")
     b'hn1\\x00colour'
@@ -162,15 +173,15 @@ def hint_key(owner: str, key: str) -> bytes:
 
 
 def owner_and_key_of_hint(disk_key: bytes) -> tuple[str, str]:
-    """The owner and the key of the hint at `disk_key`."""
+    """Return the owner and the key encoded in a `hint_key`."""
     owner, _, key = disk_key[1:].partition(b"\x00")
     return owner.decode(), key.decode()
 
 
 DISK_ID = b"mdisk"
-"""The disk key of its id: see `dynamo.net.server.disk_identity`."""
+"""The disk key that stores the database's random id; see `dynamo.net.server.disk_identity`."""
 NODE_NAME = b"mnode"
-"""The disk key of the name of its node."""
+"""The disk key that stores the name of the node to which the database belongs."""
 CLUSTER = b"c"
 """The disk key of the node's cluster state, with a checksum as in `dynamo.disk.record`."""
 
@@ -179,7 +190,7 @@ HINTS = (b"h", b"i")
 
 
 def expiry_key(when: float, partition: int, key: str) -> bytes:
-    """The disk key that marks the copy of `key` as droppable from `when` on.
+    """Return the disk key of the entry that says that an ephemeral copy expires at `when`.
 
     >>> expiry_key(2.0, 3, "colour")
     b'x@\\x00\\x00\\x00\\x00\\x00\\x00\\x00\\x00\\x03colour'
@@ -188,7 +199,7 @@ def expiry_key(when: float, partition: int, key: str) -> bytes:
 
 
 def when_and_copy_of_expiry(disk_key: bytes) -> tuple[float, bytes]:
-    """The time of an expiry, and the disk key of its copy."""
+    """Return the expiry time and the copy's disk key encoded in an `expiry_key`."""
     (when,) = struct.unpack(">d", disk_key[1:9])
     return when, b"v" + disk_key[9:]
 
@@ -198,7 +209,7 @@ EXPIRIES = (b"x", b"y")
 
 
 def index_key(partition: int, segment: int, key: str) -> bytes:
-    """The disk key of the index entry of `key`, which has the digest of its copy.
+    """Return the disk key of the index entry that stores the digest of the copy of `key`.
 
     >>> index_key(3, 5, "colour")
     b'w\\x00\\x03\\x00\\x05colour'
@@ -207,31 +218,31 @@ def index_key(partition: int, segment: int, key: str) -> bytes:
 
 
 def index_range(partition: int, first: int, stop: int) -> tuple[bytes, bytes]:
-    """Start and stop of a scan over the index entries of the segments first <= segment < stop."""
+    """Return the scan range for the index entries of the segments `range(first, stop)`."""
     return index_key(partition, first, ""), index_key(partition, stop - 1, "") + b"\xff"
 
 
 def segment_and_key_of_index(disk_key: bytes) -> tuple[int, bytes]:
-    """The segment and the key (in UTF-8) of an index entry."""
+    """Return the segment and the UTF-8 key encoded in an `index_key`."""
     return int.from_bytes(disk_key[3:5], "big"), disk_key[5:]
 
 
 INDEXED = b"mindexed2"
-"""Exists if all copies on the disk have an index entry."""
+"""The disk key of a marker that exists once all copies have been added to the index."""
 
 
 def scrubbed_key(partition: int) -> bytes:
-    """The disk key with the time at which the last scrub of a partition ended."""
+    """Return the disk key that stores when a partition's last scrub ended."""
     return b"mscrubbed" + partition.to_bytes(2, "big")
 
 
 def partition_of_scrubbed(disk_key: bytes) -> int:
-    """The partition of a `scrubbed_key`."""
+    """Return the partition encoded in a `scrubbed_key`."""
     return int.from_bytes(disk_key[-2:], "big")
 
 
 def tombstone_key(partition: int, key: str) -> bytes:
-    """The disk key of the entry which says that the copy of `key` is a tombstone, or will expire.
+    """Return the disk key of the reaper's index entry for a deleted or expiring `key`.
 
     >>> tombstone_key(3, "colour")
     b'd\\x00\\x03colour'
@@ -240,34 +251,36 @@ def tombstone_key(partition: int, key: str) -> bytes:
 
 
 def tombstone_range(partition: int, after: str) -> tuple[bytes, bytes]:
-    """Start and stop of a scan over a partition's tombstone entries, for keys after `after`."""
+    """Return the scan range for a partition's tombstone entries with keys after `after`."""
     start, stop = copy_range(partition, "", after)
     return b"d" + start[1:], b"d" + stop[1:]
 
 
 SYNC_MARKER = b"mlooked"
-"""A node writes it with fsync before it reports which copies it has, so that a crash can't lose
-them afterwards."""
+"""A dummy disk key that a node writes in order to force an fsync of its earlier writes.
+
+For example, a node does this before it reports its copies, so that a crash can't lose them.
+"""
 
 
 def bootstrap_key(partition: int) -> bytes:
-    """The disk key that marks a partition as being bootstrapped."""
+    """Return the disk key that marks a partition as being bootstrapped."""
     return b"p" + partition.to_bytes(2, "big")
 
 
 def abstention_key(partition: int) -> bytes:
-    """The disk key that marks a partition in which the node must not vote."""
+    """Return the disk key that marks a partition in which the node must not vote in Paxos."""
     return b"q" + partition.to_bytes(2, "big")
 
 
 ABSTENTIONS = (b"q", b"r")
-"""Start and stop of a scan over these marks."""
+"""Start and stop of a scan over all `abstention_key` markers."""
 COPIES = (b"v", b"w")
 """Start and stop of a scan over all copies."""
 INDEX = (b"w", b"x")
 """Start and stop of a scan over all index entries."""
 RECORD_KEYS = (HINTS[0], COPIES[0])
-"""What the disk keys of records begin with."""
+"""The prefixes of the disk keys that store records, that is, hints and copies."""
 SCRUBBED = (b"mscrubbed", b"mscrubbee")
 """Start and stop of a scan over the times of the last scrubs."""
 BOOTSTRAPS = (b"p", b"q")
@@ -275,13 +288,13 @@ BOOTSTRAPS = (b"p", b"q")
 
 
 def is_ephemeral_copy(key: bytes, stored: bytes) -> bool:
-    """True if `stored`, a record or its outline, is a purely ephemeral copy, and not a hint."""
+    """Return whether a record, with or without values, is a purely ephemeral copy and no hint."""
     siblings = record.siblings_in(stored) if key.startswith(COPIES[0]) else None
     return siblings is not None and is_ephemeral(siblings)
 
 
 def until_corrupt(items: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
-    """A scan that ends at the first corrupt data. The other replicas have the rest."""
+    """Yield a scan's items, stopping silently at corrupt data. Other replicas store the rest."""
     with suppress(CorruptData):
         yield from items
 
@@ -292,9 +305,12 @@ def wrapping(
     middle: bytes,
     stop: bytes,
 ) -> Iterator[tuple[bytes, bytes]]:
-    """A scan that begins at `middle` and wraps around, for a sweep that deletes what it has read.
-    An engine steps over deleted keys one by one, so a scan from `start` would take longer with each
-    slice. Each half is read `until_corrupt`."""
+    """Scan from `middle` to `stop`, and then from `start` to `middle`.
+
+    This is for sweeps that delete what they read. An engine skips deleted keys one by one, so
+    always scanning from `start` would get slower with each slice. Each half ends silently at
+    corrupt data.
+    """
     yield from until_corrupt(scan(middle, stop))
     yield from until_corrupt(scan(start, middle))
 
@@ -320,13 +336,13 @@ class MemoryDisk:
         self._before_sync: dict[bytes, bytes | None] = {}
         """The old values of the keys written since the last sync."""
         self._never_synced: set[bytes] = set()
-        """The keys that a later sync does not cover: see `Disk.commit`."""
+        """Large ephemeral copies that a crash loses even after a later sync; see `Disk.commit`."""
         self._keys: list[bytes] = []
         """All keys, in order."""
         self.refuses = ""
         """Why the disk rejects writes; "" if it accepts them."""
         self.full = ""
-        """Why it accepts only writes that may use the reserve; "" if it has room."""
+        """Why the disk accepts only commits with `use_reserve`, or "" if it has free space."""
 
     def get(self, key: bytes) -> bytes | None:
         return self._now.get(key)
@@ -385,7 +401,7 @@ class MemoryDisk:
         return False
 
     def crash(self) -> None:
-        """Lose every commit since the last one with `sync`, and the copies that none covers."""
+        """Simulate a power failure, losing unsynced commits and never-synced ephemeral copies."""
         for key, value in (dict.fromkeys(self._never_synced) | self._before_sync).items():
             self._set(key, value)
         self._never_synced.clear()

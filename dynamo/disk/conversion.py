@@ -15,7 +15,7 @@ from dynamo.disk.folder import CONVERTING, adopt_copy, database_files, finish_co
 from dynamo.errors import CorruptData, NodeFailed, ReadOnly
 
 BATCH_BYTES = 4 << 20
-"""Size of one batch of the copy."""
+"""How much data is copied to the new database in one commit."""
 ALL = (b"", b"\xff")
 """Start and stop of a scan over all keys of a node: see `dynamo.disk.contract`."""
 
@@ -38,7 +38,7 @@ def convert(folder: Path, engine: str, copied: Callable[[int], object]) -> bool:
 
 
 def stored_bytes(folder: Path) -> int:
-    """Total size of the database in `folder`; 0 if there is none."""
+    """Return the total size of the database in `folder`, or 0 if there is none."""
     paths = (below for path in database_files(folder) for below in (path, *path.rglob("*")))
     return sum(path.stat().st_size for path in paths if path.is_file())
 
@@ -46,7 +46,7 @@ def stored_bytes(folder: Path) -> int:
 def _copy_folder(
     folder: Path, written_by: str, target: Path, engine: str, copied: Callable[[int], object]
 ) -> None:
-    new_disk = disk_class(engine)  # fails first if the engine is not installed
+    new_disk = disk_class(engine)  # fail early if the target engine is not installed
     old = disk_class(written_by)(folder, strict=True)
     try:
         if target.exists():
@@ -80,7 +80,8 @@ def _copy(old: Disk, new: Disk, copied: Callable[[int], object]) -> None:
         writes.append(Write(key, value))
         size_bytes += len(key) + len(value)
         if size_bytes >= BATCH_BYTES:
-            new.commit(writes, sync=True)  # the last sync would not cover ephemeral copies
+            # Sync every batch, because a single final sync would not cover large ephemeral copies.
+            new.commit(writes, sync=True)
             copied(size_bytes)
             writes = []
             size_bytes = 0
@@ -89,5 +90,8 @@ def _copy(old: Disk, new: Disk, copied: Callable[[int], object]) -> None:
 
 
 def _is_damaged_file(value: bytes) -> bool:
-    """The engines check their own blocks, but a file has only the checksum of its record."""
+    """Return whether `value` was read from a missing or corrupt value file.
+
+    The engines verify their own blocks, but only the record's checksum protects a value file.
+    """
     return not value or (len(value) >= LARGE_BYTES and record.siblings_in(value) is None)

@@ -12,13 +12,13 @@ LIBRARIES = {"leveldb": "plyvel", "rocksdb": "rocksdict"}
 
 
 def default_engine() -> str:
-    """The engine of a node if cluster.ini names none."""
+    """Return the storage engine to use if cluster.ini names none."""
     installed = (name for name, library in LIBRARIES.items() if importlib.util.find_spec(library))
     return next(installed, "leveldb")
 
 
 def disk_class(engine: str) -> type[LocalDisk]:
-    """The disk class of an engine; raises `NodeFailed` if its library is not installed."""
+    """Return an engine's disk class. Raises `NodeFailed` if its library is not installed."""
     try:
         if engine == "leveldb":
             from dynamo.disk.leveldb import LevelDisk
@@ -36,7 +36,7 @@ def disk_class(engine: str) -> type[LocalDisk]:
 
 
 def engine_of(folder: Path) -> str | None:
-    """The engine that wrote `folder`; None if it has no database."""
+    """Return the engine that wrote `folder`, or None if the folder contains no database."""
     names = [path.name for path in database_files(folder)]
     if any(name == "IDENTITY" or name.startswith("OPTIONS-") for name in names):
         return "rocksdb"
@@ -48,7 +48,7 @@ def engine_of(folder: Path) -> str | None:
 def open_disk(
     folder: Path, engine: str, *, node: str, fsync: bool, reserve_bytes: int
 ) -> LocalDisk:
-    """The disk of `node`; raises `NodeFailed` if another engine wrote its folder."""
+    """Open the disk of `node`. Raises `NodeFailed` if a different engine wrote its folder."""
     finish_conversion(folder)
     written_by = engine_of(folder)
     if written_by not in (None, engine):

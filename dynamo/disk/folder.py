@@ -1,15 +1,18 @@
-"""A node's folder. It may be a mount point, so it is never renamed, and nothing is made beside it.
+"""The layout of a node's data folder.
+
+The folder may be a mount point, so it is never renamed, and nothing is created next to it.
 
     CURRENT, 000012.ldb, ...   the database
     values/                    its large records: see `dynamo.disk.value_files`
     LOCK                       locked by the process that has the database open
     damaged-TIME/              a database that could not be opened
 
-A conversion (`dynamo.disk.conversion`) writes a second database, whose folder has three names:
+A conversion (`dynamo.disk.conversion`) writes a second database into a subfolder, whose name
+records the progress:
 
-    converting/   incomplete; the old database counts
+    converting/   incomplete; the old database is still the valid one
     converted/    complete; the old database is being deleted
-    arriving/     its files are being moved up
+    arriving/     its files are being moved up into the data folder
 
 Other files, such as `lost+found`, are left alone.
 """
@@ -40,10 +43,11 @@ _OF_DATABASE = re.compile(
 
 
 def database_files(folder: Path) -> list[Path]:
-    """The files of the database in `folder`, and its folder of large records.
+    """Return the database's paths in `folder`, in a safe order for moving or deleting them.
 
-    That folder comes first, and the engine's data last. So after a crash, what is left of them is
-    recognized as a damaged database, and no new one deletes large records that it doesn't know.
+    The folder of large records comes first, and the engine's data files last. After a crash
+    midway, the remainder is then recognized as a damaged database. Otherwise a new database could
+    be created, which would delete the large records as unreferenced.
     """
     paths = folder.iterdir() if folder.is_dir() else ()
     own = [path for path in paths if _OF_DATABASE.fullmatch(path.name)]
@@ -51,7 +55,7 @@ def database_files(folder: Path) -> list[Path]:
 
 
 def move_aside(folder: Path) -> Path:
-    """Move the database into a new folder within `folder`, and return that. Raises `OSError`."""
+    """Move the database into a new `damaged-TIME` subfolder and return it. Raises `OSError`."""
     aside = folder / time.strftime("damaged-%Y%m%dT%H%M%S")
     aside.mkdir()
     for path in database_files(folder):
@@ -70,7 +74,10 @@ def adopt_copy(folder: Path) -> None:
 
 
 def finish_conversion(folder: Path) -> None:
-    """Do what is left of `adopt_copy`, also after a crash. Raises `NodeFailed` if it is in use."""
+    """Finish replacing the database with its converted copy, even after a crash.
+
+    Raises `NodeFailed` if the folder is in use.
+    """
     _finish_renames(folder)
     converted = folder / CONVERTED
     arriving = folder / ARRIVING
@@ -92,7 +99,10 @@ def finish_conversion(folder: Path) -> None:
 
 
 def _finish_renames(folder: Path) -> None:
-    """Earlier releases converted beside the folder, and could crash between their two renames."""
+    """Finish a conversion that an earlier release left incomplete.
+
+    Those releases wrote the copy next to the folder, and could crash between their two renames.
+    """
     copy, replaced = (folder.parent / f"{folder.name}.{end}" for end in (CONVERTING, "replaced"))
     if not folder.exists() and replaced.exists():
         copy.rename(folder)
@@ -102,7 +112,7 @@ def _finish_renames(folder: Path) -> None:
 
 @contextlib.contextmanager
 def _locked(folder: Path) -> Iterator[None]:
-    """Lock `folder` against nodes, with the lock file of both engines."""
+    """Keep nodes from opening `folder`, by taking the lock file that both engines use."""
     with (folder / LOCK).open("w") as file:
         try:
             fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -112,21 +122,23 @@ def _locked(folder: Path) -> Iterator[None]:
 
 
 class Anchor:
-    """Notices when the path of an open database leads elsewhere: its folder was deleted, emptied or
-    moved, or a disk was mounted or unmounted there. An engine would go on writing to its open
-    files, which no later start finds."""
+    """Detects that an open database is no longer at its path.
+
+    This happens if its folder is deleted, emptied or moved, or a disk is mounted or unmounted
+    there. The engine would keep writing to its open files, which the next start would not find.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._lock = folder / LOCK
         self._opened = self._lock.stat()
-        """The engine keeps this file open, so no other file can get its number."""
+        """The lock file's identity. The engine keeps the file open, so its inode is not reused."""
 
     def check(self) -> None:
         """Raise `NodeFailed` unless the path still leads to the database. Takes a microsecond."""
         try:
             holds = os.path.samestat(self._opened, self._lock.stat())
-        except OSError as error:  # the disk's other errors show in its reads and writes
+        except OSError as error:  # other I/O errors are left for reads and writes to report
             holds = not isinstance(error, FileNotFoundError | NotADirectoryError)
         if not holds:
             raise NodeFailed(

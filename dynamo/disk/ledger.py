@@ -1,14 +1,15 @@
-"""The accounts of a disk: which files its database names, and how large each partition is.
+"""The ledger, which tracks a disk's value files and the size of each partition.
 
-They are in the database, and change in the same batch as the records. Scans don't return them.
+The ledger is stored in the database and updated in the same batch as the records. Scans don't
+return its keys:
 
-    0xff | b"released" | number      a file that is no longer named, and may still exist
+    0xff | b"released" | number      a file that is no longer referenced, but may still exist
     0xff | b"totals"                 `Totals`, with a checksum
     0xff | b"size" | partition       bytes of the partition's copies, 8 bytes big-endian
     0xff | b"unsynced" | number      a file that was not synced; the key of its record
     b"mscrubbed" | 0xff 0xff 0xff    `FORMAT`
 
-A commit has three steps. After a crash between any two, the accounts say which files to delete:
+A commit has three steps. After a crash between any two, the ledger says which files to delete:
 
     1. write and sync the new files      left over: the numbers from `next_file` on
     2. write and sync the batch          this is the commit
@@ -25,7 +26,7 @@ A database without totals is *upgraded* while it is in use: a walk over its reco
 moves the large ones to files.
 
 After a start, a node drops the records whose unsynced files are incomplete. Then it compares the
-size of its files with the accounts, and scrubs at once if some are lost.
+size of its files with the ledger, and scrubs at once if some are lost.
 """
 
 from collections import deque
@@ -56,21 +57,24 @@ SIZE = OWN_KEYS + b"size"
 UNSYNCED = OWN_KEYS + b"unsynced"
 FORMAT_KEY = b"mscrubbed\xff\xff\xff"
 FORMAT = b"this data has format 5, which needs a newer release of dynamo-mapreduce: upgrade it"
-"""Earlier releases end with this text before they write anything: they know another one, or read a
-number from this key. Their collector would delete the chunks of files that have an index
-(`dynamo.files.index`). The first commit writes it."""
+"""The format marker that the first commit writes under `FORMAT_KEY`.
+
+It is worded as an error because earlier releases fail with it before they write anything: they
+expect a different string, or a number, under that key. They must be kept out because their
+collector would delete the chunks of files that have an index (`dynamo.files.index`).
+"""
 KNOWN_FORMATS = (FORMAT.replace(b"5", b"2"), FORMAT)
-"""Format 1 has no such key, and formats 2 to 4 have the same text."""
+"""The format markers that this release opens. Formats 2 to 4 share one; format 1 has none."""
 
 ENTRIES_BYTES = 64
-"""About what the engine and the index store for a record, besides its key and its value."""
+"""The approximate overhead of a record in the engine and the index, beyond its key and value."""
 SLICE_RECORDS = 1024
 SLICE_BYTES = 2 << 20
 """One slice of an upgrade ends after this many records or bytes."""
 SLICE_FILES = 16
-"""Files deleted at a time."""
+"""The number of unreferenced value files that are deleted at a time."""
 SLICE_UNSYNCED = 128
-"""Unsynced files checked at a time, while commits wait."""
+"""The number of unsynced value files that are checked at a time. The check blocks commits."""
 
 Get = Callable[[bytes], bytes | None]
 Scan = Callable[[bytes, bytes], Iterator[tuple[bytes, bytes]]]
@@ -78,19 +82,20 @@ Scan = Callable[[bytes, bytes], Iterator[tuple[bytes, bytes]]]
 
 class Totals(msgspec.Struct, array_like=True):
     next_file: int = 0
-    """No reference has this number or a higher one."""
+    """The number of the next value file. All referenced files have lower numbers."""
     file_bytes: int = 0
-    """Size of all files that are named."""
+    """The total size of the value files that the database refers to."""
     dead_bytes: int = 0
-    """What was replaced or deleted in the database since `Compaction` last ran."""
+    """The size of the data that was replaced or deleted since the last compaction."""
     counted_to: bytes = b""
-    """The sizes include the records before this key; `OWN_KEYS` unless it is being upgraded."""
+    """The disk key up to which an upgrade has counted partition sizes; `OWN_KEYS` when done."""
 
 
 class Ledger:
-    """The accounts as of the last commit. `get` and `scan` read the database as it is.
+    """The disk's value files and partition sizes as of the last commit.
 
-    With `recount`, or if they are missing or corrupt, the accounts begin anew.
+    `get` and `scan` read the database directly, without following file references. The ledger is
+    rebuilt if `recount` is set, or if it is missing or corrupt.
     """
 
     def __init__(self, get: Get, scan: Scan, files: ValueFiles, *, recount: bool) -> None:
@@ -101,15 +106,15 @@ class Ledger:
         self.sizes: dict[int, int] = {}
         """Partition -> size of its copies, with their keys."""
         self.released_bytes = 0
-        """Size of the files that were released since the database was opened."""
+        """The size of the files that have become unreferenced since the database was opened."""
         self.released: deque[int] = deque()
-        """Files to delete."""
+        """The numbers of the value files that are no longer referenced and await deletion."""
         self.deleted: list[int] = []
-        """Files that are deleted, but still marked as released."""
+        """Deleted files whose `RELEASED` entries the next commit removes from the database."""
         with suppress(CorruptData):
             self.released.extend(int.from_bytes(k[-8:], "big") for k, _ in scan(RELEASED, SIZE))
         self.is_stored = not recount and self._load()
-        """False until the first commit of new accounts."""
+        """Whether the ledger is in the database. A rebuilt ledger is not, until it is committed."""
         self.has_format = False
         with suppress(CorruptData):
             self.has_format = get(FORMAT_KEY) == FORMAT
@@ -136,7 +141,10 @@ class Ledger:
             yield int.from_bytes(key[len(SIZE) :], "big"), int.from_bytes(size, "big")
 
     def _begin_anew(self) -> list[int]:
-        """Returns the files that no reference names; none if some references can't be read."""
+        """Start a new ledger, and return the numbers of the files that no record refers to.
+
+        The result is empty if some records can't be read, because they may refer to any file.
+        """
         existing = set(self.files.numbers())
         self.totals.next_file = max(existing, default=-1) + 1
         with suppress(CorruptData):
@@ -153,7 +161,7 @@ class Ledger:
         return []
 
     def _records(self, first: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """The hints and copies from the key `first` on, as the database has them."""
+        """Scan the hints and copies from the disk key `first`, without following references."""
         ranges = (HINTS, COPIES)
         return chain.from_iterable(self._scan(max(start, first), stop) for start, stop in ranges)
 
@@ -162,18 +170,21 @@ class Ledger:
         return self.totals.counted_to != OWN_KEYS
 
     def is_unsynced(self, key: bytes, reference: Reference) -> bool:
-        """True if the file of the record of `key` is known to be unsynced."""
+        """Return whether the value file of `key` is known to have been written without fsync."""
         with suppress(CorruptData):
             return self.get(_unsynced_key(reference.number)) == key
         return False
 
     def may_have_lost(self, key: bytes, reference: Reference) -> bool:
-        """True if a power failure can explain damage to the file of the record of `key`."""
+        """Return whether a power failure could explain damage to the value file of `key`."""
         return reference.number < self.first_new_file and self.is_unsynced(key, reference)
 
     def drop_incomplete(self, first: int) -> tuple["Change", int | None]:
-        """Check a slice of the unsynced files from the number `first` on. Returns the change that
-        drops the incomplete ones, and where the next slice begins; None after the last."""
+        """Check a slice of the unsynced value files, starting at file number `first`.
+
+        Returns a change that deletes the records whose files are incomplete, and the number at
+        which to continue, which is None when no files are left.
+        """
         change = Change(self)
         following = None
         marks = self._scan(_unsynced_key(first), _unsynced_key(self.first_new_file))
@@ -183,15 +194,16 @@ class Ledger:
             with suppress(CorruptData):
                 reference = reference_in(self.get(key) or b"")
                 if reference is None or reference.number != number:
-                    change.writes.append(Write(mark, None))  # release 0.2.0 has deleted the file
+                    # The marker is stale: release 0.2.0 deletes files but not their markers.
+                    change.writes.append(Write(mark, None))
                 elif self.files.size(number) != reference.size_bytes:
                     change.replace(key, None)
         return change, following
 
     def change(self, writes: Iterable[Write], *, sync: bool = False) -> "Change":
-        """The change that applies `writes`, with `sync` durably."""
+        """Return the `Change` that applies `writes`, durably if `sync` is set."""
         change = Change(self, sync=sync)
-        records: dict[bytes, bytes | None] = {}  # of several writes of a key the last counts
+        records: dict[bytes, bytes | None] = {}  # only the last write of each key is kept
         for write in writes:
             if write.key.startswith(RECORD_KEYS):
                 records[write.key] = write.value
@@ -202,8 +214,11 @@ class Ledger:
         return change
 
     def upgrade(self, *, move: bool) -> "Change":
-        """The change that counts the next slice of records. With `move` it also moves the large,
-        intact ones to files; the others stay in the database, where they can be read as well."""
+        """Return the `Change` that adds the next slice of records to the partition sizes.
+
+        With `move`, it also moves large, intact records to value files. Records that are not moved
+        remain readable in the database.
+        """
         change = Change(self)
         size_bytes = 0
         totals = change.totals
@@ -223,7 +238,7 @@ class Ledger:
         return change
 
     def accept(self, change: "Change") -> None:
-        """The batch of `change` has been committed."""
+        """Update the in-memory ledger after `change` has been committed."""
         self.is_stored |= change.is_accounted
         self.has_format = True
         self.released_bytes += change.released_bytes
@@ -233,7 +248,7 @@ class Ledger:
         self.deleted = []
 
     def delete_released(self, limit: int = SLICE_FILES) -> bool:
-        """The third step of a commit. False if it has failed; the next call tries again."""
+        """Delete up to `limit` unreferenced files. Return False if that fails; they stay queued."""
         numbers = list(islice(self.released, limit))
         try:
             self.files.delete(numbers)
@@ -244,16 +259,16 @@ class Ledger:
 
 
 class Change:
-    """One commit, divided between the files and the database. Making it changes nothing."""
+    """The file and database writes of one commit. Building a `Change` writes nothing."""
 
     def __init__(self, ledger: Ledger, *, sync: bool = False) -> None:
         self._ledger = ledger
         self._is_durable = sync
         self._ephemeral: dict[int, bytes] = {}
-        """The new files that need no sync, each with its key."""
+        """The disk key of each new ephemeral value file, by number. These files need no fsync."""
         self.writes: list[Write] = []
         self.files: dict[int, bytes] = {}
-        """The new files by number."""
+        """The contents of the new value files, by file number."""
         self.released: list[int] = []
         self.released_bytes = 0
         self.totals = msgspec.structs.replace(ledger.totals)
@@ -262,17 +277,20 @@ class Change:
 
     @property
     def must_sync(self) -> bool:
-        """True if the files and the batch must be synced, also when the writer does not ask for it:
-        a lasting record must not lack its file, nor a file be deleted before its reference."""
+        """Whether the new files and the database batch must be synced.
+
+        This can be necessary even if the writer didn't ask for it. A crash must never leave a
+        reference to a deleted file, or a non-ephemeral record without its file.
+        """
         return self._is_durable or bool(self.released) or len(self.files) > len(self._ephemeral)
 
     @property
     def is_accounted(self) -> bool:
-        """True if the accounts change."""
+        """Whether this change alters the ledger's totals or partition sizes."""
         return bool(self.sizes) or self.totals != self._ledger.totals
 
     def batch(self) -> list[Write]:
-        """What to write to the database."""
+        """Return the database writes of this change, including the ledger's own updates."""
         ledger = self._ledger
         sizes = self.sizes
         accounts = []
@@ -294,7 +312,7 @@ class Change:
         return self.writes + accounts
 
     def replace(self, key: bytes, value: bytes | None) -> None:
-        """Give `key` another record, or none."""
+        """Replace the record under `key` with `value`, or delete it if `value` is None."""
         try:
             old = self._ledger.get(key)
             is_new = old is None
@@ -304,13 +322,14 @@ class Change:
         if old is not None:
             reference = reference_in(old)
             if reference and self._has(key, reference, value):
-                return  # a copy that was sent again
+                return  # the same copy was sent again, so its file can be kept
             self._release(key, old, reference)
         if value is not None:
             self.count(key, len(key) + len(value))
             if len(value) >= LARGE_BYTES or value.startswith(MARK):
                 new = self._new_file(value)
-                if is_new and is_ephemeral_copy(key, new.outline):  # an old one may be durable
+                # Only a new key may skip the fsync, because a replaced record may be durable.
+                if is_new and is_ephemeral_copy(key, new.outline):
                     self._ephemeral[new.number] = key
                 value = new.encode()
         self.writes.append(Write(key, value))
@@ -323,6 +342,7 @@ class Change:
             self.sizes[partition] = max(before + size_bytes, 0)
 
     def _has(self, key: bytes, reference: Reference, value: bytes | None) -> bool:
+        """Return whether the referenced file already stores `value` as durably as required."""
         if value is None or not value.startswith(reference.checksum):
             return False
         if self._is_durable and self._ledger.is_unsynced(key, reference):
@@ -348,8 +368,9 @@ class Change:
 
 
 class Inventory:
-    """Compares the files that existed at a start with the totals, while commits continue.
+    """Detects lost value files after a start, by comparing their total size with the ledger.
 
+    Commits may continue meanwhile.
     Hash trees can't show that a file is lost, and the next scrub may be a week away.
     """
 
@@ -359,14 +380,14 @@ class Inventory:
         self._folders = ledger.files.folder_bytes(ledger.totals.next_file)
 
     def advance(self) -> bool:
-        """Look into the next folder; False if none is left."""
+        """Add up the file sizes in the next subfolder. Return False if no subfolder is left."""
         size_bytes = next(self._folders, None)
         self._unseen_bytes -= size_bytes or 0
         return size_bytes is not None
 
     @property
     def missing_bytes(self) -> int:
-        """At the end: at least this much is lost. Ask between two commits."""
+        """A lower bound on the lost bytes. Read it between commits, after the last `advance`."""
         return max(self._unseen_bytes - self._ledger.released_bytes, 0)
 
 
@@ -380,7 +401,7 @@ def _size(key: bytes, stored: bytes) -> int:
 
 
 def _next_partition(key: bytes) -> bytes:
-    """Where a walk continues that can't read what follows `key`."""
+    """Return the disk key where the next partition begins, to skip corrupt data after `key`."""
     if key < COPIES[0]:
         return COPIES[0]
     following = partition_of(key.ljust(3, b"\x00")) + 1

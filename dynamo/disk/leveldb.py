@@ -13,10 +13,13 @@ OPTIONS: dict[str, Any] = {
     "compression": None,
     "bloom_filter_bits": 10,
 }
-"""No compression: each rewrite of a sorted file would decompress and compress it again, which for
-text takes three times as long as everything else that LevelDB does. Pieces of jobs are compressed
-already. Bloom filters: each write looks for an earlier copy, and mostly there is none. Without a
-filter, this reads a block of each sorted file."""
+"""The options with which LevelDB is opened.
+
+Compression is off because each compaction would decompress and recompress the data, which for
+text takes three times as long as all of LevelDB's other work. Jobs' pieces are already
+compressed. Bloom filters are on because each write looks for an earlier copy, usually in vain,
+and without a filter that lookup reads a block of every sorted file.
+"""
 
 
 class LevelDisk(LocalDisk):
@@ -52,8 +55,11 @@ class LevelDisk(LocalDisk):
             raise plyvel.CorruptionError(b"none of its keys can be read")
 
     def _compact(self, start: bytes, stop: bytes) -> None:
-        """LevelDB rewrites a file of its last level only to merge a newer file into it. So this
-        writes out the log, and then makes a newer file that spans the range."""
+        """Compact a key range, including LevelDB's last level.
+
+        LevelDB rewrites a last-level file only to merge a newer file into it. So this flushes the
+        log, and then creates a newer file that spans the range.
+        """
         try:
             self._db.compact_range(start=stop, stop=stop)
             self._write([Write(start, None), Write(stop, None)], sync=False)
@@ -88,6 +94,6 @@ class LevelDisk(LocalDisk):
 
 
 def _reason(error: Exception) -> str:
-    """The message of an error as text: plyvel has LevelDB's messages as bytes."""
+    """Return an error's message as a string. plyvel reports LevelDB's messages as bytes."""
     message = error.args[0] if error.args else error
     return message.decode(errors="replace") if isinstance(message, bytes) else str(message)

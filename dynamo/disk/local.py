@@ -13,7 +13,7 @@ Large records are in files beside the database (`value_files`), which stays the 
     a corrupt log          the engine drops the unreadable records; `records_lost`, and a warning
     can't be opened        its files are moved, never deleted: `moved_aside`, a warning, and an
                            empty disk
-    a read error may pass  `Unreadable`: see `dynamo.disk.unreadable`
+    a transient read error `Unreadable`: see `dynamo.disk.unreadable`
     the folder goes away   `NodeFailed`, at the latest from the next `tidy`; no commit succeeds
 """
 
@@ -41,17 +41,17 @@ log = logging.getLogger("dynamo.disk")
 WRITE_BUFFER_BYTES = 16 << 20
 """Size of an engine's write buffer, which becomes one sorted file; larger means fewer rewrites."""
 REOPENING_BYTES = 2 * WRITE_BUFFER_BYTES
-"""How much an engine may write while it is opened: its logs, as sorted files."""
+"""The free space needed to open an engine, which rewrites its logs as sorted files."""
 PROBE_BYTES = 4096
 RECOVERED_RESERVES = 1.5
-"""A disk without inodes accepts writes again with this many times its reserve of them."""
+"""A disk that ran out of inodes is writable again when this multiple of the reserve is free."""
 
 Read = Callable[[bytes, Reference], bytes | None]
-"""What a reader gets for the reference of a key; None if the record is absent."""
+"""A function that resolves a key's file reference to a record, or to None if it is absent."""
 
 
 class EngineError(Exception):
-    """An operation of a storage engine failed; the text is the engine's reason."""
+    """A storage engine's operation failed. The message is the engine's own."""
 
 
 class EngineCorrupt(EngineError):
@@ -63,7 +63,7 @@ class LocalDisk(ABC):
 
     With `fsync=False` commits do not wait for the disk. This is faster, but a power failure can
     lose acknowledged writes; a killed process loses nothing. With less than `reserve_bytes` free,
-    writes are rejected, so that there is room to delete, and to open the engine again. With
+    writes are rejected, which leaves space for deletes and for reopening the engine. With
     `strict` a damaged database is neither opened nor changed.
     """
 
@@ -85,12 +85,15 @@ class LocalDisk(ABC):
         self._fsync = fsync
         self._room = Room(folder, reserve_bytes)
         self._recovered_bytes = reserve_bytes + REOPENING_BYTES
-        """A full disk accepts writes again with this much free space: not after each delete."""
+        """The free space at which a full disk accepts writes again.
+
+        It exceeds the reserve, so that the disk does not switch state after every delete.
+        """
         self._remedy = f"{REMEDY}, until {mib(self._recovered_bytes)} are free"
         self._next_unsynced: int | None = None
         """The number at which the check of unsynced files continues; None once it has ended."""
         self._inventory: Inventory | None = None
-        """None once it has ended."""
+        """The startup check for lost value files, or None once it has finished."""
         self._broken = ""
         """Why the engine rejects all writes until it is opened again; "" if it accepts them."""
         self._files = ValueFiles(folder, fsync=fsync)
@@ -98,7 +101,7 @@ class LocalDisk(ABC):
         self._tidying = Lock()
         """Keeps the database open during `tidy`. Taken before `_writing`."""
         self._writing = Lock()
-        """Held from the making of a `Change` until it is applied."""
+        """The lock that is held from building a `Change` until it has been applied."""
         try:
             folder.mkdir(parents=True, exist_ok=True)
             if strict:
@@ -127,21 +130,26 @@ class LocalDisk(ABC):
 
     @abstractmethod
     def _open_database(self, *, create: bool, strict: bool) -> None:
-        """Open the database, or with `create` make a new one. With `strict`, raise `EngineCorrupt`
-        for corrupt log records instead of dropping them. An incomplete record at the end of the
-        log, as after a power failure, does not count as corrupt."""
+        """Open the database, or create it if `create` is set.
+
+        With `strict`, raise `EngineCorrupt` for corrupt log records instead of dropping them. An
+        incomplete record at the end of the log, as after a power failure, is not corruption.
+        """
 
     @abstractmethod
     def _close_database(self) -> None: ...
 
     @abstractmethod
     def _write(self, writes: Sequence[Write], *, sync: bool) -> None:
-        """Apply all or none; raises `EngineError`."""
+        """Apply `writes` atomically, or raise `EngineError`."""
 
     @abstractmethod
     def _compact(self, start: bytes, stop: bytes) -> None:
-        """Free the space of what was replaced or deleted between two keys that are not in use.
-        Another thread may write meanwhile. Raises `EngineError`."""
+        """Free the space of replaced and deleted data between `start` and `stop`.
+
+        Neither bound may be a key that is in use. Another thread may write meanwhile. Raises
+        `EngineError`.
+        """
 
     # Reading -------------------------------------------------------------------------------------
 
@@ -169,7 +177,7 @@ class LocalDisk(ABC):
     def _read_file(self, key: bytes, reference: Reference) -> bytes | None:
         data = self._files.read(reference)
         if not data:
-            self._anchor.check()  # then the file is not lost, but elsewhere
+            self._anchor.check()  # if the whole folder has moved, don't report the file as lost
         if self._ledger.may_have_lost(key, reference) and record.siblings_in(data) is None:
             return None
         return data
@@ -190,7 +198,7 @@ class LocalDisk(ABC):
             self._apply(self._ledger.change(writes, sync=sync), use_reserve=use_reserve)
 
     def _apply(self, change: Change, *, use_reserve: bool = False) -> None:
-        """The three steps of a commit: see `dynamo.disk.ledger`."""
+        """Commit `change`: write its files, write its database batch, then delete old files."""
         self._anchor.check()
         if use_reserve:
             self._room.check(0)
@@ -199,7 +207,9 @@ class LocalDisk(ABC):
             self._room.check(self._room.reserve_bytes + new_bytes, self._remedy)
             self._room.check_inodes(len(change.files))
         try:
-            if self._broken:  # the failed batch may name the files that this one would write
+            # A failed batch may still have been applied, and may refer to the same file numbers
+            # that this change would write.
+            if self._broken:
                 raise EngineError(self._broken)
             if change.files:
                 self._write_files(change, use_reserve)
@@ -240,7 +250,7 @@ class LocalDisk(ABC):
         self._room.check_inodes(reserves=RECOVERED_RESERVES)
 
     def _reopen(self) -> None:
-        if self._broken.startswith("Corruption"):  # it would open, and soon fail again
+        if self._broken.startswith("Corruption"):  # the database would reopen, but soon fail again
             raise ReadOnly(
                 f"{self.title} in {self._folder} is damaged ({self._broken}): stop the node, move "
                 "all files out of its folder, keep them, and start it. It copies what other "
@@ -261,7 +271,7 @@ class LocalDisk(ABC):
             self._broken = ""
 
     def tidy(self) -> bool:
-        """One slice: delete released files, upgrade, look for lost files, or compact."""
+        """Do one slice of maintenance: delete old files, upgrade, find lost files, or compact."""
         with self._tidying, contextlib.suppress(ReadOnly, Unreadable, EngineError, OSError):
             if self._is_closed:
                 return False
@@ -304,7 +314,8 @@ class LocalDisk(ABC):
 
     def _upgrade(self) -> bool:
         with self._writing:
-            # A record that has moved takes its space twice, until the next compaction.
+            # Move records to files only if space is plentiful, because a moved record takes up
+            # its space twice until the next compaction.
             self._apply(self._ledger.upgrade(move=self._room.space == "ok"), use_reserve=True)
         if not self._ledger.is_upgrading:
             log.info("the data in %s has been upgraded", self._folder)
@@ -313,9 +324,8 @@ class LocalDisk(ABC):
     def _free_dead_space(self) -> bool:
         compaction = self._compaction
         dead_bytes = self._ledger.totals.dead_bytes
-        if (
-            self._room.free_bytes < REOPENING_BYTES
-        ):  # it writes new files before it deletes old ones
+        # A compaction needs free space, because it writes new files before it deletes old ones.
+        if self._room.free_bytes < REOPENING_BYTES:
             return False
         keys = compaction.next_slice(dead_bytes, self._database_bytes(), self.partition_bytes())
         if keys is None:
@@ -329,8 +339,11 @@ class LocalDisk(ABC):
         return not compaction.has_ended
 
     def check_folder(self) -> None:
-        """Raise `NodeFailed` if the folder's path leads elsewhere now. Then don't close the disk:
-        an engine deletes the files there that it does not know, which may be another database's."""
+        """Raise `NodeFailed` if the database is no longer at its folder's path.
+
+        Don't close the disk in that case. The engine would delete unfamiliar files at that path,
+        which may belong to another database.
+        """
         self._anchor.check()
 
     def close(self) -> None:
@@ -339,7 +352,10 @@ class LocalDisk(ABC):
             self._close_database()
 
     def _unreadable(self, reason: str) -> CorruptData:
-        """The error for a failed read of the engine; raises another if the data may be intact."""
+        """Return the `CorruptData` error for a read that the engine has failed.
+
+        Raises `Unreadable` or `NodeFailed` instead if the data may be intact.
+        """
         self._anchor.check()
         raise_if_passing(self._folder, reason)
         return CorruptData(f"{self.title} in {self._folder} can't read its data: {reason}")
@@ -374,7 +390,7 @@ class LocalDisk(ABC):
                 raise NodeFailed(f"{self._folder} can't be opened: {found.decode()}")
 
     def _open_ledger(self, *, recount: bool) -> None:
-        """Read the accounts, and delete the files that a crash has left."""
+        """Load the ledger, and delete the unreferenced files that a crash has left."""
         self._ledger = Ledger(self._get, self._scan, self._files, recount=recount)
         self._compaction = Compaction()
         self._next_unsynced = 0
@@ -396,7 +412,7 @@ class LocalDisk(ABC):
         try:
             self._open_database(create=create, strict=True)
         except EngineCorrupt as error:
-            if "No such file" in str(error):  # it would open, but without the data of that file
+            if "No such file" in str(error):  # a non-strict open would lose that file's data
                 raise
             self._open_database(create=False, strict=False)
             self.records_lost = self.needs_rebuild = True
@@ -426,7 +442,7 @@ class LocalDisk(ABC):
 
 
 def _resolved(key: bytes, stored: bytes, read: Read) -> bytes | None:
-    """A value of the database, with `read` applied if it is a reference."""
+    """Return a database value, resolved with `read` if it is a reference to a value file."""
     reference = reference_in(stored) if key.startswith(RECORD_KEYS) else None
     return read(key, reference) if reference else stored
 

@@ -21,13 +21,15 @@ class Copy(msgspec.Struct, frozen=True, array_like=True):
     """What a node stores for one key."""
 
     actor: str
-    """The actor under which this node counts its writes of this copy; "" before the first one.
-    It is deleted with the copy: see `dynamo.protocol.replica.replica`."""
+    """The actor that this node uses for its writes to this copy; "" before the first write.
+
+    The actor is deleted with the copy; `dynamo.protocol.replica.replica` explains why.
+    """
     siblings: Siblings
 
 
 class VersionView(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A `Version` in place: its dot is not decoded, and its value not copied."""
+    """A zero-copy view of a stored `Version`, whose dot is left encoded."""
 
     dot: msgspec.Raw
     value: memoryview | None
@@ -48,12 +50,12 @@ def encode(copy: Copy) -> bytes:
 
 
 def of_siblings(siblings: Siblings) -> bytes:
-    """The record to send to other nodes: without an actor."""
+    """Encode `siblings` as a record without an actor, which is the form sent to other nodes."""
     return encode(Copy("", siblings))
 
 
 def decode(record: bytes) -> Copy:
-    """The copy in `record`; raises `CorruptData` if the record is corrupt."""
+    """Decode the copy in `record`. Raises `CorruptData` if the record is corrupt."""
     try:
         return _decoder.decode(unseal(record))
     except UNDECODABLE as error:
@@ -61,7 +63,7 @@ def decode(record: bytes) -> Copy:
 
 
 def view(record: bytes) -> list[VersionView]:
-    """The versions in `record`, for less than `decode` costs; raises like it."""
+    """Return views of the versions in `record`, faster than `decode`. Raises `CorruptData`."""
     try:
         return _versions.decode(unseal(record))[1][1]
     except UNDECODABLE as error:
@@ -69,7 +71,7 @@ def view(record: bytes) -> list[VersionView]:
 
 
 def siblings_in(record: bytes) -> Siblings | None:
-    """The siblings of the copy in `record`; None if the record is corrupt."""
+    """Return the siblings in `record`, or None if the record is corrupt."""
     try:
         return decode(record).siblings
     except CorruptData:
@@ -77,8 +79,11 @@ def siblings_in(record: bytes) -> Siblings | None:
 
 
 def outline(record: bytes) -> bytes:
-    """The outline of an intact `record`. It neither copies the values nor checks their checksum.
-    b"", which is a corrupt record, if `record` has a wrong format."""
+    """Return `record` with each value replaced by b"", without copying the values.
+
+    The checksum is not verified, so the record must be known to be intact. A malformed record
+    gives b"", which reads as corrupt.
+    """
     try:
         actor, (context, versions) = _viewer.decode(memoryview(record)[4:])
     except UNDECODABLE:
@@ -88,7 +93,7 @@ def outline(record: bytes) -> bytes:
 
 
 def without_values(siblings: Siblings) -> Siblings:
-    """`siblings` with b"" for each value; tombstones stay tombstones."""
+    """Return `siblings` with each value replaced by b"". Tombstones are unchanged."""
     blanked = [
         Version(dot, None if value is None else b"", written_at, expires_at)
         for dot, value, written_at, expires_at in siblings.versions
@@ -97,12 +102,12 @@ def without_values(siblings: Siblings) -> Siblings:
 
 
 def seal(body: bytes) -> bytes:
-    """`body` with its checksum in front."""
+    """Return `body` prefixed with its CRC-32 checksum."""
     return crc32(body).to_bytes(4, "big") + body
 
 
 def unseal(sealed: bytes) -> memoryview:
-    """The body of a result of `seal`; raises `CorruptData` if the checksum is wrong."""
+    """Verify and strip the checksum that `seal` added. Raises `CorruptData` if it is wrong."""
     body = memoryview(sealed)[4:]
     if crc32(body) != int.from_bytes(sealed[:4], "big"):
         raise CorruptData(f"a stored copy of {len(sealed):,} bytes fails its checksum")

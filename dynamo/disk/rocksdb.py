@@ -42,7 +42,7 @@ class RocksDisk(LocalDisk):
 
     def _compact(self, start: bytes, stop: bytes) -> None:
         options = rocksdict.CompactOptions()
-        options.set_exclusive_manual_compaction(False)  # or writes would soon wait for it
+        options.set_exclusive_manual_compaction(False)  # an exclusive one would stall writes
         try:
             self._db.compact_range(start, stop, options)
         except Exception as error:
@@ -60,7 +60,7 @@ class RocksDisk(LocalDisk):
     def _write_when_possible(self, writes: Sequence[Write]) -> None:
         deadline = time.monotonic() + STALL_TIMEOUT_S
         while True:
-            batch = _batch(writes)  # rocksdict empties it, even if the write fails
+            batch = _batch(writes)  # rebuilt for each try, because even a failed write empties it
             try:
                 self._db.write(batch, self._write_options)
                 return
@@ -75,7 +75,7 @@ class RocksDisk(LocalDisk):
     def _open_database(self, *, create: bool, strict: bool) -> None:
         options = _options(create=create, strict=strict)
         try:
-            # Without the second argument RocksDB uses the options that are stored in the folder.
+            # Without the per-column-family options, those stored in the folder would be used.
             self._db = Rdict(str(self._folder), options, {"default": options})
         except Exception as error:
             reason = str(error)
@@ -83,7 +83,7 @@ class RocksDisk(LocalDisk):
                 raise EngineCorrupt(reason) from error
             raise EngineError(reason) from error
         self._is_sound = strict
-        """False if it was opened despite corrupt data: then every compaction may fail."""
+        """False if the database was opened despite corrupt data, so that compactions may fail."""
         self._write_options = rocksdict.WriteOptions()
         self._write_options.no_slowdown = True
         self._scans: WeakSet[_Scan] = WeakSet()
@@ -91,14 +91,14 @@ class RocksDisk(LocalDisk):
     def _close_database(self) -> None:
         for scan in list(self._scans):  # an open scan keeps the database open and locked
             scan.close()
-        # Otherwise `close` writes out the log first, and hangs if writes are stalled.
+        # Cancel background work first, or `close` flushes the log and hangs if writes are stalled.
         self._db.cancel_all_background(True)
-        with contextlib.suppress(Exception):  # it reports that the log was not written out
+        with contextlib.suppress(Exception):  # `close` raises because the log was not flushed
             self._db.close()
 
 
 class _Scan:
-    """An iterator over a range that can be closed from outside."""
+    """An iterator over a key range, which the disk can release when it closes the database."""
 
     def __init__(self, db: Rdict, start: bytes, stop: bytes) -> None:
         self.error = ""
@@ -144,7 +144,7 @@ def _batch(writes: Sequence[Write]) -> WriteBatch:
 
 
 def _options(*, create: bool, strict: bool) -> rocksdict.Options:
-    """The same options as in `dynamo.disk.leveldb`, for the same reasons."""
+    """Return RocksDB's options, which mirror those explained at `dynamo.disk.leveldb.OPTIONS`."""
     table = rocksdict.BlockBasedOptions()
     table.set_bloom_filter(10, False)
     options = rocksdict.Options(raw_mode=True)
@@ -152,9 +152,9 @@ def _options(*, create: bool, strict: bool) -> rocksdict.Options:
     options.set_block_based_table_factory(table)
     options.set_compression_type(rocksdict.DBCompressionType.none())
     options.set_write_buffer_size(WRITE_BUFFER_BYTES)
-    options.set_max_write_buffer_number(2)  # `REOPENING_BYTES` depends on it
+    options.set_max_write_buffer_number(2)  # `REOPENING_BYTES` assumes two write buffers
     options.set_max_open_files(1000)
-    options.set_keep_log_file_num(2)  # files with its messages
+    options.set_keep_log_file_num(2)  # RocksDB's diagnostic logs, not its write-ahead log
     options.set_stats_dump_period_sec(0)
     options.set_stats_persist_period_sec(0)
     options.set_paranoid_checks(strict)

@@ -1,6 +1,6 @@
-"""The free space of a folder's disk, and what may be written there.
+"""Checks whether a folder's file system has enough free space for a write.
 
-A disk has room while it has both free bytes and free inodes: each large value is a file.
+Both bytes and inodes are checked, because each large value is a separate file.
 """
 
 import os
@@ -13,16 +13,19 @@ from dynamo.errors import ReadOnly
 from dynamo.sizes import in_mib
 
 LAST_BYTES = 1 << 20
-"""With less free space even deletes are rejected, unless the reserve is smaller."""
+"""The free space below which even deletes are rejected. A smaller reserve lowers this limit."""
 LOW_SHARE, LOW_BYTES = 0.05, (64 << 20, 5 << 30)
-"""Space is low with less than this share of the disk above the reserve, within these limits."""
+"""Space is "low" if less than `LOW_SHARE` of the disk is free beyond the reserve.
+
+That threshold is clamped to the range `LOW_BYTES`.
+"""
 RESERVE_INODES = 1024
-"""Kept free for the engine's next logs and sorted files, but at most a quarter of all."""
+"""The inodes kept free for the engine's own files, capped at a quarter of all inodes."""
 REMEDY = "delete files or keys, or make room there"
 
 
 class Room(NamedTuple):
-    """The disk of `folder`, of which `reserve_bytes` are kept free."""
+    """The free space on the file system of `folder`, where `reserve_bytes` must stay free."""
 
     folder: Path
     reserve_bytes: int
@@ -33,7 +36,7 @@ class Room(NamedTuple):
 
     @property
     def free_inodes(self) -> int | None:
-        """None if the file system has no limit."""
+        """The number of free inodes, or None if the file system has no limit."""
         disk = os.statvfs(self.folder)
         return disk.f_favail if disk.f_files else None
 
@@ -48,8 +51,10 @@ class Room(NamedTuple):
         return "low" if is_low or disk.f_favail < 2 * _reserve_inodes(disk) else "ok"
 
     def check(self, needed_bytes: int, remedy: str = REMEDY) -> None:
-        """Raise `ReadOnly` if less is free, or too little even for a delete. Takes a few
-        microseconds, much less than a commit."""
+        """Raise `ReadOnly` if less than `needed_bytes` is free, or too little even for a delete.
+
+        The check takes a few microseconds, which is much less than a commit.
+        """
         disk = os.statvfs(self.folder)
         if disk.f_flag & os.ST_RDONLY:
             raise ReadOnly(f"the disk of {self.folder} is read-only")
@@ -65,7 +70,7 @@ class Room(NamedTuple):
             )
 
     def check_inodes(self, new_files: int = 0, *, reserves: float = 1.0) -> None:
-        """Raise `ReadOnly` unless so many times the reserve of inodes is left after `new_files`."""
+        """Raise `ReadOnly` unless `new_files` would leave `reserves` times the inode reserve."""
         disk = os.statvfs(self.folder)
         needed = int(reserves * _reserve_inodes(disk)) + new_files
         if disk.f_files and disk.f_favail < needed:

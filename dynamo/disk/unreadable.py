@@ -1,4 +1,4 @@
-"""Tells a read that has failed for a passing reason from one that has found corrupt data.
+"""Distinguishes transient read errors from corrupt data.
 
 A corrupt copy is replaced, or dropped by an operator. That must not happen to an intact one because
 its process had too many open files, or lacked a permission.
@@ -12,21 +12,25 @@ from dynamo.errors import NodeFailed
 _NO_FAULT_OF_THE_DATA = tuple(
     os.strerror(code)
     for code in (
-        *(errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EAGAIN),  # limits
+        *(errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EAGAIN),  # resource limits
         *(errno.EACCES, errno.EPERM),
-        *(errno.ESTALE, errno.ETIMEDOUT, errno.ENOTCONN),  # disks on a network
+        *(errno.ESTALE, errno.ETIMEDOUT, errno.ENOTCONN),  # network file systems
     )
 )
 
 
 class Unreadable(NodeFailed):
-    """A read has failed, and says nothing about the data. No component of a node handles this: the
-    driver discards the step."""
+    """A read failed for a reason other than corruption, so the data may be intact.
+
+    The node's components don't catch this error. The driver discards the whole step.
+    """
 
 
 def raise_if_passing(where: object, reason: str) -> None:
-    """Raise `Unreadable` if `reason`, the text of a failed read, blames something else than the
-    data. The engines give only a text."""
+    """Raise `Unreadable` if the error message `reason` describes a transient failure.
+
+    The message is matched as a string because the engines provide no error codes.
+    """
     if any(text in reason for text in _NO_FAULT_OF_THE_DATA):
         remedy = "; raise its limit (`ulimit -n`)" if os.strerror(errno.EMFILE) in reason else ""
         raise Unreadable(f"can't read {where} at present: {reason}{remedy}")

@@ -27,15 +27,15 @@ from dynamo.disk.unreadable import raise_if_passing
 FOLDER = "values"
 FILES_PER_FOLDER = 1024
 OPEN_FILES = 64
-"""Files that are written before the first of them is synced."""
+"""How many value files are written as a group before they are synced and closed."""
 MARK = b"\x00value file\x00"
-"""No record begins with this: the fifth byte of each is the start of a msgpack array."""
+"""The prefix of a file reference. No record matches it: its fifth byte starts a msgpack array."""
 
 _HEAD = struct.Struct(f">{len(MARK)}sQQ4s")
 
 
 class Reference(NamedTuple):
-    """What the database has of a record that is in a file."""
+    """The database's pointer to a record that is stored in a value file."""
 
     number: int
     size_bytes: int
@@ -47,7 +47,7 @@ class Reference(NamedTuple):
 
 
 def reference_in(stored: bytes) -> Reference | None:
-    """The reference in a value of the database; None if the value is the record itself.
+    """Decode a database value as a file reference, or return None if it is the record itself.
 
     >>> reference_in(Reference(7, 1 << 20, b"1234", b"").encode()).number, reference_in(b"small")
     (7, None)
@@ -59,17 +59,17 @@ def reference_in(stored: bytes) -> Reference | None:
 
 
 class ValueFiles:
-    """The files of the database in `folder`. Without `fsync` nothing waits for the disk."""
+    """The value files of the database in `folder`. With `fsync=False`, nothing is ever synced."""
 
     def __init__(self, folder: Path, *, fsync: bool) -> None:
         self._root = folder / FOLDER
         self._fsync = fsync
 
     def read(self, reference: Reference) -> bytes:
-        """The record; b"", which is a corrupt one, if its file is missing, damaged or another.
+        """Return the referenced record, or b"" if its file is lost or does not match.
 
-        An error would end a scan, although the records after this one can be read. Raises
-        `Unreadable` if the file may be intact.
+        b"" reads as a corrupt record. Raising instead would end a scan, although the later records
+        are readable. Raises `Unreadable` if the error is transient.
         """
         try:
             with self._path(reference.number).open("rb", buffering=0) as file:
@@ -81,14 +81,17 @@ class ValueFiles:
         return data if matches else b""
 
     def write(self, records: Mapping[int, bytes], *, sync: bool) -> None:
-        """Store records under their numbers, with `sync` durably. Raises `OSError`, and may leave
-        some."""
+        """Write each record to the file with its number, durably if `sync` is set.
+
+        If `OSError` is raised, some files may be left behind.
+        """
         numbers = list(records)
         folders = self._folders_of(numbers)
         for folder in (self._root, *folders):
             if not folder.is_dir():
                 folder.mkdir()
-                self._sync(folder.parent)  # in any case: later files in it may be durable
+                # Sync even without `sync`, because later files in this folder may be durable.
+                self._sync(folder.parent)
         for start in range(0, len(numbers), OPEN_FILES):
             self._write_together({n: records[n] for n in numbers[start : start + OPEN_FILES]}, sync)
         if sync:
@@ -106,7 +109,7 @@ class ValueFiles:
                     os.fsync(file.fileno())
 
     def delete(self, numbers: Collection[int]) -> None:
-        """Delete files durably, and folders that become empty; missing ones are no error."""
+        """Delete files durably, along with folders that become empty. Missing files are ignored."""
         for number in numbers:
             self._path(number).unlink(missing_ok=True)
         for folder in self._folders_of(numbers):
@@ -119,18 +122,18 @@ class ValueFiles:
                 self._sync(self._root)
 
     def numbers(self, first: int = 0) -> Iterator[int]:
-        """The files on the disk from `first` on. Reads only the folders that can have them."""
+        """Yield the numbers of the existing files from `first` on, skipping earlier subfolders."""
         for folder in _numbered(self._root):
             if folder >= first // FILES_PER_FOLDER:
                 yield from (n for n in _numbered(self._root / str(folder)) if n >= first)
 
     def folder_bytes(self, stop: int) -> Iterator[int]:
-        """For each folder the size of its files with numbers below `stop`."""
+        """Yield, for each subfolder, the total size of its files numbered below `stop`."""
         for folder in _numbered(self._root):
             yield sum(self.size(n) for n in _numbered(self._root / str(folder)) if n < stop)
 
     def size(self, number: int) -> int:
-        """Bytes of a file; 0 if it is missing."""
+        """Return a file's size in bytes, or 0 if it is missing."""
         try:
             return self._path(number).stat().st_size
         except FileNotFoundError:
@@ -157,7 +160,7 @@ def sync_folder(folder: Path) -> None:
 
 
 def _numbered(folder: Path) -> list[int]:
-    """The names in `folder` that are numbers."""
+    """Return the numeric names in `folder` as integers, or [] if the folder is missing."""
     with suppress(FileNotFoundError, NotADirectoryError):
         return [int(path.name) for path in folder.iterdir() if path.name.isdecimal()]
     return []

@@ -1,4 +1,4 @@
-"""The writes of one step of the node, for one commit. Reads of the same step see them."""
+"""Stages the writes of one node step for a single commit. Reads in that step see them."""
 
 from collections.abc import Callable
 
@@ -18,7 +18,7 @@ class WriteBatch:
         self.disk = disk
         self.read_only = read_only
         self.full = full
-        """Why the disk accepts only deletes; "" if it has room."""
+        """Why the disk accepts only deletes, or "" if it has free space."""
         self.read_bytes = 0
         """Number of bytes read from the disk."""
         self._staged: dict[bytes, bytes | None] = {}
@@ -28,7 +28,7 @@ class WriteBatch:
         return self._read(key, self.disk.get)
 
     def outline(self, key: bytes) -> bytes | None:
-        """As `get`, but a large record may lack its values: see `Disk.outline`."""
+        """Read `key` like `get`, but a large record may be returned without its values."""
         return self._read(key, self.disk.outline)
 
     def _read(self, key: bytes, read: Callable[[bytes], bytes | None]) -> bytes | None:
@@ -40,7 +40,7 @@ class WriteBatch:
         return value
 
     def changes(self, key: bytes) -> bool:
-        """True if this step has changed `key`: a scan returns its old value."""
+        """Return whether `key` has a staged change, which disk scans can't see yet."""
         return key in self._staged
 
     def put(self, key: bytes, value: bytes, *, durable: bool) -> None:
@@ -58,11 +58,11 @@ class WriteBatch:
 
     @property
     def is_empty(self) -> bool:
-        """True if nothing is staged: scans of the disk are up to date."""
+        """Whether nothing is staged, so that disk scans are up to date."""
         return not self._staged
 
     def take(self) -> tuple[list[Write], bool]:
-        """The writes staged since the last call, and whether their commit must sync."""
+        """Remove and return the staged writes, and whether their commit needs an fsync."""
         if not self._staged:
             return [], False
         taken = [Write(*item) for item in self._staged.items()], self._sync
