@@ -412,7 +412,8 @@ class MemoryDisk:
 
     def restore(self, snapshot: Mapping[bytes, bytes]) -> None:
         """Replace the disk's contents by a snapshot."""
-        self._now, self._keys = dict(snapshot), sorted(snapshot)
+        self._now = dict(snapshot)
+        self._keys = sorted(snapshot)
         self._never_synced.clear()
         self._before_sync.clear()
 

@@ -137,10 +137,10 @@ class Anchor:
     def check(self) -> None:
         """Raise `NodeFailed` unless the path still leads to the database. Takes a microsecond."""
         try:
-            holds = os.path.samestat(self._opened, self._lock.stat())
+            is_in_place = os.path.samestat(self._opened, self._lock.stat())
         except OSError as error:  # other I/O errors are left for reads and writes to report
-            holds = not isinstance(error, FileNotFoundError | NotADirectoryError)
-        if not holds:
+            is_in_place = not isinstance(error, FileNotFoundError | NotADirectoryError)
+        if not is_in_place:
             raise NodeFailed(
                 f"the folder {self._folder} has gone away under its node: it was deleted or moved, "
                 "or a disk was mounted or unmounted there; put the disk with the node's data in "

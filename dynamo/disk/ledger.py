@@ -118,12 +118,12 @@ class Ledger:
         self.has_format = False
         with suppress(CorruptData):
             self.has_format = get(FORMAT_KEY) == FORMAT
-        unnamed = [*files.numbers(self.totals.next_file)] if self.is_stored else self._begin_anew()
-        self.released.extendleft(unnamed)
+        orphans = [*files.numbers(self.totals.next_file)] if self.is_stored else self._begin_anew()
+        self.released.extendleft(orphans)
         self.totals.next_file = max(self.totals.next_file, max(self.released, default=-1) + 1)
         self.first_new_file = self.totals.next_file
         """Files with lower numbers were written before the database was opened."""
-        self.delete_released(len(unnamed) + SLICE_FILES)
+        self.delete_released(len(orphans) + SLICE_FILES)
 
     def _load(self) -> bool:
         try:
@@ -131,7 +131,8 @@ class Ledger:
             if sealed is None:
                 return False
             totals = msgspec.msgpack.decode(record.unseal(sealed), type=Totals)
-            self.totals, self.sizes = totals, dict(self._stored_sizes())
+            self.sizes = dict(self._stored_sizes())
+            self.totals = totals
         except (CorruptData, *UNDECODABLE):
             return False
         return True
@@ -187,15 +188,15 @@ class Ledger:
         """
         change = Change(self)
         following = None
-        marks = self._scan(_unsynced_key(first), _unsynced_key(self.first_new_file))
-        for mark, key in islice(until_corrupt(marks), SLICE_UNSYNCED):
-            number = int.from_bytes(mark[len(UNSYNCED) :], "big")
+        markers = self._scan(_unsynced_key(first), _unsynced_key(self.first_new_file))
+        for marker, key in islice(until_corrupt(markers), SLICE_UNSYNCED):
+            number = int.from_bytes(marker[len(UNSYNCED) :], "big")
             following = number + 1
             with suppress(CorruptData):
                 reference = reference_in(self.get(key) or b"")
                 if reference is None or reference.number != number:
                     # The marker is stale: release 0.2.0 deletes files but not their markers.
-                    change.writes.append(Write(mark, None))
+                    change.writes.append(Write(marker, None))
                 elif self.files.size(number) != reference.size_bytes:
                     change.replace(key, None)
         return change, following
@@ -305,8 +306,8 @@ class Change:
             accounts.append(
                 Write(SIZE + partition.to_bytes(2, "big"), size_bytes.to_bytes(8, "big"))
             )
-        for numbers, mark in (self.released, b""), (ledger.deleted, None):
-            accounts += [Write(RELEASED + number.to_bytes(8, "big"), mark) for number in numbers]
+        for numbers, value in (self.released, b""), (ledger.deleted, None):
+            accounts += [Write(RELEASED + number.to_bytes(8, "big"), value) for number in numbers]
         if not self.must_sync:
             accounts += [Write(_unsynced_key(n), key) for n, key in self._ephemeral.items()]
         return self.writes + accounts

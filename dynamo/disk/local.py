@@ -385,9 +385,9 @@ class LocalDisk(ABC):
 
     def _check_format(self) -> None:
         with contextlib.suppress(CorruptData):
-            if (found := self._get(FORMAT_KEY)) and found not in KNOWN_FORMATS:
+            if (marker := self._get(FORMAT_KEY)) and marker not in KNOWN_FORMATS:
                 self._close_database()
-                raise NodeFailed(f"{self._folder} can't be opened: {found.decode()}")
+                raise NodeFailed(f"{self._folder} can't be opened: {marker.decode()}")
 
     def _open_ledger(self, *, recount: bool) -> None:
         """Load the ledger, and delete the unreferenced files that a crash has left."""
