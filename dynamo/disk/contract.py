@@ -109,7 +109,7 @@ class Disk(Protocol):
 
         With `sync`, return only when this and all earlier commits would survive a power failure.
         The exception is a large ephemeral copy that an earlier commit wrote to a new key without
-        `sync`. After a power failure it is either intact or absent, but `outline` may still find it.
+        `sync`. After a power failure it is intact or absent, but `outline` may still find it.
 
         Raises `ReadOnly` if the disk rejects writes or only its reserved space is left. With
         `use_reserve`, that space may be used too. After a restart or `recover`, the writes of a
@@ -288,7 +288,7 @@ BOOTSTRAPS = (b"p", b"q")
 
 
 def is_ephemeral_copy(key: bytes, stored: bytes) -> bool:
-    """Return whether a record, with or without values, is a purely ephemeral copy and no hint."""
+    """Return whether a record, with or without values, is a purely ephemeral copy, not a hint."""
     siblings = record.siblings_in(stored) if key.startswith(COPIES[0]) else None
     return siblings is not None and is_ephemeral(siblings)
 

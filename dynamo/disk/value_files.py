@@ -29,7 +29,7 @@ FILES_PER_FOLDER = 1024
 OPEN_FILES = 64
 """How many value files are written as a group before they are synced and closed."""
 MARK = b"\x00value file\x00"
-"""The prefix of a file reference. No record matches it: its fifth byte starts a msgpack array."""
+"""The prefix of a file reference. A record's fifth byte differs: it starts a msgpack array."""
 
 _HEAD = struct.Struct(f">{len(MARK)}sQQ4s")
 
