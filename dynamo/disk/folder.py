@@ -36,7 +36,7 @@ CONVERTED = "converted"
 ARRIVING = "arriving"
 DATA_SUFFIXES = (".ldb", ".sst", ".log")
 """Suffixes of an engine's sorted files and logs."""
-_OF_DATABASE = re.compile(
+_DATABASE_NAMES = re.compile(
     rf"{value_files.FOLDER}|CURRENT|IDENTITY|LOG(\.old.*)?|(MANIFEST|OPTIONS)-\d+(\.dbtmp)?"
     r"|\d+\.(ldb|sst|log|dbtmp)|rocksdict-config\.json"
 )
@@ -50,7 +50,7 @@ def database_files(folder: Path) -> list[Path]:
     be created, which would delete the large records as unreferenced.
     """
     paths = folder.iterdir() if folder.is_dir() else ()
-    own = [path for path in paths if _OF_DATABASE.fullmatch(path.name)]
+    own = [path for path in paths if _DATABASE_NAMES.fullmatch(path.name)]
     return sorted(own, key=lambda p: (p.name != value_files.FOLDER, p.suffix in DATA_SUFFIXES))
 
 

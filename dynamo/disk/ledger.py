@@ -118,7 +118,7 @@ class Ledger:
         self.has_format = False
         with suppress(CorruptData):
             self.has_format = get(FORMAT_KEY) == FORMAT
-        orphans = [*files.numbers(self.totals.next_file)] if self.is_stored else self._begin_anew()
+        orphans = [*files.numbers(self.totals.next_file)] if self.is_stored else self._rebuild()
         self.released.extendleft(orphans)
         self.totals.next_file = max(self.totals.next_file, max(self.released, default=-1) + 1)
         self.first_new_file = self.totals.next_file
@@ -141,7 +141,7 @@ class Ledger:
         for key, size in self._scan(SIZE, TOTALS):
             yield int.from_bytes(key[len(SIZE) :], "big"), int.from_bytes(size, "big")
 
-    def _begin_anew(self) -> list[int]:
+    def _rebuild(self) -> list[int]:
         """Start a new ledger, and return the numbers of the files that no record refers to.
 
         The result is empty if some records can't be read, because they may refer to any file.
@@ -240,7 +240,7 @@ class Ledger:
 
     def accept(self, change: "Change") -> None:
         """Update the in-memory ledger after `change` has been committed."""
-        self.is_stored |= change.is_accounted
+        self.is_stored |= change.changes_ledger
         self.has_format = True
         self.released_bytes += change.released_bytes
         self.totals = change.totals
@@ -286,7 +286,7 @@ class Change:
         return self._is_durable or bool(self.released) or len(self.files) > len(self._ephemeral)
 
     @property
-    def is_accounted(self) -> bool:
+    def changes_ledger(self) -> bool:
         """Whether this change alters the ledger's totals or partition sizes."""
         return bool(self.sizes) or self.totals != self._ledger.totals
 
@@ -295,7 +295,7 @@ class Change:
         ledger = self._ledger
         sizes = self.sizes
         accounts = []
-        is_first = not ledger.is_stored and self.is_accounted
+        is_first = not ledger.is_stored and self.changes_ledger
         if not ledger.has_format:
             accounts.append(Write(FORMAT_KEY, FORMAT))
         if is_first:
@@ -322,7 +322,7 @@ class Change:
             is_new = False
         if old is not None:
             reference = reference_in(old)
-            if reference and self._has(key, reference, value):
+            if reference and self._is_already_stored(key, reference, value):
                 return  # the same copy was sent again, so its file can be kept
             self._release(key, old, reference)
         if value is not None:
@@ -342,7 +342,7 @@ class Change:
             before = self.sizes.get(partition, self._ledger.sizes.get(partition, 0))
             self.sizes[partition] = max(before + size_bytes, 0)
 
-    def _has(self, key: bytes, reference: Reference, value: bytes | None) -> bool:
+    def _is_already_stored(self, key: bytes, reference: Reference, value: bytes | None) -> bool:
         """Return whether the referenced file already stores `value` as durably as required."""
         if value is None or not value.startswith(reference.checksum):
             return False

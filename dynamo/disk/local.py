@@ -31,8 +31,8 @@ from dynamo.disk.compaction import Compaction
 from dynamo.disk.contract import RECORD_KEYS, Usage, Write
 from dynamo.disk.folder import DATA_SUFFIXES, Anchor, database_files, move_aside
 from dynamo.disk.ledger import FORMAT_KEY, KNOWN_FORMATS, OWN_KEYS, Change, Inventory, Ledger
-from dynamo.disk.room import REMEDY, Room, mib
-from dynamo.disk.unreadable import Unreadable, raise_if_passing
+from dynamo.disk.room import REMEDY, FreeSpace, mib
+from dynamo.disk.unreadable import Unreadable, raise_if_transient
 from dynamo.disk.value_files import Reference, ValueFiles, reference_in
 from dynamo.errors import CorruptData, NodeFailed, ReadOnly
 
@@ -83,7 +83,7 @@ class LocalDisk(ABC):
         self.needs_rebuild = False
         self._folder = folder
         self._fsync = fsync
-        self._room = Room(folder, reserve_bytes)
+        self._free_space = FreeSpace(folder, reserve_bytes)
         self._recovered_bytes = reserve_bytes + REOPENING_BYTES
         """The free space at which a full disk accepts writes again.
 
@@ -187,9 +187,9 @@ class LocalDisk(ABC):
 
     def usage(self) -> Usage:
         used_bytes = self._database_bytes() + self._ledger.totals.file_bytes
-        room = self._room
+        free = self._free_space
         is_upgrading = self._ledger.is_upgrading
-        return Usage(used_bytes, room.free_bytes, room.space, is_upgrading, room.free_inodes)
+        return Usage(used_bytes, free.free_bytes, free.space, is_upgrading, free.free_inodes)
 
     # Writing -------------------------------------------------------------------------------------
 
@@ -201,11 +201,11 @@ class LocalDisk(ABC):
         """Commit `change`: write its files, write its database batch, then delete old files."""
         self._anchor.check()
         if use_reserve:
-            self._room.check(0)
+            self._free_space.check(0)
         else:
             new_bytes = sum(map(len, change.files.values()))
-            self._room.check(self._room.reserve_bytes + new_bytes, self._remedy)
-            self._room.check_inodes(len(change.files))
+            self._free_space.check(self._free_space.reserve_bytes + new_bytes, self._remedy)
+            self._free_space.check_inodes(len(change.files))
         try:
             # A failed batch may still have been applied, and may refer to the same file numbers
             # that this change would write.
@@ -219,7 +219,7 @@ class LocalDisk(ABC):
             self._broken = str(error)
             raise ReadOnly(
                 f"{self.title} in {self._folder} can't write {len(change.writes):,} changes: "
-                f"{self._broken}; {mib(self._room.free_bytes)} are free there"
+                f"{self._broken}; {mib(self._free_space.free_bytes)} are free there"
             ) from error
         self._ledger.accept(change)
         if change.released:
@@ -237,7 +237,7 @@ class LocalDisk(ABC):
     def accepts_deletes(self) -> bool:
         self._anchor.check()
         try:
-            self._room.check(0)
+            self._free_space.check(0)
         except ReadOnly:
             return False
         return not self._broken
@@ -246,8 +246,8 @@ class LocalDisk(ABC):
         self._anchor.check()
         if self._broken:
             self._reopen()
-        self._room.check(self._recovered_bytes)
-        self._room.check_inodes(reserves=RECOVERED_RESERVES)
+        self._free_space.check(self._recovered_bytes)
+        self._free_space.check_inodes(reserves=RECOVERED_RESERVES)
 
     def _reopen(self) -> None:
         if self._broken.startswith("Corruption"):  # the database would reopen, but soon fail again
@@ -256,8 +256,8 @@ class LocalDisk(ABC):
                 "all files out of its folder, keep them, and start it. It copies what other "
                 "replicas have; without any, restore a backup"
             )
-        self._room.check(REOPENING_BYTES, "make room there")
-        self._room.check_inodes(reserves=0.25)
+        self._free_space.check(REOPENING_BYTES, "make room there")
+        self._free_space.check_inodes(reserves=0.25)
         self._probe()
         with self._tidying:
             self._close_database()
@@ -316,7 +316,7 @@ class LocalDisk(ABC):
         with self._writing:
             # Move records to files only if space is plentiful, because a moved record takes up
             # its space twice until the next compaction.
-            self._apply(self._ledger.upgrade(move=self._room.space == "ok"), use_reserve=True)
+            self._apply(self._ledger.upgrade(move=self._free_space.space == "ok"), use_reserve=True)
         if not self._ledger.is_upgrading:
             log.info("the data in %s has been upgraded", self._folder)
         return True
@@ -325,7 +325,7 @@ class LocalDisk(ABC):
         compaction = self._compaction
         dead_bytes = self._ledger.totals.dead_bytes
         # A compaction needs free space, because it writes new files before it deletes old ones.
-        if self._room.free_bytes < REOPENING_BYTES:
+        if self._free_space.free_bytes < REOPENING_BYTES:
             return False
         keys = compaction.next_slice(dead_bytes, self._database_bytes(), self.partition_bytes())
         if keys is None:
@@ -357,7 +357,7 @@ class LocalDisk(ABC):
         Raises `Unreadable` or `NodeFailed` instead if the data may be intact.
         """
         self._anchor.check()
-        raise_if_passing(self._folder, reason)
+        raise_if_transient(self._folder, reason)
         return CorruptData(f"{self.title} in {self._folder} can't read its data: {reason}")
 
     # Disk space ----------------------------------------------------------------------------------

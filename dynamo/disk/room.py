@@ -12,9 +12,10 @@ from dynamo.disk.contract import Space
 from dynamo.errors import ReadOnly
 from dynamo.sizes import in_mib
 
-LAST_BYTES = 1 << 20
+MIN_FREE_BYTES = 1 << 20
 """The free space below which even deletes are rejected. A smaller reserve lowers this limit."""
-LOW_SHARE, LOW_BYTES = 0.05, (64 << 20, 5 << 30)
+LOW_SHARE = 0.05
+LOW_BYTES = (64 << 20, 5 << 30)
 """Space is "low" if less than `LOW_SHARE` of the disk is free beyond the reserve.
 
 That threshold is clamped to the range `LOW_BYTES`.
@@ -24,7 +25,7 @@ RESERVE_INODES = 1024
 REMEDY = "delete files or keys, or make room there"
 
 
-class Room(NamedTuple):
+class FreeSpace(NamedTuple):
     """The free space on the file system of `folder`, where `reserve_bytes` must stay free."""
 
     folder: Path
@@ -59,8 +60,8 @@ class Room(NamedTuple):
         if disk.f_flag & os.ST_RDONLY:
             raise ReadOnly(f"the disk of {self.folder} is read-only")
         free_bytes = disk.f_bavail * disk.f_frsize
-        if free_bytes < min(LAST_BYTES, self.reserve_bytes):
-            needed_bytes = max(needed_bytes, LAST_BYTES)
+        if free_bytes < min(MIN_FREE_BYTES, self.reserve_bytes):
+            needed_bytes = max(needed_bytes, MIN_FREE_BYTES)
             remedy = "even deletes need more: make room there"
         if free_bytes < needed_bytes:
             raise ReadOnly(

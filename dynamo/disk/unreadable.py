@@ -9,7 +9,7 @@ import os
 
 from dynamo.errors import NodeFailed
 
-_NO_FAULT_OF_THE_DATA = tuple(
+_TRANSIENT_ERRORS = tuple(
     os.strerror(code)
     for code in (
         *(errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EAGAIN),  # resource limits
@@ -26,11 +26,11 @@ class Unreadable(NodeFailed):
     """
 
 
-def raise_if_passing(where: object, reason: str) -> None:
+def raise_if_transient(where: object, reason: str) -> None:
     """Raise `Unreadable` if the error message `reason` describes a transient failure.
 
     The message is matched as a string because the engines provide no error codes.
     """
-    if any(text in reason for text in _NO_FAULT_OF_THE_DATA):
+    if any(text in reason for text in _TRANSIENT_ERRORS):
         remedy = "; raise its limit (`ulimit -n`)" if os.strerror(errno.EMFILE) in reason else ""
         raise Unreadable(f"can't read {where} at present: {reason}{remedy}")

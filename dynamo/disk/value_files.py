@@ -22,7 +22,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from dynamo.disk.unreadable import raise_if_passing
+from dynamo.disk.unreadable import raise_if_transient
 
 FOLDER = "values"
 FILES_PER_FOLDER = 1024
@@ -75,7 +75,7 @@ class ValueFiles:
             with self._path(reference.number).open("rb", buffering=0) as file:
                 data = file.readall()
         except OSError as error:
-            raise_if_passing(self._root, error.strerror or "")
+            raise_if_transient(self._root, error.strerror or "")
             return b""
         matches = len(data) == reference.size_bytes and data.startswith(reference.checksum)
         return data if matches else b""

@@ -40,8 +40,10 @@ class Domains:
         self.n = n = min(n, len(self.zones))
         in_zone = Counter(self.zones.values())
         on_host = Counter(self.hosts.values())
-        self.zone_limit = next(z for z in count(1) if self._room(on_host, z, n) >= n)
-        self.host_limit = next(h for h in count(1) if self._room(on_host, self.zone_limit, h) >= n)
+        self.zone_limit = next(z for z in count(1) if self._fitting(on_host, z, n) >= n)
+        self.host_limit = next(
+            h for h in count(1) if self._fitting(on_host, self.zone_limit, h) >= n
+        )
         self.matter = any(
             min(size, n) > limit
             for sizes, limit in ((in_zone, self.zone_limit), (on_host, self.host_limit))
@@ -50,7 +52,7 @@ class Domains:
         """Whether the limits restrict placement. If not, every choice of `n` nodes is allowed."""
 
     @staticmethod
-    def _room(on_host: Counter[tuple[str, str]], zone_limit: int, host_limit: int) -> int:
+    def _fitting(on_host: Counter[tuple[str, str]], zone_limit: int, host_limit: int) -> int:
         """Return how many replicas of one partition fit within these limits."""
         in_zone = Counter[str]()
         for (zone, _), nodes in on_host.items():

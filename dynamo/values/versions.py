@@ -79,7 +79,7 @@ def knows(context: Context, version: Version) -> bool:
         return True
     if dot.actor.startswith(BLIND):
         return False
-    return _is_older(version.written_at, newest_blind(context)) or _name(version) in context
+    return _is_older(version.written_at, newest_blind(context)) or _mark_of(version) in context
 
 
 def update(
@@ -193,7 +193,7 @@ def _newer_than_blind(copy: Siblings, count: int, written_at: float) -> list[int
     return newer
 
 
-def _name(version: Version) -> str:
+def _mark_of(version: Version) -> str:
     """Return the write id (`mark`) of a version that was written with a context."""
     return mark(version.value, version.written_at, version.dot.actor.endswith(EPHEMERAL))
 

@@ -54,7 +54,7 @@ class BulkQueue:
         self._settings = settings
         self._coordinate = coordinate
         self._costs = Costs()
-        self._lines: dict[str, deque[_Waiting]] = {}
+        self._queues: dict[str, deque[_Waiting]] = {}
         """Each client's queued requests, with clients in round-robin order. No queue is empty."""
         self.waiting = 0
         self._held_bytes = 0
@@ -67,7 +67,7 @@ class BulkQueue:
 
         The queue stays in use until it drains, because a stalled application can look inactive.
         """
-        return bool(self._controller.latency_s or self._lines)
+        return bool(self._controller.latency_s or self._queues)
 
     def takes(self, envelope: Envelope) -> bool:
         """Return whether `envelope` is a bulk request that should go through the queue."""
@@ -81,11 +81,11 @@ class BulkQueue:
         if self.waiting >= limits.pending_limit or self._held_bytes >= limits.pending_bytes:
             detail = f"{self.waiting:,} bulk requests wait on {envelope.receiver}; send less"
             return [envelope.decline(ErrorReason.OVERLOADED, detail)]
-        if not self._lines:
+        if not self._queues:
             self._controller.resume(now)
         keys = 1 if isinstance(request, ListKeys) else len(request.keys)
         waiting = _Waiting(envelope, request, now, keys * KEY_BYTES + size_bytes(request))
-        self._lines.setdefault(envelope.sender, deque()).append(waiting)
+        self._queues.setdefault(envelope.sender, deque()).append(waiting)
         self._count(waiting, +1)
         self.idle_until = -math.inf
         return []
@@ -94,7 +94,7 @@ class BulkQueue:
         if isinstance(request.message, Get) and isinstance(reply, GetReply):
             self._costs.learn(request.message, reply)
         self._controller.end((request.sender, reply.id), now)
-        if self._lines:
+        if self._queues:
             self.idle_until = min(self.idle_until, self._controller.retry_at)
 
     def take_returnable(self) -> list[Envelope]:
@@ -124,22 +124,22 @@ class BulkQueue:
             for entry in self._take(lambda entry: self._deadline(entry) <= self._check_at):
                 sent += self._begin(entry, entry.request, now)
             sent += self._report(now)
-        self.idle_until = min(self.idle_until, self._check_at) if self._lines else math.inf
+        self.idle_until = min(self.idle_until, self._check_at) if self._queues else math.inf
         return sent
 
     def _begin_admitted(self, now: float) -> Iterator[Envelope]:
         controller = self._controller
         left_bytes = STEP_BYTES
-        while self._lines and left_bytes > 0:
-            client, queue = next(iter(self._lines.items()))
+        while self._queues and left_bytes > 0:
+            client, queue = next(iter(self._queues.items()))
             request, cost_bytes = self._costs.fit(queue[0].request, controller.window_bytes)
             if not controller.admit((client, request.id), cost_bytes, now):
                 self.idle_until = controller.retry_at
                 return
             left_bytes -= cost_bytes
-            admitted = self._lines.pop(client).popleft()
+            admitted = self._queues.pop(client).popleft()
             if queue:
-                self._lines[client] = queue
+                self._queues[client] = queue
             self._count(admitted, -1)
             yield from self._begin(admitted, request, now)
 
@@ -165,20 +165,20 @@ class BulkQueue:
         return entry.arrived_at + min(max_wait_s, entry.envelope.may_wait_s)
 
     def _report(self, now: float) -> Iterator[Envelope]:
-        for queue in self._lines.values():
+        for queue in self._queues.values():
             for entry in queue:
                 if now >= entry.reported_at + entry.request.timeout_s / REPORTS:
                     entry.reported_at = now
                     yield entry.envelope.reply(Progress(entry.request.id))
 
     def _take(self, is_taken: Callable[[_Waiting], bool]) -> list[_Waiting]:
-        taken = [entry for queue in self._lines.values() for entry in queue if is_taken(entry)]
+        taken = [entry for queue in self._queues.values() for entry in queue if is_taken(entry)]
         for entry in taken:
-            queue = self._lines[entry.envelope.sender]
+            queue = self._queues[entry.envelope.sender]
             queue.remove(entry)
             self._count(entry, -1)
             if not queue:
-                del self._lines[entry.envelope.sender]
+                del self._queues[entry.envelope.sender]
         return taken
 
     def _count(self, entry: _Waiting, sign: int) -> None:

@@ -25,19 +25,20 @@ MARGIN = 0.5
 
 The margin allows for time spent in the client and the network, which a node can't measure.
 """
-SMALLEST_WINDOW_BYTES = 1 << 20
+MIN_WINDOW_BYTES = 1 << 20
 """The initial and minimum limit on bulk work in progress: the cost of one file chunk."""
-LEAST_BYTES_PER_S = 32 << 20
+MIN_BYTES_PER_S = 32 << 20
 """The rate of bulk work that a node with an idle CPU admits even when its window is full."""
 BUSY_SHARE = 1 / 3
 """The fraction of time spent computing at which the minimum rate of bulk work falls to zero."""
-REQUEST_REST, SWEEP_REST = 1, 2
+REQUEST_REST = 1
+SWEEP_REST = 2
 """The pause after throttled work, as a multiple of the time that the work took.
 
 Bulk requests pause less than background sweeps because the small window slows them too. Both
 keep about a quarter of their full rate.
 """
-LONGEST_S = 1.0
+MAX_HOLD_S = 1.0
 """The maximum length of a pause, and of a request's hold on its share of the window.
 
 The hold is limited because a request may be waiting for a node that is down. The window also
@@ -45,7 +46,7 @@ resets to its minimum after this long without bulk requests.
 """
 
 
-class _Room(NamedTuple):
+class _Slot(NamedTuple):
     """The share of the admission window that one bulk request occupies."""
 
     cost_bytes: int
@@ -72,10 +73,10 @@ class Controller:
         self.latency_s = 0.0
         """The application's 99th-percentile latency, or 0.0 if no application is active."""
         self.is_late = False
-        self.window_bytes: float = SMALLEST_WINDOW_BYTES
+        self.window_bytes: float = MIN_WINDOW_BYTES
         self.rested_s = 0.0
         """The total length of all pauses imposed on bulk work so far."""
-        self._rooms: dict[Hashable, _Room] = {}
+        self._slots: dict[Hashable, _Slot] = {}
         self._full_at = -math.inf
         """When a request last found the window full."""
         self._due_at = -math.inf
@@ -88,13 +89,13 @@ class Controller:
 
     def on_step(self, work_s: float, now: float) -> None:
         """Charge a step's computing time, without its commit, against the minimum bulk rate."""
-        self._due_at = min(self._due_at + work_s / BUSY_SHARE, now + LONGEST_S)
+        self._due_at = min(self._due_at + work_s / BUSY_SHARE, now + MAX_HOLD_S)
 
     # Sweeps --------------------------------------------------------------------------------------
 
     def rest_s(self, work_s: float, times: int = SWEEP_REST) -> float:
         """Return how long to pause after `work_s` of bulk work; 0.0 unless latency is too high."""
-        rest_s = min(times * work_s, LONGEST_S) if self.is_late else 0.0
+        rest_s = min(times * work_s, MAX_HOLD_S) if self.is_late else 0.0
         self.rested_s += rest_s
         return rest_s
 
@@ -109,27 +110,27 @@ class Controller:
 
         A long idle period resets the window. Idle time earns no credit towards the minimum rate.
         """
-        if all(slot.free_at < now - LONGEST_S for slot in self._rooms.values()):
-            self.window_bytes = SMALLEST_WINDOW_BYTES
+        if all(slot.free_at < now - MAX_HOLD_S for slot in self._slots.values()):
+            self.window_bytes = MIN_WINDOW_BYTES
         self._due_at = max(self._due_at, now)
 
     def admit(self, request: Hashable, cost_bytes: int, now: float) -> bool:
         """Try to admit a request, and return whether it may start. If not, retry at `retry_at`."""
-        self._rooms = {key: slot for key, slot in self._rooms.items() if slot.free_at > now}
-        used_bytes = sum([slot.cost_bytes for slot in self._rooms.values()])
+        self._slots = {key: slot for key, slot in self._slots.items() if slot.free_at > now}
+        used_bytes = sum([slot.cost_bytes for slot in self._slots.values()])
         if used_bytes and used_bytes + cost_bytes > self.window_bytes:
             self._full_at = now
             if now < self._due_at:
                 return False
         # Let the minimum rate make up for time that was lost, for example in a slow commit.
-        behind_s = min(max(now - self._due_at, 0.0), LONGEST_S)
-        self._due_at = now - behind_s + cost_bytes / LEAST_BYTES_PER_S
-        self._rooms[request] = _Room(cost_bytes, now, now + LONGEST_S)
+        behind_s = min(max(now - self._due_at, 0.0), MAX_HOLD_S)
+        self._due_at = now - behind_s + cost_bytes / MIN_BYTES_PER_S
+        self._slots[request] = _Slot(cost_bytes, now, now + MAX_HOLD_S)
         return True
 
     @property
     def retry_at(self) -> float:
-        return min([self._due_at, *(slot.free_at for slot in self._rooms.values())])
+        return min([self._due_at, *(slot.free_at for slot in self._slots.values())])
 
     def end(self, request: Hashable, now: float) -> None:
         """Record that a bulk request was answered, and resize the window.
@@ -137,14 +138,14 @@ class Controller:
         A full window's worth of replies multiplies the window by `_headroom`. The window grows
         only if it was full.
         """
-        slot = self._rooms.get(request)
+        slot = self._slots.get(request)
         if slot is None:
             return
         took_s = now - slot.began_at
-        self._rooms[request] = slot._replace(free_at=now + self.rest_s(took_s, REQUEST_REST))
+        self._slots[request] = slot._replace(free_at=now + self.rest_s(took_s, REQUEST_REST))
         if self.is_late or self._full_at >= slot.began_at:
             grown_bytes = self.window_bytes + (self._headroom(took_s) - 1) * slot.cost_bytes
-            self.window_bytes = max(grown_bytes, SMALLEST_WINDOW_BYTES)
+            self.window_bytes = max(grown_bytes, MIN_WINDOW_BYTES)
 
     def _headroom(self, took_s: float) -> float:
         """Return the ratio of the allowed to the observed latency, clamped to 0.5 to 2.

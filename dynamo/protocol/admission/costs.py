@@ -2,7 +2,7 @@
 
 import msgspec
 
-from dynamo.protocol.admission.controller import SMALLEST_WINDOW_BYTES
+from dynamo.protocol.admission.controller import MIN_WINDOW_BYTES
 from dynamo.protocol.messages import Get, GetReply, ListKeys, Message, Put, RoundReply
 from dynamo.values.versions import values_bytes
 
@@ -44,7 +44,7 @@ class Costs:
         if isinstance(request, Put):
             cost_bytes = len(request.items) * WRITTEN_KEY_BYTES + size_bytes(request)
         elif isinstance(request, Get):
-            per_key = READ_KEY_BYTES + self._value_bytes.get(_kind(request), SMALLEST_WINDOW_BYTES)
+            per_key = READ_KEY_BYTES + self._value_bytes.get(_kind(request), MIN_WINDOW_BYTES)
             keys = request.keys[: max(int(window_bytes // per_key), 1)]
             request = msgspec.structs.replace(request, keys=keys)
             cost_bytes = len(keys) * per_key

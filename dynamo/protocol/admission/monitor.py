@@ -20,7 +20,7 @@ SAMPLES = 100
 """The 99th-percentile latency is estimated as the maximum of this many recent requests."""
 RECENT_S = 2.0
 """Latency measurements older than this are ignored."""
-FEWEST_REQUESTS = 20
+MIN_REQUESTS = 20
 """The number of requests within `RECENT_S` at which an application counts as active."""
 SMALL_BYTES = 64 << 10
 """Requests with larger values are not measured, because their size alone can make them slow."""
@@ -42,10 +42,10 @@ class Monitor:
 
     def __init__(self) -> None:
         self._took_s: deque[float] = deque(maxlen=SAMPLES)
-        self._answered_at = deque([-math.inf] * FEWEST_REQUESTS, maxlen=FEWEST_REQUESTS)
+        self._answered_at = deque([-math.inf] * MIN_REQUESTS, maxlen=MIN_REQUESTS)
         self._present_until = -math.inf
-        self._of_coordinators = _Heard()
-        self._of_replicas = _Heard()
+        self._of_coordinators = _ReportedLatency()
+        self._of_replicas = _ReportedLatency()
 
     def on_answered(self, request: Message, reply: Message, took_s: float, now: float) -> None:
         """Record the latency of an application's request. Each key of a batch is one sample."""
@@ -61,7 +61,7 @@ class Monitor:
         self._answered_at.extend([now] * requests)
         # An application that waits for slow replies sends fewer requests. It must still count as
         # active, or throttling would stop at the worst moment.
-        is_held_up = took_s > RECENT_S / FEWEST_REQUESTS and now - took_s < self._present_until
+        is_held_up = took_s > RECENT_S / MIN_REQUESTS and now - took_s < self._present_until
         if is_held_up or self._answered_at[0] >= now - RECENT_S:
             self._present_until = now + RECENT_S
 
@@ -92,7 +92,7 @@ class Monitor:
         return max(self._took_s) if now < self._present_until else 0.0
 
 
-class _Heard:
+class _ReportedLatency:
     """The highest latency that other members have reported recently.
 
     A lower report replaces it after `RECENT_S / 8`, well before it would expire.

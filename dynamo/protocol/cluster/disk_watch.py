@@ -21,7 +21,7 @@ from dynamo.protocol.node import Node, Step
 
 OVERDUE_S = 0.5
 """How long a small commit may take before the disk counts as slow (*overdue*)."""
-SLOWEST_BYTES_PER_S = 4 << 20
+MIN_BYTES_PER_S = 4 << 20
 """The slowest acceptable write rate. A commit's deadline is extended by its size at this rate."""
 HUNG_S = 1.5
 RECOVERY_S = 3.0
@@ -54,7 +54,7 @@ class DiskWatch:
         size_bytes = sum([len(write.value or b"") for write in step.writes])
         self._began_at = now
         self._syncs = step.sync
-        self.due_at = now + OVERDUE_S + size_bytes / SLOWEST_BYTES_PER_S
+        self.due_at = now + OVERDUE_S + size_bytes / MIN_BYTES_PER_S
 
     def end(self, now: float) -> None:
         if now >= self.due_at:

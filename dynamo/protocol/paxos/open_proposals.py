@@ -21,7 +21,8 @@ from dynamo.protocol.replica.replica import Replica
 from dynamo.values.ring import ACCEPTED
 from dynamo.values.versions import reconcile
 
-PAGE_KEYS, PAGE_BYTES = 256, 1 << 20
+PAGE_KEYS = 256
+PAGE_BYTES = 1 << 20
 """A page ends after reading this many keys or bytes, because building it blocks the node."""
 
 

@@ -252,7 +252,9 @@ class Proposer(Requester):
         del self._waiting[key]
         return sent
 
-    def _go_on(self, pending: _Pending, sent: list[Envelope], now: float) -> list[Envelope]:
+    def _with_next_round(
+        self, pending: _Pending, sent: list[Envelope], now: float
+    ) -> list[Envelope]:
         """Return `sent`, plus the envelopes that start the key's next round if `pending` ended."""
         if pending.has_ended and pending.round.ballot:
             return sent + self._start_next(pending.request.key, now)
@@ -265,9 +267,11 @@ class Proposer(Requester):
         if pending is None:
             return []
         if self._is_outdated(pending):
-            return self._go_on(pending, self._end(pending, RoundReply(0, Verdict.AGAIN)), now)
+            return self._with_next_round(
+                pending, self._end(pending, RoundReply(0, Verdict.AGAIN)), now
+            )
         sent = self._count(pending, envelope.sender, envelope.message, now)
-        return self._go_on(pending, sent, now)
+        return self._with_next_round(pending, sent, now)
 
     def _is_outdated(self, pending: _Pending) -> bool:
         """Return whether the ring state has changed since the round began.
@@ -288,7 +292,7 @@ class Proposer(Requester):
         """Resend unanswered requests, and fail the rounds that can't reach a majority."""
         sent: list[Envelope] = []
         for pending in [p for p in self._running.values() if p.wake_at <= now]:
-            sent += self._go_on(pending, self._on_wake(pending, now), now)
+            sent += self._with_next_round(pending, self._on_wake(pending, now), now)
         self.idle_until = min((p.wake_at for p in self._running.values()), default=math.inf)
         return sent
 

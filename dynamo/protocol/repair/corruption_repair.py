@@ -100,7 +100,7 @@ class CorruptionRepair(Requester):
     def on_lost(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         repair = self._in_progress.get(envelope.message.id)
         if repair is not None and not repair.can_succeed(self._members.up):
-            self._put_off(repair, now)
+            self._postpone(repair, now)
         return []
 
     def on_progress(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
@@ -185,7 +185,7 @@ class CorruptionRepair(Requester):
     def _ask(self, repair: "_Repair", now: float) -> Iterable[Envelope]:
         overdue = now - repair.moved_at >= self._settings.timeout_s
         if overdue or not repair.can_succeed(self._members.up):
-            self._put_off(repair, now)
+            self._postpone(repair, now)
             return []
         repair.wake_at = now + self._settings.resend_s
         return repair.ask_silent()
@@ -201,7 +201,7 @@ class CorruptionRepair(Requester):
         self.repaired += 1
         del self._waits_for[repair.key]
 
-    def _put_off(self, repair: "_Repair", now: float) -> None:
+    def _postpone(self, repair: "_Repair", now: float) -> None:
         del self._in_progress[repair.id]
         up = self._members.up
         missing = [owner for owner in repair.awaited if owner not in up] or repair.awaited

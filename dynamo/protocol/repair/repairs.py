@@ -119,7 +119,7 @@ class Repairs:
     def send(self) -> list[Envelope]:
         """Return requests for as many queued keys as the in-flight limit allows."""
         sent: list[Envelope] = []
-        while self._waiting and (free := self._room) > 0:
+        while self._waiting and (free := self._free_slots) > 0:
             keys, fetch = self._waiting.popleft()
             self._add_first(keys[free:], fetch)
             if fetch:
@@ -151,7 +151,7 @@ class Repairs:
         return max(1, min(self._local.settings.exchange_window, WINDOW_BYTES // self._copy_bytes))
 
     @property
-    def _room(self) -> int:
+    def _free_slots(self) -> int:
         """How many more copies may be in flight."""
         return self._window - sum(len(batch.keys) for batch, _ in self._in_flight.values())
 
@@ -172,7 +172,7 @@ class Repairs:
             if size_bytes >= WINDOW_BYTES:
                 self._add_first(keys[place:], fetch=False)
                 break
-            own = self._own(key)
+            own = self._read_local(key)
             if own is None or not own.context:  # corrupt, or an index entry without a copy
                 continue
             self._learn_size(own)
@@ -192,7 +192,7 @@ class Repairs:
 
     def _merge_from_peer(self, key: str, theirs: Siblings) -> bool:
         """Merge the peer's copy, and return whether it lacks something that the local copy has."""
-        own = self._own(key)
+        own = self._read_local(key)
         if own is None:
             self.complete = False
             return False
@@ -203,7 +203,7 @@ class Repairs:
             self.repaired += 1
         return merged != theirs
 
-    def _own(self, key: str) -> Siblings | None:
+    def _read_local(self, key: str) -> Siblings | None:
         """Return the local copy, or None if it is corrupt. Also fix its index entry if wrong."""
         own = self._local.replica.read(key)
         if own is not None and self._local.trees.fix_entry(self._partition, key, own):

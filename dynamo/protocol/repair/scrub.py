@@ -72,7 +72,7 @@ class Scrub:
         """Called with the key of each copy that fails its checksum."""
         self.must_wait: Callable[[], bool] = lambda: False
         """Returns whether to pause, because the queue of corrupt copies to repair is filling up."""
-        self.mended = 0
+        self.fixed_entries = 0
         """Number of index entries corrected since this node started."""
         self._ended: dict[int, float] = {}
         """Partition -> when its last scrub ended."""
@@ -83,7 +83,7 @@ class Scrub:
         """
         self._is_marked = False
         try:
-            self._is_marked = self._read_marks(node.staging.disk)
+            self._is_marked = self._read_markers(node.staging.disk)
         except CorruptData:  # there may be copies without an index entry
             trees.unindexed.update(range(self._partitions))
         self._requested: dict[int, None] = dict.fromkeys(sorted(trees.unindexed))
@@ -91,7 +91,7 @@ class Scrub:
         self._pass: _Pass | None = None
         self.idle_until = -math.inf
 
-    def _read_marks(self, disk: Disk) -> bool:
+    def _read_markers(self, disk: Disk) -> bool:
         """Load the times of the last scrubs, and return whether the disk is marked as indexed.
 
         If the disk contains copies but no such marker, all partitions are flagged as unindexed.
@@ -206,7 +206,7 @@ class Scrub:
         except CorruptData:
             self._report_corrupt(key)
             return
-        self.mended += self._trees.fix_entry(partition, key, siblings)
+        self.fixed_entries += self._trees.fix_entry(partition, key, siblings)
 
     def _report_corrupt(self, key: str) -> None:
         for callback in self.when_damaged:
@@ -225,5 +225,5 @@ class Scrub:
             "partition": current.partition if current else None,
             "copies": current.copies if current else 0,
             "in_doubt": len(self._requested) + bool(current and current.requested),
-            "mended": self.mended,
+            "mended": self.fixed_entries,
         }

@@ -26,7 +26,7 @@ from dynamo.protocol.component import NodeContext
 from dynamo.protocol.messages import Completeness
 from dynamo.values.wording import listed
 
-_MARKS = {Completeness.LACKING: b"", Completeness.BEHIND: b"behind"}
+_MARKERS = {Completeness.LACKING: b"", Completeness.BEHIND: b"behind"}
 """The value of the on-disk marker for each state of an incomplete partition."""
 
 
@@ -56,7 +56,9 @@ class Bootstrap:
         lacking = Completeness.LACKING
         try:
             markers = self._staging.disk.scan(*BOOTSTRAPS)
-            return {partition_of(k): behind if v == _MARKS[behind] else lacking for k, v in markers}
+            return {
+                partition_of(k): behind if v == _MARKERS[behind] else lacking for k, v in markers
+            }
         except CorruptData:  # without the markers, assume that every partition is incomplete
             return dict.fromkeys(range(self._view.partitions), lacking)
 
@@ -98,7 +100,7 @@ class Bootstrap:
         for partition in partitions:
             best = Completeness.BEHIND if partition in already_stored else Completeness.LACKING
             self._incomplete[partition] = completeness = min(best, self.completeness(partition))
-            self._staging.put(bootstrap_key(partition), _MARKS[completeness], durable=True)
+            self._staging.put(bootstrap_key(partition), _MARKERS[completeness], durable=True)
             self._sync_anew(partition)
 
     def catch_up(self, partitions: Iterable[int]) -> None:

@@ -43,22 +43,22 @@ class Expiry:
 
         Scanning from the beginning would have to skip everything that earlier slices deleted.
         """
-        self._first_noted = EXPIRIES[1]
+        self._first_staged_key = EXPIRIES[1]
         """The smallest disk key among the index entries staged in this step."""
-        self._first = next((when for when, _, _ in self._notes()), math.inf)
+        self._first_expiry = next((when for when, _, _ in self._entries()), math.inf)
         """When the first copy expires; it is dropped `clock_slack_s` later."""
-        self._just_noted = math.inf
+        self._first_staged_expiry = math.inf
         """The earliest expiry staged in this step, which a disk scan can't see yet."""
-        self._wake_at = self.idle_until = math.inf if self._first == math.inf else -math.inf
+        self._wake_at = self.idle_until = math.inf if self._first_expiry == math.inf else -math.inf
 
     def note(self, when: float, partition: int, key: str) -> None:
         """Stage the index entry for a copy that expires at `when`."""
         entry_key = expiry_key(when, partition, key)
         self._staging.put(entry_key, b"", durable=False)
         self._start = min(self._start, entry_key)
-        self._first_noted = min(self._first_noted, entry_key)
-        self._just_noted = min(self._just_noted, when)
-        self._first = min(self._first, when)
+        self._first_staged_key = min(self._first_staged_key, entry_key)
+        self._first_staged_expiry = min(self._first_staged_expiry, when)
+        self._first_expiry = min(self._first_expiry, when)
         self.idle_until = -math.inf  # check in every step, because the wall clock may jump
 
     def next_wake(self) -> float:
@@ -67,17 +67,17 @@ class Expiry:
     def tick(self, now: float) -> Iterable[Envelope]:
         """Drop one slice of the expired copies."""
         if self._wake_at <= now and self._wait_s <= 0:
-            self._first = min(self._sweep(), self._just_noted)
+            self._first_expiry = min(self._sweep(), self._first_staged_expiry)
             now += self._admission.rest_s(PAUSE_S)
-        self._just_noted = math.inf
-        self._first_noted = EXPIRIES[1]
+        self._first_staged_expiry = math.inf
+        self._first_staged_key = EXPIRIES[1]
         self._wake_at = self._next_wake(now)
-        if self._first == math.inf:
+        if self._first_expiry == math.inf:
             self.idle_until = math.inf
         return ()
 
     def _next_wake(self, now: float) -> float:
-        if self._first == math.inf:
+        if self._first_expiry == math.inf:
             return math.inf
         # Wait no longer than `clock_slack_s`, because this machine's clock may be set forward.
         planned = now + max(min(self._wait_s, self._settings.clock_slack_s), PAUSE_S)
@@ -86,20 +86,20 @@ class Expiry:
     @property
     def _wait_s(self) -> float:
         """Seconds until the first copy can be dropped, having expired by every machine's clock."""
-        return self._first + self._settings.clock_slack_s - self._wall()
+        return self._first_expiry + self._settings.clock_slack_s - self._wall()
 
     def _sweep(self) -> float:
         """Drop a slice of expired copies, and return the next expiry time (infinite if none)."""
         due_by = self._wall() - self._settings.clock_slack_s
-        for number, (when, entry_key, copy_key) in enumerate(self._notes()):
-            self._start = min(entry_key, self._first_noted)
+        for number, (when, entry_key, copy_key) in enumerate(self._entries()):
+            self._start = min(entry_key, self._first_staged_key)
             if when > due_by or number == self._settings.expiry_batch:
                 return when
             self._staging.delete(entry_key)
             self._drop_if_due(copy_key, due_by)
         return math.inf
 
-    def _notes(self) -> Iterator[tuple[float, bytes, bytes]]:
+    def _entries(self) -> Iterator[tuple[float, bytes, bytes]]:
         """Yield each index entry's expiry time, its disk key and its copy's disk key, by time.
 
         The scan ends at corrupt data, so unreadable entries remain on disk.

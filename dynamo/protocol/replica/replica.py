@@ -170,9 +170,9 @@ class Replica:
         if copy is NO_COPY and not item.context:
             return None
         newer = versions.overtakers(copy.siblings, item.context, item.value, put.written_at)
-        return self._report(item.key, newer, put.written_at) if newer else None
+        return self._overtaker_report(item.key, newer, put.written_at) if newer else None
 
-    def _report(self, key: str, newer: list[int], put_at: float) -> Overtaker:
+    def _overtaker_report(self, key: str, newer: list[int], put_at: float) -> Overtaker:
         # The second term includes newer writes from the same microsecond as the put.
         after = min(clock_count(None, put_at), min(newer) - 1)
         age_s = self._acknowledgements.age_s(key, after)
@@ -237,7 +237,7 @@ class Replica:
             self._stage(key, Copy(copy.actor, siblings), durable, copy.siblings)
         return copy.siblings
 
-    def has_room_for(self, key: str, siblings: Siblings) -> bool:
+    def has_space_for(self, key: str, siblings: Siblings) -> bool:
         """Return False if the disk is full and merging `siblings` would add a value to it."""
         if not self._staging.full or key in self._reserved_keys:
             return True
@@ -272,7 +272,7 @@ class Replica:
         for key, stored in request.copies:
             try:
                 siblings = record.decode(stored).siblings
-                if not self.has_room_for(key, siblings):
+                if not self.has_space_for(key, siblings):
                     full = True
                     continue
                 local = self.merge(key, siblings, request.durable, stored)
@@ -284,7 +284,7 @@ class Replica:
                     local, siblings, request.written_at, request.blind
                 )
                 if newer:
-                    overtakers.append(self._report(key, newer, request.written_at))
+                    overtakers.append(self._overtaker_report(key, newer, request.written_at))
         if full:
             return envelope.refuse(ErrorReason.READ_ONLY, self._staging.full)
         if corrupt:

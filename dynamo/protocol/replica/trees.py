@@ -44,7 +44,7 @@ DIGEST_BYTES = 8
 """The size of a copy's digest. Two different copies collide with a probability of 2**-64."""
 SLICE = 2048
 """Index entries hashed in one step, approximately."""
-LOOK_UP = 16
+SCAN_COST = 16
 """The cost of starting a disk scan, counted in index entries against the `SLICE` budget."""
 PAUSE_S = 0.03
 """The interval between two slices of hashing. A slice takes 3 to 20 ms, depending on the CPU."""
@@ -254,7 +254,7 @@ class Trees:
             self._work_at = now + PAUSE_S
             left = SLICE // self.slowdown
             while self._hashing and left > 0:
-                left -= self._hash(next(iter(self._hashing)), left) + LOOK_UP
+                left -= self._hash(next(iter(self._hashing)), left) + SCAN_COST
         self.idle_until = self.next_wake()
         return []
 

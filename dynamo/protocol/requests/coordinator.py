@@ -31,7 +31,7 @@ from dynamo.protocol.replica.pages import Pages
 from dynamo.protocol.replica.replica import Replica
 from dynamo.protocol.requests.conditional_put import HANDOVER_S, PendingConditionalPut, needs_read
 from dynamo.protocol.requests.forward import PendingForward
-from dynamo.protocol.requests.get import PendingGet, own_part
+from dynamo.protocol.requests.get import PendingGet, direct_read_reply
 from dynamo.protocol.requests.listing import PendingListing
 from dynamo.protocol.requests.pending import PendingRequest, RequestContext, disk_is_slow
 from dynamo.protocol.requests.put import PendingPut
@@ -177,7 +177,7 @@ class Coordinator(Requester):
         n = get.n or ring.n
         r = get.r or ring.quorum(self._settings.r, get.n)
         if get.asked and len(get.keys) == 1:
-            return [envelope.reply(own_part(get, n, r, self._node, self._replica))]
+            return [envelope.reply(direct_read_reply(get, n, r, self._node, self._replica))]
         if len(get.keys) != 1 and (refusal := self._refuse_gets(get.keys)):
             return envelope.refuse(ErrorReason.REQUEST, refusal)
         return self._coordinate(envelope, ("r", r, n), lambda ctx: PendingGet(ctx, n, r), now)
@@ -240,7 +240,7 @@ class Coordinator(Requester):
         name, needed, n = quorum
         owners = self._view.ring.preference_list(request.key, max(n, 0))
         if not 1 <= needed <= len(owners):  # this also refuses n < 1
-            return envelope.refuse(ErrorReason.REQUEST, self._unmet(name, needed, n))
+            return envelope.refuse(ErrorReason.REQUEST, self._impossible_quorum(name, needed, n))
         if detail := self._overload():
             return [envelope.decline(ErrorReason.OVERLOADED, detail)]
         ctx = self._request_context(envelope, request.timeout_s, now)
@@ -290,7 +290,7 @@ class Coordinator(Requester):
         n = request.n or ring.n
         r = request.r or ring.quorum(self._settings.r, request.n)
         if not 1 <= r <= min(n, len(ring.members)):
-            return envelope.refuse(ErrorReason.REQUEST, self._unmet("r", r, n))
+            return envelope.refuse(ErrorReason.REQUEST, self._impossible_quorum("r", r, n))
         ctx = self._request_context(envelope, request.timeout_s, now)
         if ctx.me not in self._view.members:  # a non-member's ring state is no longer updated
             refusal = ErrorReply(0, ErrorReason.BOOTSTRAPPING)
@@ -339,13 +339,13 @@ class Coordinator(Requester):
     def _overload(self) -> str:
         """Return why this node is too busy for another request, or "" if it is not."""
         if self.held_bytes >= self._settings.pending_bytes:
-            return f"{self._full()}; use fewer concurrent callers"
+            return f"{self._memory_detail()}; use fewer concurrent callers"
         if len(self._pending) >= self._settings.pending_limit:
             detail = f"{len(self._pending):,} requests are in flight on this node, the limit"
             return f"{detail}; use fewer concurrent callers"
         return ""
 
-    def _unmet(self, name: str, quorum: int, n: int) -> str:
+    def _impossible_quorum(self, name: str, quorum: int, n: int) -> str:
         members = len(self._view.ring.members)
         detail = f"{name}={quorum} of n={n} can't be met by a cluster of {members} nodes"
         return f"{detail}; ask for 1 to {min(n, members)}"
@@ -354,10 +354,10 @@ class Coordinator(Requester):
         timeout_s = timeout_s or self._settings.timeout_s
         id = self._next_id()
         return RequestContext(
-            envelope, id, timeout_s, self._node, self._replica, self._has_room, now
+            envelope, id, timeout_s, self._node, self._replica, self._has_capacity, now
         )
 
-    def _has_room(self) -> bool:
+    def _has_capacity(self) -> bool:
         """Return whether answered requests may stay pending to finish replication or repair.
 
         Half of the coordinator's capacity is kept free for new requests.
@@ -366,7 +366,7 @@ class Coordinator(Requester):
         few = len(self._pending) < settings.pending_limit // 2
         return few and self.held_bytes < settings.pending_bytes // 2
 
-    def _full(self) -> str:
+    def _memory_detail(self) -> str:
         return f"requests with {self.held_bytes:,} bytes of values are in flight on this node"
 
     def _begin(
@@ -386,8 +386,11 @@ class Coordinator(Requester):
         added_bytes = pending.held_bytes - self._held.get(id, 0)
         full = self.held_bytes + added_bytes > self._settings.pending_bytes
         if full and added_bytes > 0 and isinstance(pending, PendingGet):
-            sent = [*sent, *pending.give_up(f"{self._full()}; use fewer concurrent callers")]
-        self._count(id, pending)
+            sent = [
+                *sent,
+                *pending.give_up(f"{self._memory_detail()}; use fewer concurrent callers"),
+            ]
+        self._update_held_bytes(id, pending)
         if pending.wake_at is None:
             self._pending.pop(id, None)
             self.ended.append(pending)
@@ -408,7 +411,7 @@ class Coordinator(Requester):
             heapq.heappop(self._wakes)
         self.idle_until = self._wakes[0][0] if self._wakes else math.inf
 
-    def _count(self, id: int, pending: PendingRequest) -> None:
+    def _update_held_bytes(self, id: int, pending: PendingRequest) -> None:
         """Update `held_bytes` with the size of a request's values, which is 0 once it has ended."""
         held_bytes = 0 if pending.wake_at is None else pending.held_bytes
         self.held_bytes += held_bytes - self._held.pop(id, 0)

@@ -64,14 +64,14 @@ class PendingPage(PendingRequest):
         page = envelope.message
         is_first_round = isinstance(self._question, ListCopies)
         is_answer = isinstance(page, ListCopiesReply) == is_first_round
-        if isinstance(page, Answer) and is_answer and self._counts(page):
+        if isinstance(page, Answer) and is_answer and self._is_recent(page):
             self._pages[envelope.sender] = page
             if self._covered:
                 return self._end_round(now)
         return []
 
     def on_ring_change(self, now: float) -> Iterable[Envelope]:
-        self._pages = {node: page for node, page in self._pages.items() if self._counts(page)}
+        self._pages = {node: page for node, page in self._pages.items() if self._is_recent(page)}
         return self._continue(now)
 
     def on_wake(self, now: float) -> Iterable[Envelope]:
@@ -95,7 +95,7 @@ class PendingPage(PendingRequest):
             note = f"partition {worst} has too few replicas"
         return self._ctx.quorum_failed(self._r, covering[worst], missing, now, refusals, note)
 
-    def _counts(self, page: Answer) -> bool:
+    def _is_recent(self, page: Answer) -> bool:
         return page.epoch >= self._view.ring.epoch - 1
 
     @property

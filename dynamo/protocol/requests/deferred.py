@@ -30,9 +30,17 @@ from dynamo.protocol.messages import (
     StageChange,
 )
 
-_OF_CLIENTS = (Put, Get, ListKeys)
+_CLIENT_REQUESTS = (Put, Get, ListKeys)
 _NEEDS_SETTLED = frozenset(
-    {*_OF_CLIENTS, FetchCopies, ListCopies, OutlineCopies, GetTreeRoots, GetTreeNodes, ListSegments}
+    {
+        *_CLIENT_REQUESTS,
+        FetchCopies,
+        ListCopies,
+        OutlineCopies,
+        GetTreeRoots,
+        GetTreeNodes,
+        ListSegments,
+    }
     | {StageChange, ClearPlan, CommitPlan, CheckTombstones, Prepare, Accept, Commit}
 )
 """Requests that need the copies on the disk, or an up-to-date ring state."""
@@ -57,12 +65,14 @@ class Deferred:
         if not self._obstacle():
             if not self._waiting:
                 return envelopes
-            waiting, self._waiting, self.idle_until = self._waiting, [], math.inf
+            waiting = self._waiting
+            self._waiting = []
+            self.idle_until = math.inf
             return chain([envelope for _, envelope in waiting], envelopes)
         ready = []
         for envelope in envelopes:
             if type(envelope.message) in _NEEDS_SETTLED:
-                deadline = now + self._patience_s(envelope)
+                deadline = now + self._max_wait_s(envelope)
                 self._waiting.append((deadline, envelope))
                 self.idle_until = min(self.idle_until, deadline)
             else:
@@ -76,8 +86,8 @@ class Deferred:
         self.idle_until = min((deadline for deadline, _ in self._waiting), default=math.inf)
         return taken
 
-    def _patience_s(self, envelope: Envelope) -> float:
-        if isinstance(envelope.message, _OF_CLIENTS):
+    def _max_wait_s(self, envelope: Envelope) -> float:
+        if isinstance(envelope.message, _CLIENT_REQUESTS):
             return envelope.message.timeout_s or self._timeout_s
         return math.inf
 
@@ -96,5 +106,5 @@ class Deferred:
 
     def _failure(self, request: Envelope, obstacle: str) -> Envelope:
         id = request.message.id
-        after_s = self._patience_s(request)
+        after_s = self._max_wait_s(request)
         return request.reply(ErrorReply(id, ErrorReason.QUORUM, obstacle, 1, after_s=after_s))

@@ -149,12 +149,12 @@ class PendingGet(PendingRead):
                 continue
             for key, siblings in copies:
                 with suppress(CorruptData):  # corruption repair will replace such a copy
-                    if self._replica.has_room_for(key, siblings):
+                    if self._replica.has_space_for(key, siblings):
                         self._replica.merge(key, siblings, durable)
         return sent
 
 
-def own_part(get: Get, n: int, r: int, node: NodeContext, replica: Replica) -> GetReply:
+def direct_read_reply(get: Get, n: int, r: int, node: NodeContext, replica: Replica) -> GetReply:
     """Return this node's reply to a get that the client sent directly to several owners.
 
     The client's ring may be outdated, so each node checks that the nodes in `get.asked` are a

@@ -139,7 +139,7 @@ def test_the_scrub_corrects_a_tree_whose_index_has_changed_without_a_write():
     bench.node.scrub.request(partition)
     for _ in range(3):
         bench.at(bench.now + 1.0)
-    assert (bench.node.scrub.mended, right_trees(bench)) == (1, 8)
+    assert (bench.node.scrub.fixed_entries, right_trees(bench)) == (1, 8)
 
 
 def test_a_read_only_node_uses_the_trees_and_leaves_them_saved():

@@ -137,7 +137,7 @@ def test_a_wrong_entry_is_made_good_within_the_week() -> None:
     bench.disk.commit([Write(before[3][0], b"rubbish!"), Write(before[5][0], None)], sync=True)
     run(bench, 8 * DAY_S)
     assert list(bench.disk.scan(*INDEX)) == before
-    assert bench.node.scrub.mended == 2
+    assert bench.node.scrub.fixed_entries == 2
 
 
 class BlockLost(MemoryDisk):
