@@ -85,7 +85,7 @@ def put(
 ) -> None:
     """Store VALUE under KEY, or local files under /NAME.
 
-    VALUE is a text, - for standard input, or @FILE for the contents of a file. If the last argument
+    VALUE is a string, - for standard input, or @FILE for a file's contents. If the last argument
     begins with /, the others are local files (or - for standard input), and with -r also folders.
     One file is stored as /NAME, or as /NAME/FILE if you write /NAME/; several are stored under
     /NAME with their own names.
@@ -288,8 +288,10 @@ main.add_section(
 
 
 def _is_value(first: str, last: str) -> bool:
-    """True if two arguments are a key and its value. A lone / is a value, unless it follows the
-    name of a local file."""
+    """Return whether two arguments of `put` are a key and a value, rather than an upload.
+
+    A lone / is a value, unless it follows - or the name of a local file.
+    """
     if last == "/":
         return first != "-" and not os.path.lexists(first)
     return not last.startswith("/")
@@ -425,7 +427,7 @@ def _get_folder(store: Store, folder: str, target: Path, hide_s3: bool) -> None:
 
 
 def _places(store: Store, key: str, request: dict[str, Any]) -> Iterator[dict[str, Any]]:
-    """The nodes of the key, and of each extent if the key is a file."""
+    """Yield the nodes that store a key and, for a file, the nodes of each byte range."""
     from dynamo import files
     from dynamo.errors import FileMissing
 

@@ -1,4 +1,4 @@
-"""Errors as one line on stderr and an exit code: 1 if the cluster failed, 2 for a user error."""
+"""A click group that imports commands lazily and reports errors without a traceback."""
 
 import functools
 import pkgutil
@@ -13,7 +13,7 @@ from mapreduce.terminal import safe_text
 
 
 class CommandError(click.ClickException):
-    """A message for the user, and the exit code: 1 the cluster failed, 2 a user error."""
+    """An error shown to the user. The exit code is 1 for a failure and 2 for a user error."""
 
     def __init__(self, message: str, exit_code: int = 1) -> None:
         super().__init__(safe_text(message))
@@ -21,13 +21,15 @@ class CommandError(click.ClickException):
 
 
 class Later(click.Command):
-    """Stands for a command in lists. The module of the command itself, which is slow to import, is
-    imported when it runs. `path` is such as "store.listing:ls"."""
+    """A placeholder that lists a command in --help without importing the command's module.
+
+    `path` locates the real command relative to `dynamo.cli`, as in "store.listing:ls".
+    """
 
     def __init__(self, name: str, path: str, short_help: str) -> None:
         super().__init__(name, short_help=short_help)
         self.path = path
-        del self.params  # they would hide the property
+        del self.params  # click's instance attribute would hide the property below
 
     def load(self) -> click.Command:
         command: click.Command = pkgutil.resolve_name(f"dynamo.cli.{self.path}")
@@ -35,7 +37,7 @@ class Later(click.Command):
 
     @functools.cached_property
     def params(self) -> list[click.Parameter]:  # type: ignore[override]
-        """For programs that list the options of all commands."""
+        """The real command's parameters, for tools that list the options of all commands."""
         return self.load().params
 
 
@@ -51,7 +53,7 @@ class CommandGroup(click.Group):
         self._sections: dict[str, list[click.Command]] = {}
 
     def add_section(self, title: str, *commands: click.Command | tuple[str, str, str]) -> None:
-        """Add commands under a title. A tuple has the arguments of `Later`."""
+        """Add commands under a title in --help. A tuple holds the arguments for `Later`."""
         self._sections[title] = [Later(*one) if isinstance(one, tuple) else one for one in commands]
         for command in self._sections[title]:
             self.add_command(command)
@@ -91,7 +93,7 @@ class CommandGroup(click.Group):
         except BrokenPipeError:
             raise  # click ends quietly: `dynamo ls | head`
         except OSError as error:
-            # A local file of the user: errors of servers are DynamoErrors.
+            # Server failures are DynamoErrors, so this concerns one of the user's local files.
             what = f"{error.filename}: {error.strerror}" if error.filename else str(error)
             raise CommandError(with_notes(what, error), exit_code=2) from error
 
@@ -100,5 +102,5 @@ class CommandGroup(click.Group):
 
 
 def with_notes(message: str, error: BaseException) -> str:
-    """A note may say, for example, how to continue."""
+    """Return `message` followed by the exception's notes, which may say how to continue."""
     return "\n".join([message, *getattr(error, "__notes__", ())])

@@ -1,4 +1,4 @@
-"""Aliases that copies of earlier examples import."""
+"""Re-exports that keep users' copies of examples from earlier releases working."""
 
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports

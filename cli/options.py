@@ -27,22 +27,27 @@ if TYPE_CHECKING:
 
 
 def load_config(ctx: click.Context, path: str, *, needs_file: bool = False) -> ClusterConfig:
-    """Read a cluster.ini, and choose the key of the command's clients. Unless the command
-    `needs_file`, the addresses in its key file can stand for the file."""
+    """Read cluster.ini and select the key with which the command authenticates.
+
+    Unless `needs_file` is true, the addresses in a key file can replace a missing cluster.ini.
+    """
     config = worker_counts.applied(load(path) if needs_file else load_for_client(path))
     use_key(ctx, config)
     return config
 
 
 def use_key(ctx: click.Context, config: ClusterConfig) -> None:
-    """Choose the key of a command's clients: the one that DYNAMO_KEY names, or the servers'."""
+    """Select the key in DYNAMO_KEY, or else the servers' key, until the command ends."""
     keyfiles.use(config.client_key)
     ctx.call_on_close(lambda: keyfiles.use(None))
 
 
 def become_server(config: ClusterConfig) -> None:
-    """Make this process a server: it and its tasks use the servers' key and cluster.ini, whatever
-    DYNAMO_KEY and DYNAMO_CONFIG name."""
+    """Prepare this process to run a server.
+
+    DYNAMO_KEY and DYNAMO_CONFIG are overridden, so that the server and its tasks use the
+    servers' key and this cluster.ini.
+    """
     ending.prepare_server()
     before = {name: os.environ.pop(name, None) for name in (keyfiles.ENVIRONMENT, CONFIG)}
     os.environ[CONFIG] = str(config.path.absolute())
@@ -73,13 +78,13 @@ _config_option = partial(
     help="The cluster's configuration file.",
 )
 config_option = _config_option(callback=lambda ctx, _, path: load_config(ctx, path))
-"""The command gets a checked `ClusterConfig`, perhaps with only the addresses of a key file."""
+"""--config, passed as a `ClusterConfig`. Without the file, a key file supplies the addresses."""
 config_file_option = _config_option(
     callback=lambda ctx, _, path: load_config(ctx, path, needs_file=True)
 )
-"""For commands that run servers or change the cluster as cluster.ini says: they need the file."""
+"""--config for commands that require cluster.ini itself, such as those that run servers."""
 unread_config_option = _config_option()
-"""The command gets the path, for `load_config`."""
+"""--config, passed as a path. The command calls `load_config` if it needs the file."""
 ready_option = click.option("--ready-fd", type=int, default=None, hidden=True)
 """The pipe on which a server reports to `mapreduce up` that it is ready."""
 ssh_option = click.option("--ssh", "over_ssh", is_flag=True, help="On all hosts, over ssh.")
@@ -87,7 +92,9 @@ ssh_option = click.option("--ssh", "over_ssh", is_flag=True, help="On all hosts,
 
 @contextmanager
 def open_store(config: ClusterConfig, *, may_be_down: bool = False) -> Iterator[Store]:
-    """The store of the cluster, closed after the block; `Unreachable` if no node listens.
+    """Open a client of the cluster's store for the duration of a `with` block.
+
+    Raises `Unreachable` if no node is listening, unless `may_be_down` is true.
 
     Tests pass their own function that opens a store as click's `obj`.
     """
@@ -117,8 +124,10 @@ def open_master(config: ClusterConfig) -> "Connection":
 
 
 def open_cluster(config: ClusterConfig, *, may_be_down: bool = False) -> "Connections":
-    """The masters and the store, as a `Cluster` has them, until the command ends. Raises
-    `Unreachable` if no node listens."""
+    """Return connections to the masters and the store, which close when the command ends.
+
+    Raises `Unreachable` if no node is listening, unless `may_be_down` is true.
+    """
     from mapreduce.runners.cluster.connections import Connections  # slow to import
 
     cluster = Connections(config)
@@ -132,7 +141,7 @@ def open_cluster(config: ClusterConfig, *, may_be_down: bool = False) -> "Connec
 def check_listening(config: ClusterConfig) -> None:
     """Raise `Unreachable` immediately if no node of the cluster listens at its address."""
     ips = {address: host_names.look_up(address) for address in config.node_addresses.values()}
-    for done in as_completed(ips.values()):  # a slow name must not delay the others
+    for done in as_completed(ips.values()):  # a slow DNS lookup must not delay the others
         resolved = (address for address, ip in ips.items() if ip is done and ip.result())
         if any(_listens(addresses.with_host(one, done.result())) for one in resolved):
             return
@@ -141,7 +150,10 @@ def check_listening(config: ClusterConfig) -> None:
 
 
 def _listens(address: str) -> bool:
-    """Check one port. A client would wait for its whole timeout, in case a node is starting."""
+    """Return whether an address accepts TCP connections.
+
+    This fails fast, whereas a store client waits for its whole timeout in case a node starts.
+    """
     try:
         socket.create_connection(addresses.split(address), timeout=1.0).close()
     except OSError:
@@ -150,7 +162,7 @@ def _listens(address: str) -> bool:
 
 
 def say_ready(what: str, ready_fd: int | None) -> Callable[[], None]:
-    """A function that a server calls when it is ready: informs the user and `mapreduce up`."""
+    """Return a callback that tells the user and `mapreduce up` that a server is ready."""
 
     def ready() -> None:
         click.echo(f"{what}; Ctrl-C stops it")

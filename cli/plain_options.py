@@ -1,4 +1,4 @@
-"""Options that many commands share, also those that need no cluster."""
+"""Shared command-line options that do not depend on a cluster."""
 
 from typing import TYPE_CHECKING
 
@@ -21,7 +21,7 @@ hide_s3_option = click.option(
 def local_files(
     ctx: click.Context, parameter: click.Parameter, incomplete: str
 ) -> "list[CompletionItem]":
-    """Completes an argument in the shell with the names of local files."""
+    """Tell the shell to complete an argument with local file names."""
     from click.shell_completion import CompletionItem
 
     return [CompletionItem(incomplete, type="file")]

@@ -11,7 +11,7 @@ from typing import Any
 
 
 class _CompleteWriter(io.FileIO):
-    """Writes all bytes, or raises."""
+    """An unbuffered file that repeats a short write until all bytes are written."""
 
     def write(self, data: Any, /) -> int:
         view = memoryview(data).cast("B")
@@ -22,7 +22,7 @@ class _CompleteWriter(io.FileIO):
 
 
 def complete_short_writes() -> None:
-    """Replace the interpreter's unbuffered streams with others that are unbuffered too."""
+    """Replace unbuffered stdout and stderr with unbuffered streams that retry short writes."""
     for name, stream in (("stdout", sys.__stdout__), ("stderr", sys.__stderr__)):
         if stream and stream is getattr(sys, name) and isinstance(stream.buffer, io.RawIOBase):
             writer = _CompleteWriter(stream.fileno(), "w", closefd=False)

@@ -21,8 +21,9 @@ def _show(context: click.Context, _: click.Parameter, is_given: bool) -> None:
 
 
 def parse(lines: Iterable[str]) -> tuple[str, dict[str, int]]:
-    """The version and the numbers of the protocols in what `--version` has printed on another host.
-    A number that it has not printed is 0.
+    """Parse the output of `mapreduce --version` into a version and protocol numbers.
+
+    A protocol that the output does not mention has the number 0.
 
     >>> parse(["Welcome!", "mapreduce, version 0.3.0", "protocols: client 14, node 15, job 16"])
     ('0.3.0', {'client': 14, 'node': 15, 'job': 16, 'worker': 0})

@@ -1,1 +1,1 @@
-"""The commands that set up, start, stop and watch the servers of a cluster."""
+"""Commands that set up, start, stop and watch servers. Start reading at up_down.py."""

@@ -13,7 +13,8 @@ import click
 @click.argument("command", nargs=-1, required=True)
 @click.option(
     "--keep",
-    type=click.Path(readable=False, path_type=Path),  # our own check names a foreign owner
+    # click's readability check is off, because our own error also names the folder's owner.
+    type=click.Path(readable=False, path_type=Path),
     metavar="FOLDER",
     help="Keep finished work in this shared folder, so that jobs with reuse continue next time.",
 )
@@ -21,10 +22,10 @@ import click
 def cluster(command: tuple[str, ...], keep: Path | None, interface: str | None) -> None:
     """Start a cluster, run COMMAND once, stop the cluster, and exit with the command's code.
 
-    Under srun the cluster has all hosts of the Slurm job; without Slurm, this machine. The
-    command's jobs use it unless they name a runner, a cluster or a number of processes. Paths mean
-    what they mean in a local run, so all hosts must share them, and the current folder. See
-    docs/guides/slurm.md.
+    Under srun, the cluster spans all hosts of the Slurm job. Without Slurm, it runs on this
+    machine. The jobs of COMMAND use the cluster unless they specify a runner, another cluster or a
+    number of processes. Paths are local paths, so they and the current folder must be on a file
+    system that all hosts share. See docs/guides/slurm.md.
 
     \b
     Examples:

@@ -1,4 +1,4 @@
-"""`mapreduce init`, which writes a new cluster.ini, and how `mapreduce up` offers the same."""
+"""Writes a new cluster.ini, for `mapreduce init` and for a first `mapreduce up`."""
 
 import os
 import shlex
@@ -61,14 +61,15 @@ def init(
     no_keys: bool,
     trusted_network: bool,
 ) -> None:
-    """Write a short cluster.ini into FOLDER, by default the current one, and the key of its servers
-    into FOLDER/keys. An existing cluster.ini is never changed.
+    """Write a short cluster.ini into FOLDER, by default the current folder.
+
+    The servers' key is written to FOLDER/keys. An existing cluster.ini is never changed.
 
     All servers are on this machine, on free ports. With --hosts, nodes and workers are distributed
     over the hosts in turn, and three hosts or more get three masters.
 
-    Servers serve only those who have a key, and encrypt every connection. The servers' key can do
-    everything, and commands in FOLDER use it; `mapreduce keys add` makes keys for other people.
+    Servers accept only clients with a key, and encrypt every connection. The servers' key permits
+    everything, and commands in FOLDER use it; `mapreduce keys add` makes keys for other users.
 
     \b
     Examples:
@@ -119,8 +120,10 @@ def _report(path: Path, config: ClusterConfig) -> None:
 
 
 def write_if_missing(path: Path, agreed: bool) -> None:
-    """Write a cluster.ini for this machine if there is none and the user has `agreed`, or agrees
-    now, at a terminal. Raises `CommandError` if not."""
+    """Write a cluster.ini for this machine if the file is missing.
+
+    Unless `agreed` is true, ask at the terminal first, and raise `RequestError` without a yes.
+    """
     if path.exists():
         return
     if not agreed and not _agrees(path):

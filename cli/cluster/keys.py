@@ -1,4 +1,4 @@
-"""The commands `mapreduce keys`: make the servers' key, and make and revoke those of people."""
+"""The `mapreduce keys` commands, which create, rotate and revoke credentials."""
 
 import shlex
 import time
@@ -48,14 +48,14 @@ STILL_OPEN = "the servers still serve everyone: call `mapreduce keys require`"
 NEXT_KEY = "next.key"
 NOTICE_POLL_S = 0.5
 CONTINUE_S = 10.0
-"""How long one host may take to notice a new file. Then a person must copy it there."""
+"""How long to wait for servers to load a changed key file before telling the user."""
 
 
 @click.group("keys", cls=CommandGroup, context_settings=CONTEXT_SETTINGS)
 def keys_group() -> None:
     """Decide who may use the cluster.
 
-    Servers with keys encrypt every connection, and serve only people whose key they know.
+    Servers with keys encrypt every connection, and accept only users whose key they know.
 
     \b
     Example:
@@ -74,8 +74,8 @@ def init(rolling: bool, config: str) -> None:
     It writes `server.key` into the folder `keys` next to cluster.ini, and adds the line `keys =
     keys` to cluster.ini. Whoever has this key can do everything.
 
-    With --rolling a running cluster gets its keys without a pause: restart its servers one after
-    the other, make keys for its people, then call `mapreduce keys require`.
+    With --rolling, a running cluster switches to keys without downtime: restart its servers one
+    at a time, make keys for its users, then run `mapreduce keys require`.
 
     \b
     Examples:
@@ -122,15 +122,15 @@ def _new_name(value: str) -> str:
               help="The new key file.  [default: NAME.key]")  # fmt: skip
 @config_option
 def add(name: str, role: str, to: Path | None, config: ClusterConfig) -> None:
-    """Make a key for the person NAME, and write it into a file for them. Needs the role admin.
+    """Make a key file for the user NAME. Needs the role admin.
 
     \b
     reader  may read all data, and see the state of the cluster and its jobs
     user    may also write data, and run jobs and change their own
     admin   may also change the members, the keys, and everyone's jobs
 
-    Give the file to the person. It has the servers' addresses, so they need no cluster.ini. Whoever
-    has a copy of it can act as NAME.
+    Give the file to the user. It contains the servers' addresses, so the user needs no
+    cluster.ini. Anyone with a copy of the file can act as NAME.
 
     \b
     Examples:
@@ -168,13 +168,13 @@ def add(name: str, role: str, to: Path | None, config: ClusterConfig) -> None:
 def s3(
     name: str, buckets: tuple[str, ...], role: str | None, as_json: bool, config: ClusterConfig
 ) -> None:
-    """Print the credentials of NAME for S3 clients, and the gateway's address, as commands for a
-    shell. Needs the servers' key.
+    """Print shell commands that set the S3 credentials of NAME and the gateway's address.
 
-    A person's credentials permit what their key permits, so they read all buckets. With --bucket,
-    NAME is a tool without a key file, which reaches those buckets and nothing else.
+    Needs the servers' key. A user's credentials have the permissions of the user's key, so they
+    can read all buckets. With --bucket, NAME is a tool that has no key file and can access only
+    those buckets.
 
-    Credentials end when NAME is revoked or the servers' key is changed. Until then each call prints
+    Credentials are valid until NAME is revoked or the servers' key changes, and each call prints
     the same ones. A cluster without keys has the same credentials for everyone.
 
     \b
@@ -215,7 +215,7 @@ def s3(
 @json_option
 @config_option
 def list_keys(as_json: bool, config: ClusterConfig) -> None:
-    """List the keys of people and tools, the oldest first, also those that were revoked.
+    """List the keys of users and tools, oldest first, including revoked keys.
 
     \b
     Example:
@@ -240,10 +240,10 @@ def list_keys(as_json: bool, config: ClusterConfig) -> None:
 @click.argument("name")
 @config_option
 def revoke(name: str, config: ClusterConfig) -> None:
-    """Revoke the key of the person or tool NAME. Needs the role admin.
+    """Revoke the key of the user or tool NAME. Needs the role admin.
 
     Servers refuse the key, and the S3 credentials of NAME, within seconds. Data and jobs of NAME
-    stay. If this command fails, the key may still be valid: run it again.
+    are kept. If this command fails, the key may still be valid: run it again.
 
     \b
     Example:
@@ -278,11 +278,11 @@ def require(over_ssh: bool, config: ClusterConfig) -> None:
 @ssh_option
 @config_file_option
 def rotate(now: bool, over_ssh: bool, config: ClusterConfig) -> None:
-    """Change the key of the servers, in two calls, while they serve.
+    """Change the servers' key without downtime. Run this command twice.
 
-    The first call announces the new key. People's key files learn it when they are next used. The
-    second call changes the key: files that were not used between the two calls are worthless then,
-    and their owners need new ones.
+    The first run announces the new key, which is added to each user's key file when the file is
+    next used. The second run switches to the new key. Key files that were not used between the two
+    runs stop working, and their owners need new ones.
 
     All servers must run. If they are on several hosts, --ssh copies the new `server.key` to them.
 
@@ -306,16 +306,21 @@ def rotate(now: bool, over_ssh: bool, config: ClusterConfig) -> None:
 
 
 def _wait_until_accepted(config: ClusterConfig, path: Path) -> None:
-    """Return when all servers that answer this command accept the new key `path` too: they read the
-    list of keys every few seconds."""
+    """Wait up to `ACCEPTED_S` until all reachable servers accept the new key file `path`.
+
+    Servers reload the list of keys only every few seconds.
+    """
     unreachable = set(servers_view.silent(config))
     keyfiles.use(str(path))
     wait_for(lambda: unreachable.issuperset(servers_view.silent(config)), ACCEPTED_S, POLL_S)
 
 
 def _own_key(config: ClusterConfig, role: Role) -> KeyFile:
-    """The key that this command uses. Raises `RequestError` if the cluster has no keys, or if this
-    one lacks `role`: the servers would refuse it too, in other words."""
+    """Return the key that this command uses.
+
+    Raises `RequestError` if there is no key or if it lacks `role`. The servers enforce the
+    role too; checking here only improves the message.
+    """
     key = keyfiles.chosen()
     if key is None:
         raise RequestError(f"{config.path} has no keys; make them with `mapreduce keys init`")
@@ -333,7 +338,7 @@ class Rotation:
     other. Running servers notice a change of the file within seconds; `over_ssh` copies it to the
     other hosts. The steps, with the old key A and the new key B:
 
-        use A, accept A and B      B is announced: people's key files learn it as they connect
+        use A, accept A and B      B is announced, and added to users' key files as they connect
         use B, accept A and B      once all servers accept B
         use B, accept B            once all servers use B
 
@@ -353,11 +358,11 @@ class Rotation:
 
     @property
     def is_announced(self) -> bool:
-        """True between the two calls."""
+        """Whether `announce` has created a new key and `finish` has not yet completed."""
         return self._next.exists()
 
     def announce(self) -> None:
-        """Make a new key, and let all servers accept it."""
+        """Create a new key and wait until all servers accept it."""
         old = keyfiles.read(self._file)
         if old.plain_until:
             raise RequestError(STILL_OPEN)
@@ -367,11 +372,11 @@ class Rotation:
         self._let_accept(old, new)
 
     def finish(self) -> None:
-        """Let all servers use the new key, and then refuse the old one."""
+        """Switch all servers to the new key, then make them refuse the old key."""
         old = keyfiles.read(self._file)
         new = keyfiles.read(self._next)
         if old.public != new.public:
-            self._let_accept(old, new)  # again: the first call may have been interrupted
+            self._let_accept(old, new)  # repeated because `announce` may have been interrupted
             self._store(replace(new, servers=(new.public, old.public)))
         self._wait(replace(new, servers=(new.public,)), "use the new key")
         self._store(new)
@@ -379,7 +384,7 @@ class Rotation:
         self._next.unlink()
 
     def _revoke_access_keys(self) -> None:
-        """They follow from the old key, so whoever knows that could still act as their people."""
+        """Revoke all S3 credentials, since anyone with the old server key can derive them."""
         with Client(self._config.node_addresses.values(), key=self._file) as store:
             revoked = people.revoke_access_keys(store, Role.SERVER)
         if listed := ", ".join(sorted({one.name for one in revoked if not one.buckets})):
@@ -396,7 +401,7 @@ class Rotation:
         self._wait(replace(new, servers=(old.public,)), "accept the new key")
 
     def require(self) -> None:
-        """Let all servers refuse clients without a key."""
+        """Make all servers refuse clients without a key."""
         key = replace(keyfiles.read(self._file), accepts_plain=False)
         self._check_all_answer(key)
         self._store(key)
@@ -417,7 +422,7 @@ class Rotation:
             remote_hosts.copy_key(self._config, click.echo)
 
     def _wait(self, key: KeyFile, what: str) -> None:
-        """Return when all servers answer a client with `key`."""
+        """Wait until all servers answer a client that uses `key`."""
         ask_at = time.monotonic() + CONTINUE_S
         while silent := self._addresses - inspect.answering(self._addresses, key):
             if time.monotonic() > ask_at:

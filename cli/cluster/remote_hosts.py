@@ -25,9 +25,9 @@ from mapreduce.cluster.launch.cluster_processes import START_S, Say
 
 NOT_FOUND = (126, 127)
 STOP_TRIES = 5
-"""An `up` that lost its connection takes a moment to stop."""
+"""How often to try `down` on a host, since a disconnected `up` takes a moment to exit."""
 
-# Parts of the scripts that prepare a host. The exit status says what is wrong.
+# Shell fragments that prepare a host. Exit status 91 means that the folder is unusable.
 ENTER = "mkdir -p {folder} && cd {folder} || exit 91\n"
 PLACE = """
 cat > {file}.new.$$ || exit 91
@@ -40,8 +40,11 @@ fi
 
 
 def up(config: ClusterConfig, copy: bool, say: Say) -> None:
-    """Start the servers of all hosts. A different cluster.ini on a host, or another key of the
-    servers, is an error, or is replaced with `copy`."""
+    """Start the servers of all hosts.
+
+    A host's cluster.ini or server key that differs from ours is replaced if `copy` is true,
+    and is an error otherwise.
+    """
     on_hosts(config.hosts, lambda host: prepare(config, host, copy, say))
     started: dict[str, list[str]] = {host.name: [] for host in config.hosts}
     try:
@@ -54,15 +57,14 @@ def up(config: ClusterConfig, copy: bool, say: Say) -> None:
 
 
 def down(config: ClusterConfig, say: Say) -> None:
-    """Stop what `up` started, on all hosts that can be reached; then raise if one could not."""
+    """Stop the servers on all reachable hosts, then raise if any host failed."""
     on_hosts(
         config.hosts, lambda host: _checked(host, "down", command(config, host, "down", say=say))
     )
 
 
 def prepare(config: ClusterConfig, host: HostConfig, copy: bool, say: Say) -> None:
-    """Make sure that the host has a release that works with this one, and the same cluster.ini and
-    key of the servers."""
+    """Check that a host's release is compatible, and give it our cluster.ini and server key."""
     enter = ENTER.format(folder=ssh.shell_path(host.folder))
     script = f"{enter}{_mapreduce(host)} --version || exit $?{_place(config.path, copy)}"
     ended = ssh.run(host, script, config.path.read_bytes())
@@ -101,7 +103,7 @@ def _place_key(config: ClusterConfig, host: HostConfig, copy: bool, say: Say) ->
 
 
 def _place(path: Path, copy: bool) -> str:
-    """A script that writes its input into a file with the name of `path`."""
+    """Return a shell script that saves its stdin under the file name of `path`."""
     return PLACE.format(file=shlex.quote(path.name), copy="yes" if copy else "no")
 
 
@@ -127,7 +129,7 @@ def _report_placed(host: HostConfig, here: Path, there: str, result: str, say: S
 
 
 def _start(config: ClusterConfig, host: HostConfig, started: list[str], say: Say) -> None:
-    """Start the host's servers; adds the labels of those that were not running to `started`."""
+    """Start a host's servers, and append the label of each newly started one to `started`."""
 
     def note(line: str) -> None:
         if found := re.match(r"(node|master|worker) (\S+) (answers|is running, waiting)", line):
@@ -156,7 +158,7 @@ def _stop_again(config: ClusterConfig, started: Mapping[str, list[str]], say: Sa
 
 
 def _wait_for_all(config: ClusterConfig, say: Say) -> None:
-    """Return when all servers answer calls from this host."""
+    """Wait until all servers answer calls from this host, or raise after `START_S`."""
     deadline = time.monotonic() + START_S
     while silent := servers_view.silent(config):
         if time.monotonic() > deadline:

@@ -40,7 +40,7 @@ def scoreboard(watch: bool, as_json: bool, config: ClusterConfig) -> None:
             found: dict[str, Any] = {"workers": None, "error": ""}
             try:
                 found["workers"] = master.scoreboard()
-            except DynamoError as error:  # another may lead in a moment
+            except DynamoError as error:  # a new leader may be elected before the next refresh
                 found["error"] = str(error)
             nodes = node_view.statuses(store, config)
             return {**found, "nodes": nodes, "node_contacts": contacts(nodes, nodes)}
@@ -57,7 +57,7 @@ def scoreboard(watch: bool, as_json: bool, config: ClusterConfig) -> None:
 
 
 def view(found: Mapping[str, Any], config: ClusterConfig) -> Iterator[str | show.Table]:
-    """The workers, None while no master leads, for the reason in "error"; and the nodes."""
+    """Yield the worker table, or the reason why no master supplied it, and the node table."""
     if found["workers"] is None:
         yield f"no scoreboard: {found['error']}"
     else:
@@ -84,8 +84,7 @@ WORKER_CELLS: show.Cells = {
 
 
 def workers(report: Mapping[str, Any], config: ClusterConfig) -> show.Table:
-    """A row for each worker that is up or gone, and for each worker of cluster.ini that never
-    reported, sorted by name."""
+    """Return a table of all workers, including departed ones and those that never reported."""
     known = [{**worker, "of": report["strikes"]} for worker in report["workers"] + report["gone"]]
     names = {worker["name"] for worker in known}
     rows = [show.row(WORKER_CELLS, worker) for worker in known]
@@ -112,7 +111,7 @@ def _strikes(count: int, of: int) -> str:
 
 
 def rule(report: Mapping[str, Any]) -> str:
-    """Explains the strikes of workers."""
+    """Return the legend that explains the workers' strikes (missed heartbeats)."""
     strikes = report["strikes"]
     silent_s = report["strike_s"]
     return (
@@ -122,7 +121,7 @@ def rule(report: Mapping[str, Any]) -> str:
 
 
 def concerns(report: Mapping[str, Any]) -> Iterator[str]:
-    """Warnings about lost workers."""
+    """Yield a warning for each lost worker."""
     for worker in report["gone"]:
         if worker["state"] == "lost":
             silent = show.duration(worker["silent_s"])
@@ -133,8 +132,10 @@ def concerns(report: Mapping[str, Any]) -> Iterator[str]:
 
 
 def contacts(found: Mapping[str, Any], names: Iterable[str]) -> dict[str, dict[str, Any]]:
-    """For each store node: its state, the seconds since its last message (None if no node knows),
-    and its strikes: the other nodes that see it as down. `found` has the status of each node.
+    """Return how reachable each store node is, according to the statuses of all nodes.
+
+    "silent_s" is the time since the node's last message, or None if unknown. "strikes" lists
+    the nodes that see it as down, and "of" counts the other nodes that answered.
 
     >>> n1 = {"members": {"n2": False}, "silent_s": {"n2": 75.0}}
     >>> contacts({"n1": n1, "n2": "no answer"}, ["n1", "n2"])["n2"]
@@ -156,7 +157,7 @@ def _contact(name: str, report: node_view.Statuses) -> dict[str, Any]:
 
 
 def nodes(found: Mapping[str, Any], config: ClusterConfig) -> show.Table:
-    """A row for each store node of cluster.ini; `found` has their statuses."""
+    """Return a table of the reachability of each store node in cluster.ini."""
     seen = contacts(found, config.node_addresses)
     rows = [(node.name, node.address, *_node_row(**seen[node.name])) for node in config.nodes]
     columns = ("node", "address", "state", "last contact", "strikes", "seen as down by")

@@ -22,12 +22,11 @@ OPTIONS = (
     *("-o", "ServerAliveInterval=5"),
     *("-o", "ServerAliveCountMax=3"),
 )
-"""ssh uses the first value of an option, so those of cluster.ini come before these."""
+"""Default ssh options. They follow those from cluster.ini, because the first value wins."""
 UNREACHABLE = 255
-"""The exit status of ssh itself; any other is that of the command."""
+"""The exit status when ssh itself fails. Any other status comes from the remote command."""
 BEGINNING = "--- mapreduce begins here ---"
-"""Printed before the output of a script. Lines above it come from the start of the shell, such as a
-greeting in ~/.bashrc."""
+"""A marker line that separates a script's output from, say, a greeting in ~/.bashrc."""
 
 OnLine = Callable[[str], None]
 
@@ -43,8 +42,10 @@ class Ended(NamedTuple):
 def run(
     host: HostConfig, script: str, given: bytes | None = b"", on_line: OnLine | None = None
 ) -> Ended:
-    """Run a script for the shell sh on a host, with `given` as its standard input. With None, stdin
-    stays open until the script or ssh ends, so that the script notices when its caller is gone.
+    """Run an sh script on a host.
+
+    If `stdin` is None, the script's input stays open until the script or ssh ends, so that
+    the script can notice when its caller is gone.
 
     `on_line` is called with each line of output. Raises `CommandError` if ssh can't connect.
     """
@@ -63,8 +64,10 @@ def run(
 
 
 def for_any_shell(script: str) -> str:
-    r"""A command line that runs `script` in sh. The user's login shell reads it first, and tcsh and
-    fish quote differently, so all that is special to one of them travels as an escape of printf.
+    r"""Return a command line that runs `script` in sh, whatever the user's login shell is.
+
+    The login shell parses the line first, and tcsh and fish have their own quoting rules, so
+    special characters are encoded as printf escapes.
 
     >>> print(for_any_shell("echo 'hi!'"))
     sh -c 'eval "$(printf "$1")"' sh 'echo \047hi\041\047'
@@ -75,7 +78,7 @@ def for_any_shell(script: str) -> str:
 
 @contextlib.contextmanager
 def _started(command: list[str]) -> Iterator[subprocess.Popen[bytes]]:
-    """A process that is ended at the end of the block."""
+    """Start a process with pipes, and terminate it if the block raises."""
     pipe = subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe) as process:
         _running.append(process)
@@ -122,7 +125,7 @@ def _communicate(
 
 
 def _of_script(lines: list[str]) -> list[str]:
-    """The output of the script itself; all lines if the script did not start."""
+    """Return the lines after the `BEGINNING` marker, or all lines if the script never started."""
     return lines[lines.index(BEGINNING) + 1 :] if BEGINNING in lines else lines
 
 

@@ -33,7 +33,7 @@ POLL_S = 0.2
 )
 @click.option("--init", is_flag=True, help="Write a cluster.ini for this machine if there is none.")
 @click.option("--with-caller", is_flag=True, hidden=True, help="Stop when stdin ends.")
-# As `config_option`, but the file may be missing.
+# This is like `config_option`, but the file may be missing.
 @click.option("--config", "path", type=click.Path(path_type=Path), metavar="FILE",
               default="cluster.ini", show_default=True, envvar=ENVIRONMENT, show_envvar=True,
               help="The cluster's configuration file.")  # fmt: skip
@@ -75,9 +75,9 @@ def up(
     config = worker_counts.applied(load(path))
     cluster_keys.check(config)
     use_key(click.get_current_context(), config)
-    if config.keys is None:  # the servers that start now have none, whatever DYNAMO_KEY names
+    if config.keys is None:  # the servers will run without keys, so ignore DYNAMO_KEY
         keyfiles.use("")
-    if not with_caller:  # which has warned already
+    if not with_caller:  # the calling `up --ssh` has already warned
         _warn_of_open_servers(config)
     if over_ssh:
         _refuse_beside_ssh(host, workers, init or None)
@@ -128,7 +128,7 @@ def down(labels: tuple[str, ...], host: str | None, over_ssh: bool, config: Clus
 
 
 def _label(name: str, known: list[Server]) -> str:
-    """The label of the server that `name` means; otherwise `name` itself, after a warning."""
+    """Resolve a name like "n1" to "node-n1". If that fails, warn and return it unchanged."""
     labels = [server.label for server in known]
     meant = [name] if name in labels else [one.label for one in known if one.name == name]
     if len(meant) == 1:
@@ -160,7 +160,10 @@ def _refuse_beside_ssh(*others: object) -> None:
 
 
 def this_host(config: ClusterConfig, name: str | None, verb: str) -> str:
-    """This machine's host in cluster.ini: `name`, or the only one. `verb` is the command."""
+    """Return the host `name`, or the only host, after checking that it is this machine.
+
+    `verb` is the subcommand to suggest in an error message.
+    """
     if name is None and len(config.hosts) > 1:
         listed = "\n".join(
             f"  {host.name}: {_servers_of(config, host.name)}" for host in config.hosts

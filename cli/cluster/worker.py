@@ -24,7 +24,7 @@ SETTINGS = tuple(key.name for key in WORKER_KEYS if key.name not in ("node", "ho
 
 
 def _explained(convert: Callable[[str], object]) -> Callable[[str], object]:
-    """Before 8.4, click drops the message of a `ValueError`."""
+    """Wrap a converter to show the message of its `ValueError`, which click < 8.4 drops."""
 
     @functools.wraps(convert)
     def converted(text: str) -> object:
@@ -76,8 +76,9 @@ def worker(
     ready_fd: int | None,
     **resources: object,
 ) -> None:
-    """Run the worker NAME of cluster.ini until it is stopped (Ctrl-C or SIGTERM). Its unfinished
-    tasks then run elsewhere.
+    """Run the worker NAME of cluster.ini until it is stopped (Ctrl-C or SIGTERM).
+
+    When the worker stops, its unfinished tasks run elsewhere.
 
     With --join it needs no cluster.ini, no NAME and no store node on its machine. If the cluster
     has keys, DYNAMO_KEY must name a copy of keys/server.key.
@@ -128,7 +129,7 @@ def _serve(
     ready_fd: int | None,
     joined_from: str | None = None,
 ) -> None:
-    """`joined_from` is the host of a worker that has joined."""
+    """Run a worker until it stops. With --join, `joined_from` is the worker's own host."""
     me = config.worker(name)
     from dynamo.net.client import Client  # slow to import
     from mapreduce.cluster.launch import worker_sandbox

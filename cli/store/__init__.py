@@ -1,1 +1,1 @@
-"""The commands of `dynamo`, apart from its entry point."""
+"""The subcommands of `dynamo`. Start reading at cli/dynamo.py, which lists them."""

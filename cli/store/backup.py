@@ -24,7 +24,7 @@ from mapreduce.runners.bars import copy_bar
 from mapreduce.terminal import safe_text
 
 NAMED = 100
-"""At most this many damaged and lost things of a backup are listed for people."""
+"""The maximum number of damaged files, and of lost entries, listed without --json."""
 CELLS: show.Cells = {
     "backup": lambda one: one["backup"],
     "began": lambda one: show.moment(one["began_at"]),
@@ -69,7 +69,7 @@ def backup(
     as_json: bool,
     config: str,
 ) -> None:
-    """Back up all keys, files and jobs to URL, a folder or a URL of fsspec, while the cluster runs.
+    """Back up all keys, files and jobs to URL, a folder or an fsspec URL, while the cluster runs.
 
     A backup has every write that was acknowledged before it began. It adds only what earlier
     backups at URL lack. After an interruption, the same command continues.
@@ -141,7 +141,10 @@ def warn_of_unfinished(folder: Folder) -> None:
 
 
 def warn_of_earlier_cluster(folder: Folder) -> None:
-    """After a loss, the latest backup may be one of the new, empty cluster."""
+    """Warn if earlier backups come from a different cluster than the latest backup.
+
+    After a cluster is lost, the latest backup may be of its new, empty replacement.
+    """
     _, others = upkeep.by_cluster(upkeep.readable(folder))
     if others:
         remedy = f"`dynamo restore --at {others[0].number}` restores the last of them"
@@ -163,7 +166,7 @@ def damage_described(damage: Damage) -> dict[str, Any]:
 
 
 def damage_lines(damage: Damage) -> list[str]:
-    """The damaged files in the folder, and what is lost with them."""
+    """Return lines that list a backup's damaged files and the data lost with them."""
     found = damage_described(damage)
     ranges = [
         f"{show.number_of(one['keys'], 'key or file', 'keys and files')} from {one['first']!r} to "
@@ -182,7 +185,7 @@ def _first(lines: list[str]) -> list[str]:
 
 
 def survey(config: ClusterConfig) -> tuple[ClusterState, Client]:
-    """The state of the cluster, and a client that asks all members for their status."""
+    """Return the cluster's state and a client for all its members, which the caller closes."""
     report = admin.survey(config.node_addresses, cluster_name=config.required_name)
     members = [member.address for member in report.cluster.members.values()]
     return report.cluster, Client(members, cluster=config.required_name)
@@ -233,7 +236,7 @@ def _surplus(folder: Folder, keep: int) -> list[int]:
 def _try_to_drop(
     folder: Folder, numbers: list[int], latest: int, confirm_lock: Callable[[], None]
 ) -> str:
-    """Returns why that was not possible, or ""."""
+    """Drop the backups `numbers`. Return "" on success, or else the reason for the failure."""
     try:
         if not upkeep.is_safe_to_drop(folder, numbers, latest):
             return (

@@ -18,7 +18,7 @@ from dynamo.store import Store
 from mapreduce.runners.bars import copy_bar
 
 NAMED = 100
-"""At most this many damaged files, and as many keys, are listed for people."""
+"""The maximum number of damaged files, and of corrupt keys, listed without --json."""
 KINDS = {
     "of_files": "of files",
     "of_deleted_files": "of deleted files, still kept",
@@ -30,7 +30,7 @@ KINDS = {
 }
 
 Damaged = dict[str, Problems]
-"""By path."""
+"""The missing or corrupt chunks of each damaged file, by path."""
 
 
 @click.command()
@@ -38,11 +38,11 @@ Damaged = dict[str, Problems]
 @json_option
 @config_option
 def check(read: bool, as_json: bool, config: ClusterConfig) -> None:
-    """Report files with missing or corrupt chunks, and chunks that nothing names. Changes nothing.
+    """Report files with missing or corrupt chunks, and unused chunks. Changes nothing.
 
-    Without --read it finds the corruption that nodes have met since their start. Unnamed chunks are
-    no fault: the nodes delete them by themselves. All nodes must be up. The exit code is 1 if a
-    file or a key can't be read.
+    Without --read it reports only the corruption that nodes have noticed since they started.
+    Unused ("unnamed") chunks are harmless, and are deleted automatically. All nodes must be up.
+    The exit code is 1 if a file or a key can't be read.
 
     \b
     Examples:
@@ -83,17 +83,19 @@ def _files_with(store: Store, corrupt: Collection[str]) -> Damaged:
 
 
 def _blame_corruption(store: Store, error: DynamoError, as_json: bool) -> None:
-    """A small value without an intact copy fails each listing that would include it. If nodes know
-    such values, report them and their files, and raise."""
+    """After a failed scan, report any corrupt keys and their files, and raise if there are any.
+
+    A small value without an intact copy makes every listing that includes it fail.
+    """
     try:
         corrupt = damage.unreadable(store, store.corrupt_keys())
-    except DynamoError:  # `error` is the one to tell
+    except DynamoError:  # the caller reports the original error
         return
     if not corrupt:
         return
     try:
         damaged = _files_with(store, corrupt)
-    except DynamoError:  # a manifest is among them
+    except DynamoError:  # a manifest is corrupt, so the files can't be listed
         damaged = {}
     show.answer(as_json, _described(damaged, corrupt), _view(damaged, corrupt))
     raise CommandError(f"{_faults(damaged, corrupt)}. The rest was not checked: {error}")
@@ -135,7 +137,7 @@ def _view(damaged: Damaged, corrupt: Collection[str]) -> show.View:
 
 
 def _faults(damaged: Damaged, corrupt: Collection[str]) -> str:
-    """What can't be read, with the remedies; "" if nothing."""
+    """Return an error message with remedies for unreadable files and keys, or "" if none."""
     of_files = (
         f"chunks are missing or corrupt in {show.number_of(len(damaged), 'file')}: write them "
         "again, restore them from a backup, or delete them"

@@ -83,7 +83,7 @@ def compare_and_set(
     """Store VALUE under KEY if the key still has VERSION, and print its new version.
 
     VERSION is `absent`, or what this command or get-current has printed. Of all callers that expect
-    one version, at most one succeeds. VALUE is a text, - for standard input, or @FILE.
+    one version, at most one succeeds. VALUE is a string, - for standard input, or @FILE.
 
     \b
     Examples:
@@ -129,7 +129,7 @@ def _check_plain(key: str) -> None:
 
 
 def _described(value: bytes | None) -> dict[str, str | None]:
-    """The key "value" is null for bytes that are not UTF-8."""
+    """Return a value's JSON fields: its base64, and its text if it is valid UTF-8."""
     if value is None:
         return {"value": None, "base64": None}
     try:

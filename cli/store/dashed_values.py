@@ -9,13 +9,14 @@ import click
 LIKE_AN_OPTION = re.compile(
     r"--[a-z][\w-]*(=.*)?|-(?!(inf|infinity|nan)$)[a-z][\w-]*", re.DOTALL | re.IGNORECASE
 )
-"""A word like this that is not an option of the command is an error, not a value."""
+"""Matches words that are parsed as options, so that a mistyped option is not stored as data."""
 
 
 class DashedValues(click.Command):
     """A command that treats words that can't be options, such as negative numbers, as arguments.
 
-    As usual, everything after -- is an argument."""
+    As usual, everything after -- is an argument.
+    """
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         try:
@@ -27,7 +28,7 @@ class DashedValues(click.Command):
             raise click.UsageError(f"{error.message} {way}", ctx) from None
 
     def _arranged(self, ctx: click.Context, words: list[str]) -> list[str]:
-        """`words` in the order: options with their values, --, arguments."""
+        """Reorder a command line into the options with their values, "--", and the arguments."""
         takes_value = {
             name: not (option.is_flag or option.count)
             for option in self.get_params(ctx)
@@ -53,7 +54,7 @@ class DashedValues(click.Command):
 
 
 def value_of(text: str) -> bytes:
-    """The bytes of an argument VALUE: a text, - for standard input, or @FILE."""
+    """Return the bytes of a VALUE argument: a string, - for standard input, or @FILE."""
     if text == "-":
         return sys.stdin.buffer.read()
     if text.startswith("@"):
@@ -62,7 +63,7 @@ def value_of(text: str) -> bytes:
 
 
 def _awaits_value(word: str, takes_value: dict[str, bool]) -> bool:
-    """True if the value of an option is the next word."""
+    """Return whether the option `word` takes the next word as its value."""
     if word.startswith("--"):
         return takes_value.get(word, False)
     for place, letter in enumerate(word[1:], start=1):

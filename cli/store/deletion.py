@@ -32,7 +32,7 @@ from mapreduce.terminal import safe_name
 EARLIER_S = 10.0
 NAMES_SHOWN = 10
 _PLAIN_VALUE = Manifest(0, 0.0, ())
-"""Stands for a value at a path that is no file."""
+"""A placeholder manifest for a path that holds a plain value instead of a file."""
 
 
 def delete_files(
@@ -71,13 +71,13 @@ def delete_files(
         lost = show.number_of(purged, "file")
         click.echo(f"warning: the disks are full, so {lost} can't be undeleted", err=True)
     for name, reading in plain.items():
-        files.manifests_in(name, reading)  # it raises: a plain value is left alone
+        files.manifests_in(name, reading)  # raises, to report the plain value that was skipped
 
 
 def _files_at(
     store: Store, path: str, recursive: bool, plain: dict[str, Reading]
 ) -> Iterator[tuple[str, Reading]]:
-    """The first value that is no file goes to `plain`."""
+    """Yield the files to delete. The first path that holds a plain value is put into `plain`."""
     folder = path.rstrip("/")
     names = chain(filter(None, [folder]), store.list(folder + "/")) if recursive else [path]
     for name, reading in calls.read_all(store, names):
@@ -88,7 +88,7 @@ def _files_at(
 
 
 def _report_kept_space(store: Store, config: ClusterConfig, purged: Iterable[Manifest]) -> None:
-    """Say so if the chunks of purged files have marks, which leave them to the collector."""
+    """Warn if purged files have chunks marked as shared, which only the collector can free."""
     with suppress(DynamoError):  # the purge itself has succeeded
         size_bytes = 0
         for batch in calls.in_batches(purged):
@@ -121,7 +121,10 @@ def _log(store: Store, path: str, count: int, size_bytes: int, purge: bool) -> N
 
 
 def _delete(store: Store, readings: ByPath[Reading], purge: bool, folder: str) -> int:
-    """Returns how many files were purged. All get one time, so they are one state of a folder."""
+    """Delete files, and return how many were purged instead of being kept for `undelete`.
+
+    All files get the same deletion time, so that `undelete` restores them together.
+    """
     purged = 0
     now = time.time()
     with counting("deleted") as counter:
@@ -155,10 +158,10 @@ def undelete(
 ) -> None:
     """Restore the deleted or replaced file PATH, or the deleted files of the folder PATH.
 
-    They are kept for keep_deleted_s of cluster.ini, unless space runs out. A file that is at PATH
-    now is replaced, and kept in turn. Of a folder, the files come back that were there together
-    before its last delete; a job's output never gets the parts of two runs, nor a partition of a
-    table those of two loads.
+    Deleted files are kept for keep_deleted_s of cluster.ini, unless space runs out. A file that is
+    now at PATH is replaced, and can be restored in turn. For a folder, the files that existed
+    together before the last delete are restored. Parts from different runs are never mixed in a
+    job's output or in a partition of a table.
 
     \b
     Examples:
@@ -181,7 +184,7 @@ def undelete(
         records = _renewed(plan)
         with counting("restored") as counter:
             counter.set_size(len(restored))
-            for is_last in False, True:  # `_SUCCESS` only appears beside all its parts
+            for is_last in False, True:  # `_SUCCESS` must appear after all its parts
                 some = [one for one in records if is_success(one[1].path) == is_last]
                 moves.undelete(store, some, counter.relative_update)
     removed = sorted(set(plan.removed).difference(restored))
@@ -201,7 +204,7 @@ def undelete(
 
 
 def _renewed(plan: Restoration) -> list[Kept]:
-    """The records to restore: see `Restoration.renewed`."""
+    """Return the records to restore, with the current time on the files in `plan.renewed`."""
     now = time.time()
 
     def renew(record: trash.Deleted) -> trash.Deleted:
@@ -211,7 +214,7 @@ def _renewed(plan: Restoration) -> list[Kept]:
 
 
 def _name_earlier(plan: Restoration) -> None:
-    """Files that went one by one all return, though some may have been deleted on purpose."""
+    """Warn about restored files that were deleted well before the rest, perhaps on purpose."""
     last_at = max((record.deleted_at for _, record in plan.restored), default=0.0)
     names = [one.path for _, one in plan.restored if one.deleted_at < last_at - EARLIER_S]
     if names:
@@ -227,7 +230,7 @@ def _name_earlier(plan: Restoration) -> None:
 def _restoration(
     store: Store, found: Versions, path: str, version: int, replace: bool
 ) -> Restoration:
-    """What to restore of a file or a folder. A name that was both is what it was last."""
+    """Plan what to restore. If `path` has been both a file and a folder, the later one wins."""
     if not found:
         raise RequestError(
             f"no deleted file is kept of {path!r}; `dynamo undelete --list /` shows all. They are "
@@ -245,8 +248,11 @@ def _restoration(
 
 
 def _present(store: Store, found: Versions, path: str, replace: bool) -> dict[str, Manifest]:
-    """The files that restoring `found` in the folder `path` could replace, or mix with: those at
-    the same paths, and in the same outputs. `replace` leaves an output around `path` alone."""
+    """Return the existing files that restoring the folder `path` could replace or mix with.
+
+    These are the files at the same paths, or in the same job outputs or tables. With
+    `replace`, an output that encloses `path` is not included.
+    """
     folders = {folder for name in found for folder in paths.parents(name)}
     marks = {f"{folder}/{SUCCESS}" for folder in folders}
     marks = {name for name in marks if not replace or paths.is_below(name, path.rstrip("/"))}

@@ -37,7 +37,7 @@ class _Files(DynamoFileSystem):
 
 
 class _FilesWithoutS3(_Files):
-    """Its copies leave out the files of S3 gateways."""
+    """A file system whose copies skip the S3 gateways' internal files, for --hide-s3."""
 
     def _plan(self, selector: Selector, source: Any, target: Any) -> list[Pair]:
         pairs = super()._plan(selector, source, target)
@@ -45,7 +45,7 @@ class _FilesWithoutS3(_Files):
 
 
 def _arguments(sources: Iterable[str], target: str) -> tuple[Any, Any]:
-    """Source and target as fsspec's `mv` and `copy` take them."""
+    """Return the source and target arguments for fsspec's `mv` and `copy`."""
     names = list(sources)
     for name in (*names, target):
         paths.check_name(name)
@@ -118,7 +118,7 @@ def cp(
 def du(path: str, summarize: bool, by_user: bool, as_json: bool, config: ClusterConfig) -> None:
     """Show the size of each file and folder in PATH, their total, and the deleted files kept there.
 
-    Sizes are those of the contents: before compression and replication, and for each copy.
+    Sizes are measured before compression and replication, and a copied file is counted again.
     `dynamo status` shows the space on the disks.
 
     \b
@@ -161,6 +161,6 @@ def _total(sizes: list[int]) -> dict[str, Any]:
 
 
 def _child(folder: str, path: str) -> str:
-    """The file or the subfolder of `folder` that `path` is in."""
+    """Return the direct child of `folder` that is or contains `path`."""
     slash = path.find("/", len(folder) + 1)
     return path if slash < 0 else path[: slash + 1]

@@ -1,4 +1,4 @@
-"""The files that `put` uploads, and downloads of files, several in parallel."""
+"""Plans the uploads of `dynamo put`, and plans and runs the downloads of `dynamo get`."""
 
 import os
 from collections.abc import Iterator, Sequence
@@ -24,10 +24,10 @@ from mapreduce.runners.cluster.transfers import Upload, blocks_of, outlasting, t
 
 
 def plan_uploads(sources: Sequence[str], target: str, *, recursive: bool) -> list[Upload]:
-    """The files that `put` will store, all checked before the first is stored.
+    """Return the files that `put` will upload, after checking all of them.
 
     One file goes to `target` itself, or into it if `target` ends with /. The contents of one
-    folder go into `target`; of several files and folders each keeps its name there.
+    folder go into `target`. Several sources go into `target` under their own names.
     """
     uploads: list[Upload] = []
     inside = len(sources) > 1 or target.endswith("/")
@@ -46,7 +46,10 @@ def plan_uploads(sources: Sequence[str], target: str, *, recursive: bool) -> lis
 
 
 def _folder(source: Path, target: str, above: tuple[Path, ...] = ()) -> Iterator[Upload]:
-    """The files in a folder, through links too. `above` has the real folders that lead to it."""
+    """Yield an upload for each file below a folder, following symbolic links.
+
+    `above` holds the resolved paths of the enclosing folders, to detect cycles.
+    """
     real = source.resolve()
     if any(folder.is_relative_to(real) for folder in above):
         click.echo(f"warning: skipped {source}, a link to a folder that contains it", err=True)
@@ -78,7 +81,7 @@ def _check(uploads: Sequence[Upload]) -> None:
 
 
 def plan_downloads(store: Store, folder: str, target: Path) -> list[Download]:
-    """All files in `folder`, each with its local path below `target`."""
+    """Return a download into the local folder `target` for each file in `folder`."""
     paths = _published_paths(store, folder)
     if not paths:
         raise FileMissing(folder)
@@ -94,7 +97,7 @@ def plan_downloads(store: Store, folder: str, target: Path) -> list[Download]:
 
 
 def _published_paths(store: Store, folder: str) -> list[str]:
-    """The paths in `folder`. Raises `JobError` if a job is publishing its output there."""
+    """List the paths in `folder`. Raises `JobError` if a job is publishing its output there."""
     paths = files.paths_under(store, folder)
     base = folder.rstrip("/")
     publishing.check_listing(base, [path[len(base) + 1 :] for path in paths])
@@ -116,7 +119,7 @@ def _fetch(store: Store, batch: Batch, report: Progress) -> None:
 
 @contextmanager
 def appearing(target: Path) -> Iterator[BinaryIO]:
-    """A file that appears at `target` when the block ends without an error."""
+    """Open a file for writing that appears at `target` only if the block succeeds."""
     file = None
     try:
         with atomic.create(target) as file:

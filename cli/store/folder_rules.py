@@ -45,7 +45,7 @@ def folder(
     as_json: bool,
     config: ClusterConfig,
 ) -> None:
-    """Show who may write in top-level folders, and how much; with options, change that for FOLDER.
+    """Show the owners, writers and quotas of top-level folders, or change those of FOLDER.
 
     In a folder with an owner or writers, only these and administrators can write, delete, move and
     restore. Everyone can read. Other folders are shared by all users. A change needs the role
@@ -133,7 +133,7 @@ def _check_people(store: Store, names: Iterable[str]) -> None:
 
 
 def _take_effect(store: Store, name: str) -> None:
-    """Count the folder and protect its files, and wait until all nodes use the result."""
+    """Measure a folder's usage, protect its chunks, and wait until all nodes see the new rule."""
     try:
         census.take(store, [name])
     except DynamoError as error:

@@ -1,12 +1,13 @@
-"""Which files `dynamo undelete` restores of a folder: those that were there at one moment.
+"""Chooses the files that `dynamo undelete` restores in a folder.
 
-A file was at its path from its upload, or from the end of the file before it, until it was deleted
-or replaced. Going back from the latest deletion, all files belong to one state until one is met
-that was gone before another of them came, or before a folder around it was deleted as a whole.
+A *state* of the folder is a set of files that existed at the same moment. A file exists from
+its upload, or from the end of the previous file at its path, until it is deleted or replaced.
+Going back from the latest deletion, files belong to the same state until we reach a file that
+was deleted before one of them was created, or before an enclosing folder was deleted.
 
-Files that are there now stay, except in a job's output: `_SUCCESS` promises that all parts beside
-it are of one run. A commit gives all its files the same time, which identifies the run. A table
-that jobs have updated has parts of many runs, so there the rule is that of `table_states`.
+Existing files are kept, except in a job's output, where `_SUCCESS` promises that all parts come
+from one run. A commit gives all its files the same time, which identifies the run. A table that
+jobs have updated contains parts of many runs, and is handled by `table_states`.
 """
 
 import math
@@ -24,27 +25,27 @@ from mapreduce.data.outputs.listed import FILES
 from mapreduce.data.outputs.parts import made_by_commit, tag_in
 
 Kept = tuple[str, trash.Deleted]
-"""A deleted file with its key."""
+"""The store key and the record of a deleted file that can still be restored."""
 Versions = Mapping[str, list[Kept]]
-"""By path, the latest first."""
+"""The deleted versions of each path, latest first."""
 
 
 class Restoration(NamedTuple):
-    """What to do for one state of a folder. All lists are sorted by path."""
+    """A plan to restore a file or an earlier state of a folder. Lists are sorted by path."""
 
     restored: list[Kept]
     removed: list[str]
-    """Files of other runs that must leave the restored outputs first."""
+    """Existing files to delete first, so that a restored job output does not mix two runs."""
     left: list[str]
     """Paths that are not restored because of newer files."""
     earlier: list[str]
-    """Paths whose deleted files belong to other states."""
+    """Paths that are not restored because they belong to another version of the folder."""
     renewed: frozenset[str] = frozenset()
-    """Restored parts that replace a later load. They get a new time, as they now come after it."""
+    """Restored table parts that replace newer parts. Their time is reset to make them newest."""
 
 
 class _Stay(NamedTuple):
-    """The time that one file has spent at its path. Without `kept` it is still there."""
+    """The period during which a file existed at its path. `kept` is None if it still exists."""
 
     path: str
     manifest: Manifest
@@ -54,20 +55,26 @@ class _Stay(NamedTuple):
 
     @property
     def folder(self) -> str:
-        """See `trash.Deleted`."""
+        """The folder whose recursive delete removed this file, or ""."""
         return self.kept[1].folder if self.kept else ""
 
     def was_gone_before(self, folders: set[str]) -> bool:
-        """True if it was in one of the `folders` that were deleted later, unless an interrupted
-        delete of the same folder has removed it."""
+        """Return whether the file was deleted separately, before an enclosing folder was.
+
+        `folders` were deleted recursively at later times. An earlier, interrupted delete of
+        one of those folders is not considered separate.
+        """
         return self.folder not in folders and self.path.startswith(tuple(folders))
 
 
 def restoration(
     found: Versions, present: Mapping[str, Manifest], version: int, replace: bool
 ) -> Restoration | None:
-    """The way to the state `version` of a folder, counted back from 1; None if there is none.
-    `present` are the files that are there now; only with `replace` are any of them changed."""
+    """Plan how to restore a state of a folder, or return None if there is no such state.
+
+    Version 1 is the latest state. `present` holds the existing files, which the plan changes
+    only if `replace` is true.
+    """
     stays = [stay for path in {*found, *present} for stay in _stays(path, found, present)]
     outputs = _Outputs(stays)
     gone = [stay for stay in stays if stay.kept]
@@ -100,8 +107,11 @@ def restoration(
 
 
 def _stays(path: str, found: Versions, present: Mapping[str, Manifest]) -> Iterator[_Stay]:
-    """The files of one path, the oldest first. A delete that failed has left a record of a file
-    that stayed, so equal ones in a row are one."""
+    """Yield the lifetime of each file that has been at `path`, oldest first.
+
+    Consecutive equal manifests are merged, because a failed delete leaves a deletion record
+    for a file that still exists.
+    """
     ends: list[tuple[Manifest, float, Kept | None]]
     ends = [(kept[1].manifest, kept[1].deleted_at, kept) for kept in reversed(found.get(path, []))]
     ends += [(present[path], math.inf, None)] if path in present else []
@@ -113,7 +123,7 @@ def _stays(path: str, found: Versions, present: Mapping[str, Manifest]) -> Itera
 
 
 def _periods(gone: Iterable[_Stay]) -> Iterator[tuple[float, float]]:
-    """For each state, the latest first: the times of its first and of its last deletion."""
+    """Yield the times of the first and last deletion of each folder state, latest state first."""
     ended: dict[float, list[_Stay]] = defaultdict(list)
     for stay in gone:
         ended[stay.ended_at].append(stay)
@@ -132,16 +142,22 @@ def _periods(gone: Iterable[_Stay]) -> Iterator[tuple[float, float]]:
 
 
 def _state(stays: Iterable[_Stay], first_at: float, last_at: float) -> list[_Stay]:
-    """The files just before `first_at`. Those that were deleted until `last_at` count even if their
-    writer's clock was ahead."""
+    """Return the files that existed just before `first_at`.
+
+    Files deleted by `last_at` are included even if they seem to have been created later,
+    because their writer's clock may have been ahead.
+    """
     remaining = sorted((s for s in stays if s.ended_at >= first_at), key=lambda s: -s.ended_at)
     next_to_go = {stay.path: stay for stay in remaining}
     return [s for s in next_to_go.values() if s.began_at < first_at or s.ended_at <= last_at]
 
 
 def _without_clashes(chosen: Iterable[Kept]) -> list[Kept]:
-    """A name that was a file and a folder is what it was last. A moved file keeps its time, so it
-    may seem older than the folder whose name it took."""
+    """Resolve names that would be both a file and a folder, keeping what was deleted last.
+
+    Such clashes arise because a moved file keeps its modification time, so it can seem
+    older than the folder whose name it took.
+    """
     files: dict[str, Kept] = {}
     folders: set[str] = set()
     for kept in sorted(chosen, key=lambda kept: -kept[1].deleted_at):
@@ -154,11 +170,11 @@ def _without_clashes(chosen: Iterable[Kept]) -> list[Kept]:
 
 
 class _Outputs:
-    """The folders that have or had a `_SUCCESS`."""
+    """An index of job outputs (folders that have or had a `_SUCCESS`) and of their runs."""
 
     def __init__(self, stays: list[_Stay]) -> None:
         self._runs: dict[str, set[float]] = defaultdict(set)
-        """Folder -> the times of its commits."""
+        """The times at which jobs committed to each output folder."""
         for stay in stays:
             if is_success(stay.path):
                 self._runs[stay.path.removesuffix(f"/{SUCCESS}")].add(stay.manifest.modified_at)
@@ -171,7 +187,7 @@ class _Outputs:
             for folder in paths.parents(stay.path)
             if (f"{folder}/{FILES}", stay.manifest.modified_at) in lists
         }
-        """Path -> its output, if that has the format "files", where any name may be a job's."""
+        """The output folder of each file written in the "files" format, which allows any name."""
         for table in {self._folder(stay.path) for stay in stays if tag_in(stay.path)}:
             self._runs.pop(table, None)
         self._present = self._by_folder(stay for stay in stays if not stay.kept)
@@ -183,7 +199,7 @@ class _Outputs:
         }
 
     def is_outdated(self, stay: _Stay) -> bool:
-        """True for a deleted file of an output that has other contents by now."""
+        """Return whether a deleted file belongs to a job output that was rewritten since."""
         folder = self._folder(stay.path)
         run = self._run(stay)
         if folder not in self._present:
@@ -192,8 +208,10 @@ class _Outputs:
         return has_other_run or self._changed_at[folder] >= stay.ended_at
 
     def of_one_run(self, state: list[_Stay]) -> tuple[list[_Stay], set[str]]:
-        """`state` without parts that belong to another `_SUCCESS` than its own, and the paths of
-        present files that don't belong to the outputs that are restored."""
+        """Restrict each job output in `state` to the run that wrote its `_SUCCESS`.
+
+        Returns the remaining files, and the existing paths to delete from restored outputs.
+        """
         foreign: set[str] = set()
         removed: set[str] = set()
         for folder, own in self._by_folder(state).items():
@@ -213,13 +231,13 @@ class _Outputs:
         return grouped
 
     def _folder(self, path: str) -> str:
-        """The output whose commit makes a file of this name; "" if there is none."""
+        """Return the job output folder that `path` belongs to, or "" if there is none."""
         outputs = (folder for folder in paths.parents(path) if folder in self._runs)
         own = (one for one in outputs if made_by_commit([path.removeprefix(f"{one}/")]))
         return max(own, key=len, default=self._listed.get(path, ""))
 
     def _run(self, stay: _Stay) -> float | None:
-        """The time of the commit that has made a file; None if it is not known."""
+        """Return the time of the job commit that wrote a file, or None if unknown."""
         made_at = stay.manifest.modified_at
         return made_at if made_at in self._runs.get(self._folder(stay.path), ()) else None
 

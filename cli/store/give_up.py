@@ -1,4 +1,4 @@
-"""The command `dynamo give-up`: accepts a loss that no node may decide on its own."""
+"""The `dynamo give-up` command, with which an operator accepts that data is lost."""
 
 from collections.abc import Iterator, Mapping
 
@@ -81,7 +81,7 @@ def _give_up_partitions(config: ClusterConfig, *, is_confirmed: bool) -> None:
 
 
 def _losses(unknown: Mapping[int, list[str]], ring: Ring) -> Iterator[str]:
-    """What is lost if these partitions are given up."""
+    """Yield lines that explain what is lost if the `unknown` partitions are given up."""
     owners = {partition: ring.partition_owners(partition, ring.n) for partition in unknown}
     without_replica = sum(set(owners[p]) <= set(lacking) for p, lacking in unknown.items())
     if without_replica:

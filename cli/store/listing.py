@@ -21,7 +21,7 @@ from dynamo.store import Store, entries_of
 from mapreduce.terminal import safe_name
 
 LISTED_AT_ONCE = 200
-"""Keys whose values `ls -l` reads in one call, if nodes have sent no summaries."""
+"""The batch size in which `ls -l` reads values whose sizes the listing did not include."""
 
 CELLS: show.Cells = {
     "size": lambda entry: show.size(entry["size_bytes"]),
@@ -97,7 +97,7 @@ def ls(
 
 
 def entries(store: Store, listed: Iterator[tuple[str, bytes]]) -> Iterator[dict[str, Any]]:
-    """Key, size and, for files, time and writer of each of `entries_of`."""
+    """Yield the name and size of each listed key, and for a file also its time and writer."""
     while batch := list(itertools.islice(listed, LISTED_AT_ONCE)):
         for key, one in summaries(store, batch, "none").items():
             yield {

@@ -1,8 +1,8 @@
-"""The commands that change the cluster's members: `dynamo join`, `leave`, `replace`, `remove`,
-`plan`, `commit` and `transfers`.
+"""The `dynamo` commands that change the cluster's membership.
 
-The first four only add to a plan; so do changes of cluster.ini (see `planning`). `plan` shows which
-data would move, `commit` starts the change, and `transfers` shows its progress.
+`join`, `leave`, `replace` and `remove` only add to a plan, as do edits of cluster.ini (see
+`planning`). `plan` shows which data would move, `commit` starts the change, and `transfers`
+shows its progress.
 """
 
 import time
@@ -82,8 +82,9 @@ def replace(node: str, by: str, config: ClusterConfig) -> None:
 @click.option("--yes", is_flag=True, help="Confirm that NODE will not come back.")
 @config_file_option
 def remove(node: str, yes: bool, config: ClusterConfig) -> None:
-    """Plan to remove NODE, which is permanently lost. New owners copy its partitions from the
-    others.
+    """Plan to remove NODE, which is permanently lost.
+
+    The new owners of its partitions copy them from the remaining replicas.
 
     Data that only NODE had is lost. If NODE comes back, the cluster ignores it. You can commit this
     while another change is waiting for NODE.
@@ -107,9 +108,9 @@ def remove(node: str, yes: bool, config: ClusterConfig) -> None:
 def plan(clear: bool, as_json: bool, config: ClusterConfig) -> None:
     """Show the planned changes: partitions of each node before and after, and the data to move.
 
-    The plan also has what cluster.ini says and the cluster does not follow yet: the number of
-    replicas, and the host, zone and capacity of each node. It spreads replicas that share a host or
-    a zone without need.
+    The plan includes settings of cluster.ini that are not yet in effect: the number of replicas,
+    and the host, zone and capacity of each node. It also separates replicas that needlessly share
+    a host or a zone.
 
     "owned" counts the partitions that a node owns, "held" those of which it has a copy. "receives"
     and "sends" count copies of partitions. Sizes are estimates.
@@ -171,7 +172,8 @@ def commit(plan: str | None, timeout_s: float, config: ClusterConfig) -> None:
     if plan and plan != wanted.name:
         raise RequestError(f"plan {plan} was replaced by {wanted.name}; see `dynamo plan`")
     planned = _planned(wanted, found, config)
-    # Somebody who commits a join or a leave may have an outdated cluster.ini.
+    # A user who commits a join or a leave may have an outdated cluster.ini, so lowering the
+    # number of replicas along with it must be confirmed by naming the plan.
     _check_commit(planned, is_confirmed=bool(plan) or not table.staged)
     click.echo("\n".join([plan_view.headline(planned), *plan_view.replicas_lines(planned)]))
     committed = admin.commit(found, table.ring_version, layout=wanted.layout)
@@ -205,7 +207,7 @@ def transfers(watch: bool, as_json: bool, config: ClusterConfig) -> None:
         return
     report = next(looks)
     if not report["done"]:
-        time.sleep(show.EVERY_S)  # a rate needs two looks
+        time.sleep(show.EVERY_S)  # transfer rates need two samples
         report = next(looks)
     show.answer(as_json, report, transfers_view.view(report))
 
@@ -231,8 +233,10 @@ def _stage(config: ClusterConfig, change: Change) -> None:
 
 
 def _check_joins(found: ClusterReport, name: str, config: ClusterConfig) -> None:
-    """Raise if a node can't join: it has to answer, have the cluster's number of partitions, belong
-    to no other cluster, and hold no old data. Otherwise the change would never complete.
+    """Raise if the node `name` can't join, because the change would never complete.
+
+    The node must answer, have the cluster's number of partitions, belong to no other cluster,
+    and hold no old data.
     """
     if name not in found.by_node:
         raise Unreachable(
@@ -307,7 +311,7 @@ def _wait_until_seen(config: ClusterConfig, rank: RingVersion, timeout_s: float)
 
 
 def _looks(config: ClusterConfig) -> Iterator[dict[str, Any]]:
-    """Descriptions of the change, a new one each time; from the second on with rates."""
+    """Yield progress reports of the membership change forever. All but the first have rates."""
     before: dict[str, Any] | None = None
     looked_at = 0.0
     while True:

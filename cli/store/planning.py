@@ -18,7 +18,7 @@ from dynamo.values.domains import Domains, Site
 class Plan(NamedTuple):
     name: str
     changes: Sequence[str]
-    """In words; empty if there is nothing to do."""
+    """A description of each change, for the user. Empty if there is nothing to do."""
     layout: Layout | None
 
 
@@ -51,6 +51,7 @@ def _differences(cluster: ClusterState, wanted: Layout) -> Iterator[str]:
         ]
         if nodes:
             yield f"new {key} of {' '.join(nodes)}"
-    # Without stored sites, fallback nodes are chosen without regard to them.
+    # A ring state without sites (hosts and zones) needs a change too, because until they are
+    # stored, fallback nodes are chosen without regard to failure domains.
     if moves.crowding(ring, after) or (not state.sites and Domains(after, state.n).matter):
         yield "spread replicas"

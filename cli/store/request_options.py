@@ -22,7 +22,7 @@ UNITS_S = {"ms": 0.001, "": 1.0, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 
 
 class Duration(click.ParamType):  # type: ignore[type-arg]  # click 8.1's has none
-    """A number with a unit; the command gets seconds."""
+    """A click type that converts a duration such as "500ms" or "2h" to seconds."""
 
     name = "duration"
 
@@ -40,7 +40,7 @@ LAST_WRITE = "last-write"
 
 
 class ResolverType(click.ParamType):  # type: ignore[type-arg]  # click 8.1's has none
-    """`last-write` or FILE.py:FUNCTION, as the `resolver` of the store's get."""
+    """A click type that converts `last-write` or FILE.py:FUNCTION to a sibling resolver."""
 
     name = "resolver"
 
@@ -69,7 +69,7 @@ class ResolverType(click.ParamType):  # type: ignore[type-arg]  # click 8.1's ha
 
 
 def _with_clear_errors(name: str, function: Callable[[Sequence[bytes]], Any]) -> Resolver:
-    """`function`, with a one-line error message for whatever it raises."""
+    """Wrap a user's resolver so that an exception or a non-bytes result is a `RequestError`."""
 
     def resolve(values: Sequence[bytes]) -> bytes:
         try:
@@ -125,11 +125,11 @@ OPTIONS = {
         help="Choose one of several siblings: the newest, or what FUNCTION returns.",
     ),
 }
-"""Keyword argument of the store's call -> the option for it."""
+"""The click option for each keyword argument of the store's methods."""
 
 
 def request_options(*names: str) -> Callable[[Command], Command]:
-    """Add options to a command, which gets the given ones as `request`."""
+    """Return a decorator that adds `OPTIONS` to a command and passes them as a `request` dict."""
 
     def decorate(command: Command) -> Command:
         @functools.wraps(command)

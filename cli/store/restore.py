@@ -139,8 +139,11 @@ def _written(counts: Counter[str]) -> str:
 def _check_space(
     config: ClusterConfig, plan: Plan, overwrite: bool, *, refuse: bool
 ) -> tuple[int, bool]:
-    """The bytes of all replicas that the restore writes, and whether they fit. What replaces other
-    contents is no reason to `refuse`: nodes that are short of space drop replaced files."""
+    """Return how many bytes the restore writes across all replicas, and whether they fit.
+
+    With `refuse`, raise if the new keys alone don't fit. Overwrites cause only a warning,
+    because nodes that are short of space drop the replaced files.
+    """
     cluster, asking = backups.survey(config)
     with asking:
         statuses = [one for one in asking.status().values() if not isinstance(one, str)]
@@ -177,7 +180,7 @@ class _Survey:
         """The top-level folders in which the backup and the cluster differ."""
         self.jobs: dict[str, Found] = {}
         self.other_outputs: list[str] = []
-        """The folders, with a slash at the end, that have the output of another run."""
+        """Output folders, ending in "/", where the cluster and the backup hold different runs."""
 
     def note(self, key: str, found: Found) -> None:
         self._found[found] += 1
@@ -213,7 +216,7 @@ class _Survey:
 
     def check(self, backup: Backup, plan: Plan, *, may_differ: bool) -> None:
         """Raise `RequestError` if the restore must not begin."""
-        if self._unmatched and not plan.damage:  # else its keys may be the lost ones
+        if self._unmatched and not plan.damage:  # a damaged backup may have lost the matching keys
             raise RequestError(
                 f"backup {backup.number} has no key that begins with {min(self._unmatched)!r}; "
                 "nothing was written"
@@ -239,7 +242,10 @@ class _Survey:
 def _write(
     work: Restore, plan: Plan, survey: _Survey, store: Store, config: ClusterConfig, overwrite: bool
 ) -> Counter[str]:
-    """A job or an output that differs is replaced or kept as a whole, so that runs don't mix."""
+    """Write the backup into the cluster, and return counts of what was written and skipped.
+
+    A job or an output that differs is replaced or kept as a whole, so that runs don't mix.
+    """
     check_rules(store, sorted(survey.folders), adding=False)
     other_jobs = {name for name, found in survey.jobs.items() if found is Found.OTHER}
     if overwrite and other_jobs and config.masters:
@@ -264,7 +270,7 @@ def _write(
 
 
 def _remove_output(store: Store, folder: str) -> None:
-    """`_SUCCESS` goes first: a folder that lacks parts must not claim to be complete."""
+    """Delete a job's output, `_SUCCESS` first so that a partial folder never looks complete."""
     paths = list(store.list(folder))
     for is_success in (True, False):
         chosen = (path for path in paths if path.endswith(SUCCESS) == is_success)

@@ -10,7 +10,7 @@ from dynamo.config import ClusterConfig, GatewayConfig
 from dynamo.errors import RequestError
 
 DEFAULT = GatewayConfig("gateway", "127.0.0.1:7490")
-"""For a cluster.ini without a section [s3 NAME]."""
+"""The gateway to use if cluster.ini has no [s3 NAME] section."""
 PACKAGES = ("anycrc", "uvicorn")
 
 

@@ -35,8 +35,9 @@ NODE_CELLS: show.Cells = {
 @json_option
 @config_option
 def status(as_json: bool, config: ClusterConfig) -> None:
-    """Show the state of each node, what may be lost, and warnings; exits with 1 if a node does not
-    answer.
+    """Show the state of each node, the failures that the cluster tolerates, and warnings.
+
+    The exit code is 1 if a node does not answer.
 
     "share": the part of all partitions that the node owns. "p99 ms": 99th percentile of the latency
     of client requests in the last minute. "hints": writes that the node stores for others that are
@@ -67,7 +68,7 @@ def status(as_json: bool, config: ClusterConfig) -> None:
 
 
 def _layout(statuses: node_view.Statuses, config: ClusterConfig) -> dict[str, Any]:
-    """What the cluster can lose, by the newest ring of the nodes that have answered."""
+    """Describe the cluster's fault tolerance, using the newest ring that a node reports."""
     addresses = [config.node(name).address for name in statuses]
     replies = inspect.rings(addresses, cluster=config.required_name).values() if addresses else ()
     rings = [reply for reply in replies if isinstance(reply, GetRingReply)]
@@ -130,7 +131,7 @@ def _view(found: Mapping[str, Any]) -> Iterator[str | show.Table]:
         yield table
         yield ""
     for name, status in node_view.answered(found).items():
-        bulk = status.get("bulk_work")  # nodes of 0.3.0 have none
+        bulk = status.get("bulk_work")  # nodes of release 0.3.0 don't report this
         if bulk and (bulk["yields"] or bulk["waiting"]):
             yield (
                 f"{name}: bulk work yields to an application whose last requests took up to "
@@ -145,7 +146,7 @@ def _watched(found: Mapping[str, Any]) -> Iterator[str | show.Table]:
 
 
 def figures(found: Mapping[str, Any]) -> dict[str, Any]:
-    """What --json prints: the status of each node, and totals over all nodes."""
+    """Return the output of `stats --json`: each node's status, and totals over all nodes."""
     statuses = node_view.answered(found)
     return {
         "nodes": found,
@@ -154,7 +155,7 @@ def figures(found: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def total_of(kind: str, statuses: Statuses) -> dict[str, float]:
-    """Rates and percentiles of one kind of request over all nodes."""
+    """Return the rates and latency percentiles of one kind of request over all nodes."""
     sections = [status["requests"][kind] for status in statuses.values()]
     seconds = node_view.histogram_of(sections)
     rates = {key: sum(section[key] for section in sections) for key in ("per_s_10s", "per_s_60s")}
@@ -163,7 +164,7 @@ def total_of(kind: str, statuses: Statuses) -> dict[str, float]:
 
 
 def tables(statuses: Statuses) -> Sequence[show.Table]:
-    """The requests of the last minute, and the state of each node."""
+    """Return a table of the last minute's requests and a table of the nodes' state."""
     requests = show.Table(REQUEST_COLUMNS, list(_request_rows(statuses)))
     if not requests.rows:
         requests = show.Table(["requests"], [["no client request in the last minute"]])

@@ -1,6 +1,7 @@
 """Keeps `dynamo undelete` from mixing two loads of a table that jobs have updated.
 
-The files of each load have their own names, so a part that returns replaces none of them.
+A *load* is one job's write to the table. Each load uses its own file names, so a restored part
+would otherwise end up next to the parts that replaced it.
 """
 
 import posixpath
@@ -15,7 +16,7 @@ from mapreduce.data.outputs.parts import holds_output, tag_in
 
 
 def table_of(path: str) -> str:
-    """The folder above the partitions of a part; "" for other files.
+    """Return the root folder of the table that a part file belongs to, or "" for other files.
 
     >>> table_of("/sales/day=1/part-00000.csv"), table_of("/sales/notes.txt")
     ('/sales', '')
@@ -25,14 +26,14 @@ def table_of(path: str) -> str:
 
 
 class Tables:
-    """The tables among some `deleted` and `present` files."""
+    """An index of the existing parts of updated tables, to find what replaced a deleted part."""
 
     def __init__(self, deleted: Iterable[trash.Deleted], present: Mapping[str, Manifest]) -> None:
         known = [*((one.path, one.manifest) for one in deleted), *present.items()]
         tables = {table_of(path) for path, _ in known if tag_in(path)} - {""}
         written = {(path, one.modified_at) for path, one in known}
         self._parts: dict[str, dict[float, list[str]]] = defaultdict(lambda: defaultdict(list))
-        """The present ones, by the folder that their load may have replaced, and by its time."""
+        """Existing part paths, by the folder that their job may have replaced and by write time."""
         for path, one in present.items():
             if (table := table_of(path)) in tables:
                 is_whole = not tag_in(path) and (f"{table}/{SUCCESS}", one.modified_at) in written
@@ -41,7 +42,7 @@ class Tables:
         self._later: dict[tuple[str, float], frozenset[str]] = {}
 
     def successors(self, deleted: trash.Deleted) -> frozenset[str]:
-        """The present parts that have taken the place of a deleted one, or were added since."""
+        """Return the existing parts that replaced a deleted part, or were added since."""
         if not (table := table_of(deleted.path)):
             return frozenset()
         key = posixpath.dirname(deleted.path), deleted.deleted_at

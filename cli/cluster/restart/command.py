@@ -72,8 +72,7 @@ def restart(
     only: tuple[str, ...],
     config: ClusterConfig,
 ) -> None:
-    """Restart the servers host by host, with the release that is installed now. Requests and jobs
-    go on.
+    """Restart the servers host by host with the installed release, while the cluster serves.
 
     Before it stops anything, it checks that the cluster is healthy, and that the installed release
     works with the running nodes. If the cluster can't spare a whole host, as on a single machine,
@@ -135,20 +134,20 @@ def restart(
 
 
 class _Progress:
-    """How far the restart has come. `options` select the same hosts in other commands."""
+    """The progress of a restart. `options` is the --ssh or --host flag for suggested commands."""
 
     def __init__(self, options: str) -> None:
         self._options = options
         self.steps: Sequence[Step] = ()
         self.begun = self.done = 0
-        """Numbers of steps."""
+        """How many steps have begun, and how many have finished."""
         self.problem = ""
 
     def _state_of(self, index: int) -> str:
         return "done" if index < self.done else "unfinished" if index < self.begun else "not begun"
 
     def state(self) -> str:
-        """For an operator whose restart has ended early."""
+        """Describe which steps of an aborted restart are done, and how to continue."""
         if not self.begun:
             return "Nothing was restarted."
         lines = [f"  {self._state_of(index)}: {step}" for index, step in enumerate(self.steps)]
@@ -235,7 +234,7 @@ def _refuse_pauses(rolling: RollingRestart, steps: Sequence[Step]) -> None:
 
 
 def _paused_jobs(rolling: RollingRestart, steps: Sequence[Step]) -> str:
-    """A message with the running jobs that `steps` would pause; "" if there are none."""
+    """Return a message naming the running jobs that `steps` would pause, or "" if none."""
     jobs = rolling.running_jobs() if any(step.is_joint for step in steps) else []
     return f"these jobs would pause, unless you let them end: {', '.join(jobs)}" if jobs else ""
 

@@ -1,4 +1,4 @@
-"""What the servers of a cluster say about themselves, and whether they have caught up."""
+"""Collects the servers' statuses and decides whether they have caught up after a restart."""
 
 import contextlib
 from collections.abc import Collection, Iterator, Mapping
@@ -13,6 +13,7 @@ from mapreduce.cluster.launch.cluster_processes import Server
 
 Status = Mapping[str, Any]
 TREES_EXPIRE_IN = ("0.2.", "0.3.", "0.4.")
+"""Releases whose hash trees expire, so that anti-entropy may never finish on a large store."""
 
 
 class Health(NamedTuple):
@@ -30,24 +31,24 @@ class Health(NamedTuple):
         return max(terms, key=terms.__getitem__, default="")
 
     def problems(self, servers: Collection[Server]) -> list[str]:
-        """Why not all of `servers` serve and have caught up; empty if they do."""
+        """Return a message for each way in which one of `servers` is unhealthy or behind."""
         return [f"{server} {what}" for server in servers for what in self._problems_of(server)]
 
     def backlogs(self) -> dict[str, int]:
-        """The amounts of repair that `problems` waits for, by unique names."""
+        """Return the size of each repair backlog, keyed like "n1: hints for n2"."""
         nodes = self.of_kind("node").items()
         return {f"{name}: {what}": left for name, one in nodes for what, left in _backlogs(one)}
 
     @property
     def awaits_earlier_release(self) -> bool:
-        """True if a node has not compared its data with one whose hash trees expire."""
+        """Whether anti-entropy is still pending with a node of a `TREES_EXPIRE_IN` release."""
         nodes = self.of_kind("node")
         awaited = {peer for status in nodes.values() for peer in _uncompared(status)}
         versions = (nodes[peer]["process"]["version"] for peer in awaited & nodes.keys())
         return any(version.startswith(TREES_EXPIRE_IN) for version in versions)
 
     def outdated(self, servers: Collection[Server], version: str) -> list[str]:
-        """A problem for each of `servers` that reports another release than `version`."""
+        """Return a message for each of `servers` that runs a release other than `version`."""
         reported = {server: self._version_of(server) for server in servers}
         return [
             f"{server} runs release {its}, not {version}"
@@ -75,7 +76,7 @@ class Health(NamedTuple):
 
 
 def observe(config: ClusterConfig, store: Store, masters: Connection | None) -> Health:
-    """Ask all servers."""
+    """Ask all servers for their status."""
     nodes = node_view.answered(node_view.statuses(store, config))
     statuses: dict[tuple[str, str], Status] = {("node", name): one for name, one in nodes.items()}
     if masters is not None:
@@ -117,6 +118,7 @@ def _problems_of_node(status: Status) -> Iterator[str]:
 
 
 def _uncompared(status: Status) -> list[str]:
+    """Return the peers with which a node has not completed anti-entropy since it started."""
     return [name for name, peer in status["anti_entropy"]["peers"].items() if peer["age_s"] is None]
 
 
@@ -130,7 +132,8 @@ def _backlogs(status: Status) -> Iterator[tuple[str, int]]:
         yield f"hints for {owner}", hints["copies"]
     exchange = repair["exchange"]
     if exchange and (exchange["peer"] in uncompared or repair["filling"]):
-        unit = "segments_left" if "segments_left" in exchange else "partitions_left"  # 0.4.0
+        # Nodes of release 0.4.0 report only partitions.
+        unit = "segments_left" if "segments_left" in exchange else "partitions_left"
         yield f"{unit} with {exchange['peer']}", exchange[unit]
 
 

@@ -25,11 +25,11 @@ class Inventory(msgspec.Struct, frozen=True):
     version: str
     protocols: dict[str, int]
     servers: list[Server]
-    """With the workers of `mapreduce up --workers`, which only the host knows."""
+    """The host's servers, including workers from `up --workers`, which only the host knows."""
     running: list[Server]
-    """Those that `mapreduce up` has started."""
+    """The running servers that `mapreduce up` started."""
     missing_packages: list[str] = []
-    """What these would need to start again."""
+    """Packages that the running servers need in order to restart, but that are not installed."""
 
 
 def inventory_here(config: ClusterConfig, host: str) -> Inventory:
@@ -47,7 +47,7 @@ def restart_here(config: ClusterConfig, host: str, labels: Collection[str]) -> l
 
 
 class Host:
-    """Calls the functions above on the host `name`: over ssh, or else on this machine."""
+    """Runs `inventory_here` and `restart_here` for one host, over ssh or on this machine."""
 
     def __init__(self, config: ClusterConfig, name: str, over_ssh: bool) -> None:
         self._config = config

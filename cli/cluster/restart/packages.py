@@ -1,4 +1,4 @@
-"""Finds the servers that this environment could stop, but not start again for lack of a package."""
+"""Finds missing Python packages that would keep a stopped server from starting again."""
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -12,7 +12,7 @@ from mapreduce.cluster.launch.cluster_processes import Server
 
 
 def missing(config: ClusterConfig, servers: Iterable[Server]) -> list[str]:
-    """The packages that these servers of this host need, and that are not installed."""
+    """Return the packages that `servers` need but that are not installed on this host."""
     needed = {package for server in servers for package in _needed_by(config, server)}
     return sorted(package for package in needed if not find_spec(package))
 

@@ -1,14 +1,16 @@
-"""How long a restart waits for the cluster. Repair takes longer the more keys a store has, so no
-fixed time suits every store."""
+"""Decides when a restart gives up waiting for the cluster.
+
+Repair takes longer the more keys a store has, so no fixed timeout suits every store.
+"""
 
 from collections.abc import Mapping
 
 STALLED_S = 600.0
-"""Without a timeout, a wait ends when repair has made no progress for so long."""
+"""Without --timeout, a wait fails after this many seconds without progress in repair."""
 
 
 class Patience:
-    """For one wait that begins at `now`. `timeout_s` is the user's, or None.
+    """The limit of one wait: the user's `timeout_s`, or else `STALLED_S` without progress.
 
     *Progress* means that some backlog is smaller than ever before in this wait. So work that fails
     and begins again is no progress, and every wait ends.
@@ -20,13 +22,13 @@ class Patience:
         self._smallest: dict[str, int] = {}
 
     def note(self, backlogs: Mapping[str, int], now: float) -> None:
-        """Take the present amounts of work, by any names."""
+        """Record the current size of each named repair backlog."""
         for name, left in backlogs.items():
             if left < self._smallest.setdefault(name, left):
                 self._smallest[name], self._progress_at = left, now
 
     def exhausted(self, now: float) -> str:
-        """The limit that the wait has reached, for an error message; "" if it may go on."""
+        """Describe the limit that the wait has reached, or return "" if it may continue."""
         if self._timeout_s is None:
             is_stalled = now - self._progress_at >= STALLED_S
             return f"{STALLED_S:g} s without progress" if is_stalled else ""

@@ -1,4 +1,4 @@
-"""Divides the servers into steps, so that the cluster can spare the servers of each."""
+"""Divides a restart into steps, each stopping only servers that the cluster can spare."""
 
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
@@ -6,11 +6,11 @@ from typing import NamedTuple
 from mapreduce.cluster.launch.cluster_processes import Server
 
 STORE_KINDS = ("node", "s3")
-"""The other servers are masters, or talk to them."""
+"""The kinds of servers that use only the store, and never talk to a master."""
 
 
 class Quorums(NamedTuple):
-    """What the cluster has, and how much of it must stay up."""
+    """The cluster's replicas, masters and workers, and how many must stay up."""
 
     preference_lists: Collection[Sequence[str]]
     replicas_needed: int
@@ -19,7 +19,7 @@ class Quorums(NamedTuple):
     workers: Collection[str]
 
     def pause_without(self, servers: Collection[Server]) -> str:
-        """What stops working while `servers` are down; "" if nothing does."""
+        """Describe what stops working while `servers` are down, or return "" if nothing does."""
         nodes = names_of("node", servers)
         for owners in self.preference_lists:
             left = len(set(owners) - nodes)
@@ -42,9 +42,9 @@ class Step(NamedTuple):
 
     servers: tuple[Server, ...]
     pause: str = ""
-    """What stops working meanwhile; "" if nothing does."""
+    """A description of what stops working during the step, or "" if nothing does."""
     is_joint: bool = False
-    """True for a `joint_step`. Any other has servers of one host."""
+    """Whether the step restarts all masters and workers together. Other steps cover one host."""
 
     @property
     def hosts(self) -> list[str]:
@@ -54,8 +54,11 @@ class Step(NamedTuple):
         return [server for server in self.servers if server.host == host]
 
     def waves(self) -> list[list[str]]:
-        """The groups of hosts that restart in parallel. Those with masters come last: if the step
-        is interrupted, only a master of the old release shows that it must be repeated."""
+        """Return the groups of hosts that restart in parallel, in order.
+
+        Hosts with masters come last. If the step is interrupted, a master that still runs the
+        old release is the only sign that the step must be repeated.
+        """
         last = [host for host in self.hosts if names_of("master", self.servers_on(host))]
         first = [host for host in self.hosts if host not in last]
         return [wave for wave in (first, last) if wave]
@@ -65,7 +68,7 @@ class Step(NamedTuple):
 
 
 def steps(servers: Sequence[Server], quorums: Quorums, leader: str) -> list[Step]:
-    """One step for each host that the cluster can spare, and one for each server of the others.
+    """Plan one step per host, or one per server where the cluster can't spare the whole host.
 
     The master `leader` comes after all other masters, so the leader changes only once.
     """
@@ -85,10 +88,10 @@ def _steps_of_host(servers: Sequence[Server], quorums: Quorums, leader: str) -> 
 
 
 def joint_step(servers: Collection[Server]) -> Step:
-    """The step for the masters, workers and dashboard of all hosts, if their protocols change.
+    """Return the step that restarts all masters, workers and the dashboard together.
 
-    Those of two releases refuse each other. So to them the step is a partition of the network, in
-    which at most one side has a leader.
+    The step is needed when their protocols change. Old and new servers refuse each other, so
+    the step looks to them like a network partition, in which at most one side has a leader.
     """
     together = tuple(server for server in servers if server.kind not in STORE_KINDS)
     return Step(together, "jobs pause, and new ones are refused", is_joint=True)

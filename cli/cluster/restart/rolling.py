@@ -24,13 +24,15 @@ from mapreduce.engine.scheduling.events import JobState
 
 POLL_S = 0.5
 PROGRESS_S = 5.0
-"""How often a wait says what it waits for."""
+"""The interval between progress messages while waiting for the cluster."""
 
 
 class RollingRestart:
-    """Restarts the servers of `hosts`. `timeout_s` is for the `Patience` of each wait for the
-    cluster, `drain_s` limits each wait for running tasks. The methods raise `CommandError` or
-    `DynamoError`."""
+    """Restarts the servers of `hosts` step by step.
+
+    `timeout_s` limits each wait for a healthy cluster (see `Patience`), and `drain_s` limits
+    each wait for running tasks. The methods raise `CommandError` or `DynamoError`.
+    """
 
     def __init__(
         self,
@@ -51,13 +53,13 @@ class RollingRestart:
         self._drain_s = drain_s
         self._say = say
         self.installed: dict[str, Inventory] = {}
-        """By host."""
+        """The installed release and the servers of each host, by host name."""
         self.joined_workers: list[str] = []
         """The workers that are up, but not in cluster.ini. They are not restarted."""
         self.changes: list[Change] = []
-        """If there are any, masters and workers must be restarted together."""
+        """Protocol changes that require restarting all masters and workers together."""
         self.left_out: list[Server] = []
-        """Those on `hosts` that could be restarted only together with those of other hosts."""
+        """Servers that are skipped because they must restart together with unselected hosts."""
         self._servers = servers(config)
 
     def _observe(self) -> Health:
@@ -75,7 +77,7 @@ class RollingRestart:
             host.check_files()
 
     def check_started_by_up(self) -> None:
-        """Raise unless `mapreduce up` runs all servers: others can't be stopped from here."""
+        """Raise unless `mapreduce up` started all servers, since only those can be stopped."""
         answering = self._observe().statuses
         for host, inventory in self.installed.items():
             for server in inventory.servers:
@@ -129,8 +131,11 @@ class RollingRestart:
         return steps
 
     def running_jobs(self) -> list[str]:
-        """By the records that the masters have stored: later releases can read them, and that needs
-        no leader."""
+        """Return the names of the running jobs.
+
+        The job records are read from the store, which works without a leading master and
+        with masters of an earlier release.
+        """
         jobs = records.load(self._store).values()
         return sorted(job.name for job in jobs if job.state is JobState.RUNNING)
 
@@ -172,7 +177,7 @@ class RollingRestart:
         ]
 
     def _hand_over(self, stopping: Collection[str]) -> None:
-        """Make sure that none of the masters `stopping` leads."""
+        """Transfer the leadership to another master if the leader is among `stopping`."""
         if self._masters is None or not stopping:
             return
         masters = self._masters
@@ -180,7 +185,7 @@ class RollingRestart:
 
         def still_leads(found: Health) -> list[str]:
             if found.leader in stopping:
-                with contextlib.suppress(DynamoError):  # the next look shows what has happened
+                with contextlib.suppress(DynamoError):  # the next poll shows whether it worked
                     masters.hand_over(self._config.master(found.leader).address, successor)
                 return [f"master {found.leader} still leads"]
             return found.problems(self._servers)
@@ -191,9 +196,12 @@ class RollingRestart:
 
     @contextlib.contextmanager
     def _drained(self, workers: Collection[str]) -> Iterator[None]:
-        """Let the tasks of `workers` end before the block. A worker that stops hands back those
-        that still run, which costs them no attempt. A restarted worker takes tasks again.
-        After an error, so does each worker that was not drained before."""
+        """Drain `workers`, and wait up to `drain_s` for their tasks before running the block.
+
+        A stopping worker hands back its unfinished tasks, which costs them no attempt, and
+        accepts tasks again after its restart. On an error, the draining is undone, except for
+        workers that were already drained.
+        """
         if self._masters is None or not workers:
             yield
             return
@@ -226,15 +234,18 @@ class RollingRestart:
     # Waiting -------------------------------------------------------------------------------------
 
     def _needed(self) -> list[Server]:
-        """The servers that must be healthy between steps. After an interrupted joint step, masters
-        and workers can't be until it is repeated."""
+        """Return the servers that must be healthy between steps.
+
+        When protocols change, masters and workers are excluded: after an interrupted upgrade
+        they refuse each other until the joint step is repeated.
+        """
         return plan.of_store(self._servers) if self.changes else self._servers
 
     def _await_health(self, failure: str) -> Health:
         return self._await(lambda found: found.problems(self._needed()), failure)
 
     def _await(self, problems_in: Callable[[Health], list[str]], failure: str) -> Health:
-        """The first state of the cluster without problems."""
+        """Poll the cluster until `problems_in` reports nothing, and return that state."""
         told_at = time.monotonic()
         patience = Patience(self._timeout_s, told_at)
         while problems := problems_in(found := self._observe()):
@@ -251,7 +262,7 @@ class RollingRestart:
         return found
 
     def _advice(self, found: Health) -> str:
-        """A last line for a wait that has ended in vain, or ""."""
+        """Return advice to append to the error of a wait that timed out, or ""."""
         if not found.awaits_earlier_release:
             return ""
         if self._timeout_s is not None:

@@ -1,4 +1,4 @@
-"""What a restart can do, by the protocol numbers of the installed release and the running servers.
+"""Compares the installed and running protocol numbers to decide how servers can restart.
 
 all are equal                  any server can be restarted alone
 `job` or `worker` has risen    nodes and gateways can; masters and workers must change together
@@ -15,11 +15,11 @@ from dynamo.cli.errors import CommandError
 
 MANUAL = "docs/operating/upgrading.md"
 PROTOCOLS_OF = {"node": release.NODE_TO_NODE, "master": tuple(release.PROTOCOLS)}
-"""Workers are not asked: masters accept none with other numbers."""
+"""The protocols to check for each kind of server. Workers always match their masters."""
 
 
 class Change(NamedTuple):
-    """A protocol whose number differs."""
+    """A protocol whose number differs between a running server and the installed release."""
 
     protocol: str
     running: int
@@ -30,13 +30,20 @@ class Change(NamedTuple):
 
     @property
     def needs_stop(self) -> bool:
-        """A release continues the jobs of earlier ones, but not those of later ones."""
+        """Whether the change requires stopping the whole cluster.
+
+        That is the case for the store's protocols, and for a downgrade, because a release
+        can't continue the jobs of a later release.
+        """
         return self.protocol not in release.SERVER_TO_MASTER or self.installed < self.running
 
 
 def check_protocols(installed: Mapping[str, Inventory], found: Health) -> list[Change]:
-    """The changes for which masters and workers must be restarted together. Raises `CommandError`
-    if the release that is installed on a host needs a stop, or does not fit the other hosts'."""
+    """Return the protocol changes that require restarting masters and workers together.
+
+    Raises `CommandError` if the upgrade needs a full stop, or if the hosts' installed
+    releases have different protocol numbers.
+    """
     changes = (_check_host(host, inventory, found) for host, inventory in installed.items())
     needed = sorted({change for of_host in changes for change in of_host})
     if len({frozenset(inventory.protocols.items()) for inventory in installed.values()}) > 1:
