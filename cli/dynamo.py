@@ -351,7 +351,7 @@ def _put_files(config: ClusterConfig, sources: list[str], target: str, recursive
             for path in list(error.failed)[:NAMED]:
                 click.echo(f"not stored: {path}", err=True)
             raise
-    total = sum(one.size_bytes for one in uploads)
+    total = sum(upload.size_bytes for upload in uploads)
     click.echo(f"stored {show.number_of(len(uploads), 'file')}, {show.size(total)}", err=True)
 
 
@@ -418,7 +418,7 @@ def _get_folder(store: Store, folder: str, target: Path, hide_s3: bool) -> None:
     from dynamo.files.catalog.parts import is_of_gateway
 
     downloads = file_transfer.plan_downloads(store, folder, target)
-    downloads = [one for one in downloads if not (hide_s3 and is_of_gateway(one.path))]
+    downloads = [file for file in downloads if not (hide_s3 and is_of_gateway(file.path))]
     file_transfer.download(store, downloads)
     click.echo(f"downloaded {show.number_of(len(downloads), 'file')} into {target}", err=True)
 

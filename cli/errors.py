@@ -54,7 +54,7 @@ class CommandGroup(click.Group):
 
     def add_section(self, title: str, *commands: click.Command | tuple[str, str, str]) -> None:
         """Add commands under a title in --help. A tuple holds the arguments for `Later`."""
-        self._sections[title] = [Later(*one) if isinstance(one, tuple) else one for one in commands]
+        self._sections[title] = [Later(*cmd) if isinstance(cmd, tuple) else cmd for cmd in commands]
         for command in self._sections[title]:
             self.add_command(command)
 
@@ -63,7 +63,7 @@ class CommandGroup(click.Group):
             super().format_commands(ctx, formatter)
         for title, commands in self._sections.items():
             with formatter.section(title):
-                formatter.write_dl([(str(one.name), one.get_short_help_str()) for one in commands])
+                formatter.write_dl([(str(cmd.name), cmd.get_short_help_str()) for cmd in commands])
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]

@@ -143,7 +143,7 @@ def check_listening(config: ClusterConfig) -> None:
     ips = {address: host_names.look_up(address) for address in config.node_addresses.values()}
     for done in as_completed(ips.values()):  # a slow DNS lookup must not delay the others
         resolved = (address for address, ip in ips.items() if ip is done and ip.result())
-        if any(_listens(addresses.with_host(one, done.result())) for one in resolved):
+        if any(_listens(addresses.with_host(address, done.result())) for address in resolved):
             return
     remedy = host_names.problems(ips) or "start them with `mapreduce up`"
     raise Unreachable(f"no store node listens at {', '.join(ips)}; {remedy}")

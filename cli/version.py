@@ -31,8 +31,8 @@ def parse(lines: Iterable[str]) -> tuple[str, dict[str, int]]:
     version = "of an unknown version"
     numbers = dict.fromkeys(release.PROTOCOLS, 0)
     for line in lines:
-        if found := re.search(r", version (\S+)$", line):
-            version = found[1]
+        if match := re.search(r", version (\S+)$", line):
+            version = match[1]
         elif line.startswith("protocols: "):
             numbers |= {name: int(number) for name, number in re.findall(r"(\w+) (\d+)", line)}
     return version, numbers

@@ -38,15 +38,15 @@ def _meaning(key: Key) -> str:
 @click.command()
 @click.argument("folder", type=click.Path(file_okay=False, path_type=Path), default=".")
 @click.option("--nodes", type=click.IntRange(1), metavar="N",
-              help=f"Store nodes.  [default: {NODES}, or one on each host if these are more]",
+              help=f"Store nodes.  [default: {NODES}, and at least one per host]",
 )  # fmt: skip
 @click.option("--workers", type=click.IntRange(1), metavar="N",
               help="Workers.  [default: one next to each store node]")  # fmt: skip
 @click.option("--hosts", metavar="A,B,C", help="Names or IP addresses of the machines.")
 @click.option("--no-keys", is_flag=True,
-              help="Serve everyone who reaches a server: on loopback addresses only.")  # fmt: skip
+              help="Require no keys. Allowed on loopback addresses only.")  # fmt: skip
 @click.option("--trusted-network", is_flag=True,
-              help="The same on any address: declare that only machines of yours reach it.",
+              help="Require no keys on any address, because only your machines can reach it.",
 )  # fmt: skip
 @click.option("--settings", is_flag=True, is_eager=True, expose_value=False,
               callback=_print_settings, help="List all settings of cluster.ini, and exit.",
@@ -78,17 +78,19 @@ def init(
       mapreduce init --hosts 10.0.0.5,10.0.0.6,10.0.0.7
       mapreduce init --settings
     """
-    found = new_config.find_hosts(hosts.split(",")) if hosts is not None else []
+    machines = new_config.find_hosts(hosts.split(",")) if hosts is not None else []
     access = new_config.OPEN if no_keys else new_config.KEYS
     access = new_config.TRUSTED if trusted_network else access
     if access == new_config.OPEN:
-        _check_loopback(found)
-    if nodes is not None and nodes < len(found):
-        raise RequestError(f"--nodes {nodes} is too few: each of the {len(found)} hosts needs one")
-    nodes = nodes or max(NODES, len(found))
+        _check_loopback(machines)
+    if nodes is not None and nodes < len(machines):
+        raise RequestError(
+            f"--nodes {nodes} is too few: each of the {len(machines)} hosts needs one"
+        )
+    nodes = nodes or max(NODES, len(machines))
     path = folder / "cluster.ini"
-    _report(path, new_config.write(path, nodes, workers or nodes, found, access))
-    click.echo(f"start them with {_next_command(folder, len(found))}")
+    _report(path, new_config.write(path, nodes, workers or nodes, machines, access))
+    click.echo(f"start them with {_next_command(folder, len(machines))}")
 
 
 def _next_command(folder: Path, hosts: int) -> str:

@@ -114,7 +114,7 @@ def _new_name(value: str) -> str:
         raise click.BadParameter(str(error)) from None
 
 
-@keys_group.command(short_help="Make a key for a person.")
+@keys_group.command(short_help="Make a key for a user.")
 @click.argument("name", callback=lambda _context, _parameter, value: _new_name(value))
 @click.option("--role", type=click.Choice(ROLES), default=Role.USER.value, show_default=True,
               help="What the key permits.")  # fmt: skip
@@ -157,10 +157,10 @@ def add(name: str, role: str, to: Path | None, config: ClusterConfig) -> None:
     )
 
 
-@keys_group.command(short_help="Print S3 credentials for a person, or for a tool.")
+@keys_group.command(short_help="Print S3 credentials for a user or a tool.")
 @click.argument("name")
 @click.option("--bucket", "buckets", multiple=True, metavar="BUCKET",
-              help="A bucket for the tool NAME, which reaches no others. Repeatable.")  # fmt: skip
+              help="Limit the tool NAME to this bucket. Repeatable.")  # fmt: skip
 @click.option("--role", type=click.Choice([Role.READER.value, Role.USER.value]),
               help="With --bucket: a user may also write.  [default: reader]")  # fmt: skip
 @json_option
@@ -198,8 +198,8 @@ def s3(
         with open_store(config) as store:
             if buckets:
                 tool = _new_name(name)
-                its_role = Role(role or Role.READER)
-                issued, key = credentials.issue_for_tool(store, own, tool, its_role, buckets)
+                tool_role = Role(role or Role.READER)
+                issued, key = credentials.issue_for_tool(store, own, tool, tool_role, buckets)
             else:
                 issued, key = credentials.issue(store, own, name)
         nodes = inspect.answering(config.node_addresses.values(), own)
@@ -208,10 +208,10 @@ def s3(
     if as_json:
         show.answer(as_json, settings, [])
     else:
-        click.echo("\n".join(f"export {one}={shlex.quote(text)}" for one, text in settings.items()))
+        click.echo("\n".join(f"export {var}={shlex.quote(text)}" for var, text in settings.items()))
 
 
-@keys_group.command("list", short_help="List the keys of people.")
+@keys_group.command("list", short_help="List the users' keys.")
 @json_option
 @config_option
 def list_keys(as_json: bool, config: ClusterConfig) -> None:
@@ -223,20 +223,20 @@ def list_keys(as_json: bool, config: ClusterConfig) -> None:
     """
     _own_key(config, Role.READER)
     with open_store(config) as store:
-        found = people.everyone(store)
+        users = people.everyone(store)
     value = [
         {
-            **msgspec.structs.asdict(one),
-            "revoked_at": one.revoked_at or None,
-            "buckets": list(one.buckets) or None,
-            "access_key": one.access_key.partition("/")[0],
+            **msgspec.structs.asdict(user),
+            "revoked_at": user.revoked_at or None,
+            "buckets": list(user.buckets) or None,
+            "access_key": user.access_key.partition("/")[0],
         }
-        for one in found
+        for user in users
     ]
-    show.answer(as_json, value, [show.table(CELLS, found)])
+    show.answer(as_json, value, [show.table(CELLS, users)])
 
 
-@keys_group.command(short_help="Revoke a person's key.")
+@keys_group.command(short_help="Revoke a user's key.")
 @click.argument("name")
 @config_option
 def revoke(name: str, config: ClusterConfig) -> None:
@@ -387,9 +387,9 @@ class Rotation:
         """Revoke all S3 credentials, since anyone with the old server key can derive them."""
         with Client(self._config.node_addresses.values(), key=self._file) as store:
             revoked = people.revoke_access_keys(store, Role.SERVER)
-        if listed := ", ".join(sorted({one.name for one in revoked if not one.buckets})):
+        if listed := ", ".join(sorted({user.name for user in revoked if not user.buckets})):
             click.echo(f"{listed}: S3 credentials revoked; `mapreduce keys s3` makes new ones")
-        for tool in (one for one in revoked if one.buckets):
+        for tool in (user for user in revoked if user.buckets):
             options = (f"--bucket={bucket}" for bucket in tool.buckets)
             again = shlex.join(
                 ["mapreduce", "keys", "s3", tool.name, *options, "--role", tool.role]

@@ -132,8 +132,8 @@ def _start(config: ClusterConfig, host: HostConfig, started: list[str], say: Say
     """Start a host's servers, and append the label of each newly started one to `started`."""
 
     def note(line: str) -> None:
-        if found := re.match(r"(node|master|worker) (\S+) (answers|is running, waiting)", line):
-            started.append(f"{found[1]}-{found[2]}")
+        if match := re.match(r"(node|master|worker) (\S+) (answers|is running, waiting)", line):
+            started.append(f"{match[1]}-{match[2]}")
 
     _checked(host, "up", command(config, host, "up", say=say, note=note))
 

@@ -37,34 +37,34 @@ def scoreboard(watch: bool, as_json: bool, config: ClusterConfig) -> None:
     with open_store(config, may_be_down=True) as store:
 
         def read() -> dict[str, Any]:
-            found: dict[str, Any] = {"workers": None, "error": ""}
+            board: dict[str, Any] = {"workers": None, "error": ""}
             try:
-                found["workers"] = master.scoreboard()
+                board["workers"] = master.scoreboard()
             except DynamoError as error:  # a new leader may be elected before the next refresh
-                found["error"] = str(error)
+                board["error"] = str(error)
             nodes = node_view.statuses(store, config)
-            return {**found, "nodes": nodes, "node_contacts": contacts(nodes, nodes)}
+            return {**board, "nodes": nodes, "node_contacts": contacts(nodes, nodes)}
 
         if watch:
             show.watch(read, partial(view, config=config), dict if as_json else None)
             return
-        found = read()
-    if found["workers"] is None:
-        raise Unreachable(found["error"])
-    show.answer(as_json, found, view(found, config))
-    if lost := list(concerns(found["workers"])):
+        board = read()
+    if board["workers"] is None:
+        raise Unreachable(board["error"])
+    show.answer(as_json, board, view(board, config))
+    if lost := list(concerns(board["workers"])):
         raise CommandError("; ".join(lost))
 
 
-def view(found: Mapping[str, Any], config: ClusterConfig) -> Iterator[str | show.Table]:
+def view(board: Mapping[str, Any], config: ClusterConfig) -> Iterator[str | show.Table]:
     """Yield the worker table, or the reason why no master supplied it, and the node table."""
-    if found["workers"] is None:
-        yield f"no scoreboard: {found['error']}"
+    if board["workers"] is None:
+        yield f"no scoreboard: {board['error']}"
     else:
-        yield workers(found["workers"], config)
-        yield rule(found["workers"])
+        yield workers(board["workers"], config)
+        yield rule(board["workers"])
     yield ""
-    yield nodes(found["nodes"], config)
+    yield nodes(board["nodes"], config)
     yield "one strike for each other node that sees the node as down"
 
 
@@ -131,7 +131,7 @@ def concerns(report: Mapping[str, Any]) -> Iterator[str]:
 # Store nodes -------------------------------------------------------------------------------------
 
 
-def contacts(found: Mapping[str, Any], names: Iterable[str]) -> dict[str, dict[str, Any]]:
+def contacts(statuses: Mapping[str, Any], names: Iterable[str]) -> dict[str, dict[str, Any]]:
     """Return how reachable each store node is, according to the statuses of all nodes.
 
     "silent_s" is the time since the node's last message, or None if unknown. "strikes" lists
@@ -141,13 +141,15 @@ def contacts(found: Mapping[str, Any], names: Iterable[str]) -> dict[str, dict[s
     >>> contacts({"n1": n1, "n2": "no answer"}, ["n1", "n2"])["n2"]
     {'state': 'no answer', 'silent_s': 75.0, 'strikes': ['n1'], 'of': 1}
     """
-    report = node_view.answered(found)
+    report = node_view.answered(statuses)
     return {name: _contact(name, report) for name in names}
 
 
 def _contact(name: str, report: node_view.Statuses) -> dict[str, Any]:
-    told = (status["silent_s"] for status in report.values())
-    silent_s = min((silences_s[name] for silences_s in told if name in silences_s), default=None)
+    silences = (status["silent_s"] for status in report.values())
+    silent_s = min(
+        (silences_s[name] for silences_s in silences if name in silences_s), default=None
+    )
     return {
         "state": "up" if name in report else "no answer",
         "silent_s": 0.0 if name in report else silent_s,
@@ -156,9 +158,9 @@ def _contact(name: str, report: node_view.Statuses) -> dict[str, Any]:
     }
 
 
-def nodes(found: Mapping[str, Any], config: ClusterConfig) -> show.Table:
+def nodes(statuses: Mapping[str, Any], config: ClusterConfig) -> show.Table:
     """Return a table of the reachability of each store node in cluster.ini."""
-    seen = contacts(found, config.node_addresses)
+    seen = contacts(statuses, config.node_addresses)
     rows = [(node.name, node.address, *_node_row(**seen[node.name])) for node in config.nodes]
     columns = ("node", "address", "state", "last contact", "strikes", "seen as down by")
     return show.Table(columns, rows)

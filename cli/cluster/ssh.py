@@ -40,7 +40,7 @@ class Ended(NamedTuple):
 
 
 def run(
-    host: HostConfig, script: str, given: bytes | None = b"", on_line: OnLine | None = None
+    host: HostConfig, script: str, stdin: bytes | None = b"", on_line: OnLine | None = None
 ) -> Ended:
     """Run an sh script on a host.
 
@@ -54,7 +54,7 @@ def run(
     command.append(for_any_shell(f"{begin}; {script}"))
     try:
         with _started(command) as process:
-            ended = _communicate(process, given, on_line)
+            ended = _communicate(process, stdin, on_line)
     except FileNotFoundError:
         raise CommandError("the command ssh was not found; install the OpenSSH client") from None
     if ended.status == UNREACHABLE:
@@ -101,15 +101,15 @@ def hang_up() -> None:
 
 
 def _communicate(
-    process: subprocess.Popen[bytes], given: bytes | None, on_line: OnLine | None
+    process: subprocess.Popen[bytes], stdin: bytes | None, on_line: OnLine | None
 ) -> Ended:
     assert process.stdin and process.stdout and process.stderr
     errors: list[str] = []
     reading = threading.Thread(target=_read, args=(process.stderr, errors.append), daemon=True)
     reading.start()
-    if given is not None:
+    if stdin is not None:
         with contextlib.suppress(BrokenPipeError):
-            process.stdin.write(given)
+            process.stdin.write(stdin)
         with contextlib.suppress(BrokenPipeError):
             process.stdin.close()
     lines: list[str] = []

@@ -130,11 +130,11 @@ def down(labels: tuple[str, ...], host: str | None, over_ssh: bool, config: Clus
 def _label(name: str, known: list[Server]) -> str:
     """Resolve a name like "n1" to "node-n1". If that fails, warn and return it unchanged."""
     labels = [server.label for server in known]
-    meant = [name] if name in labels else [one.label for one in known if one.name == name]
-    if len(meant) == 1:
-        return meant[0]
-    problem = "several servers are" if meant else "no server is"
-    choices = ", ".join(meant or [server.name for server in known])
+    matches = [name] if name in labels else [s.label for s in known if s.name == name]
+    if len(matches) == 1:
+        return matches[0]
+    problem = "several servers are" if matches else "no server is"
+    choices = ", ".join(matches or [server.name for server in known])
     click.echo(
         f"warning: {problem} called {name!r}, so it is ignored; choose from {choices}", err=True
     )
@@ -189,8 +189,8 @@ def _check_is_here(config: ClusterConfig, host: str) -> None:
             place = server.listen or server.address
             ip = addresses.host_of(place)
             try:
-                with socket.socket(addresses.family(place)) as one:
-                    one.bind((ip, 0))
+                with socket.socket(addresses.family(place)) as probe:
+                    probe.bind((ip, 0))
             except OSError as error:
                 raise RequestError(
                     f"{ip}, the address of {server}, is not an address of this machine "

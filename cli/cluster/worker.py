@@ -42,7 +42,7 @@ def _explained(convert: Callable[[str], object]) -> Callable[[str], object]:
     "--join",
     "masters",
     metavar="ADDRESS[,...]",
-    help="Need no cluster.ini: ask the master at this host:port.",
+    help="Join the master at this host:port, without a cluster.ini.",
 )
 @click.option("--slots", type=click.IntRange(1), help="With --join: parallel tasks; default: CPUs.")
 @click.option("--cpus", type=click.IntRange(1), help="With --join: CPUs for tasks; default: all.")
@@ -94,13 +94,15 @@ def worker(
         if name is None:
             raise click.UsageError("name a worker of cluster.ini, or give --join ADDRESS")
         if flags or settings:
-            given = f"--{next(iter(flags), 'slots')} and --set"
-            raise click.UsageError(f"{given} need --join; else edit [worker {name}]")
+            options = f"--{next(iter(flags), 'slots')} and --set"
+            raise click.UsageError(f"{options} need --join; else edit [worker {name}]")
         _serve(load_config(ctx, config, needs_file=True), name, idle_exit_s, ready_fd)
         return
     if ctx.get_parameter_source("config") is ParameterSource.COMMANDLINE:
         raise click.UsageError("--join needs no cluster.ini; give either --join or --config")
-    own = dict(map(_setting, (*settings, *(f"{key}={value}" for key, value in flags.items()))))
+    overrides = dict(
+        map(_setting, (*settings, *(f"{key}={value}" for key, value in flags.items())))
+    )
     key = keyfiles.chosen()
     if key and key.role is not keyfiles.Role.SERVER:
         raise RequestError(
@@ -110,7 +112,7 @@ def worker(
     from mapreduce.cluster.worker import joining  # slow to import
 
     name = name or joining.new_name()
-    with joining.joined(masters.split(","), name, own, key) as cluster:
+    with joining.joined(masters.split(","), name, overrides, key) as cluster:
         check_listening(cluster)
         _serve(cluster, name, idle_exit_s, ready_fd, joined_from=joining.own_host(cluster))
 
@@ -135,13 +137,13 @@ def _serve(
     from mapreduce.cluster.launch import worker_sandbox
     from mapreduce.cluster.worker import server
 
-    beside = config.node(me.node)
+    home_node = config.node(me.node)
     if joined_from is not None:
         node = ""
         host = joined_from
-    elif beside.host == me.host:
+    elif home_node.host == me.host:
         node = me.node
-        host = addresses.host_of(beside.address)
+        host = addresses.host_of(home_node.address)
     else:
         node = ""
         host = me.host

@@ -26,13 +26,13 @@ from mapreduce.terminal import safe_text
 NAMED = 100
 """The maximum number of damaged files, and of lost entries, listed without --json."""
 CELLS: show.Cells = {
-    "backup": lambda one: one["backup"],
-    "began": lambda one: show.moment(one["began_at"]),
-    "cluster": lambda one: f"{one['cluster']} ({one['cluster_id']})",
-    "files": lambda one: f"{one['files']:,}",
-    "other keys": lambda one: f"{one['keys']:,}",
-    "size": lambda one: show.size(one["size_bytes"]),
-    "warnings": lambda one: "; ".join(one["warnings"]),
+    "backup": lambda entry: entry["backup"],
+    "began": lambda entry: show.moment(entry["began_at"]),
+    "cluster": lambda entry: f"{entry['cluster']} ({entry['cluster_id']})",
+    "files": lambda entry: f"{entry['files']:,}",
+    "other keys": lambda entry: f"{entry['keys']:,}",
+    "size": lambda entry: show.size(entry["size_bytes"]),
+    "warnings": lambda entry: "; ".join(entry["warnings"]),
 }
 
 
@@ -42,8 +42,8 @@ CELLS: show.Cells = {
     "--keep",
     metavar="N",
     type=click.IntRange(1),
-    help="Afterwards, drop all but the N latest backups of this cluster. One stays if it is the "
-    "last that has a job's output whole.",
+    help="Afterwards, drop all but the N latest backups of this cluster. The last backup with a "
+    "complete copy of a job's output is always kept.",
 )
 @click.option(
     "--repair",
@@ -152,30 +152,30 @@ def warn_of_earlier_cluster(folder: Folder) -> None:
 
 
 def _of_earlier_cluster(backups: Sequence[Backup]) -> str:
-    numbers = ", ".join(str(one.number) for one in reversed(backups))
+    numbers = ", ".join(str(backup.number) for backup in reversed(backups))
     return f"the latest backup is of another cluster, or of other disks, than these: {numbers}"
 
 
 def damage_described(damage: Damage) -> dict[str, Any]:
-    ranges = sorted((one.first, one.last, one.keys) for one in damage.segments)
+    ranges = sorted((span.first, span.last, span.keys) for span in damage.segments)
     return {
         "damaged": damage.objects,
         "lost_files": sorted(damage.files),
-        "lost_ranges": [dict(zip(("first", "last", "keys"), one)) for one in ranges],
+        "lost_ranges": [dict(zip(("first", "last", "keys"), span)) for span in ranges],
     }
 
 
 def damage_lines(damage: Damage) -> list[str]:
     """Return lines that list a backup's damaged files and the data lost with them."""
-    found = damage_described(damage)
+    report = damage_described(damage)
     ranges = [
-        f"{show.number_of(one['keys'], 'key or file', 'keys and files')} from {one['first']!r} to "
-        f"{one['last']!r}"
-        for one in found["lost_ranges"]
+        f"{show.number_of(span['keys'], 'key or file', 'keys and files')} from {span['first']!r} to "
+        f"{span['last']!r}"
+        for span in report["lost_ranges"]
     ]
     return [
         *_first([f"  {name} {problem}" for name, problem in damage.objects.items()]),
-        *_first([f"  lost: {what}" for what in (*ranges, *found["lost_files"])]),
+        *_first([f"  lost: {what}" for what in (*ranges, *report["lost_files"])]),
     ]
 
 
@@ -211,12 +211,12 @@ def _back_up(
             old = _surplus(folder, keep) if keep else []
             failure = _try_to_drop(folder, old, saved.number, confirm_lock) if old else ""
     warn(*saved.warnings)
-    found = {**described(saved), "written_bytes": written_bytes, "dropped": [] if failure else old}
+    report = {**described(saved), "written_bytes": written_bytes, "dropped": [] if failure else old}
     line = (
-        f"backup {saved.number} at {folder.url}: {counted(found['files'], found['keys'])}, "
-        f"{show.size(found['size_bytes'])}; {show.size(written_bytes)} written"
+        f"backup {saved.number} at {folder.url}: {counted(report['files'], report['keys'])}, "
+        f"{show.size(report['size_bytes'])}; {show.size(written_bytes)} written"
     )
-    show.answer(as_json, found, [line, *_dropped(found["dropped"])])
+    show.answer(as_json, report, [line, *_dropped(report["dropped"])])
     if failure:
         raise CommandError(f"no backup was dropped, because {failure}")
 
@@ -264,10 +264,10 @@ def _list(folder: Folder, as_json: bool) -> None:
     folder.chosen()
     warn_of_unfinished(folder)
     warn_of_earlier_cluster(folder)
-    found = [described(backup) for backup in upkeep.readable(folder)][::-1]
-    damaged = set(folder.numbers()) - {one["backup"] for one in found}
+    entries = [described(backup) for backup in upkeep.readable(folder)][::-1]
+    damaged = set(folder.numbers()) - {entry["backup"] for entry in entries}
     warn(*(f"backup {number} is damaged" for number in sorted(damaged)))
-    show.answer(as_json, found, [show.table(CELLS, found)])
+    show.answer(as_json, entries, [show.table(CELLS, entries)])
 
 
 def _verify(folder: Folder, as_json: bool) -> None:
@@ -276,10 +276,10 @@ def _verify(folder: Folder, as_json: bool) -> None:
     with copy_bar("verify") as progress:
         damage = upkeep.verify(folder, folder.numbers(), progress)
     lines = []
-    for number, found in damage.items():
-        lines += [f"backup {number} is {'damaged:' if found else 'whole'}", *damage_lines(found)]
+    for number, faults in damage.items():
+        lines += [f"backup {number} is {'damaged:' if faults else 'whole'}", *damage_lines(faults)]
     show.answer(as_json, [{"backup": n, **damage_described(damage[n])} for n in damage], lines)
-    if damaged := [number for number, found in damage.items() if found]:
+    if damaged := [number for number, faults in damage.items() if faults]:
         raise CommandError(
             f"{len(damaged)} of {show.number_of(len(damage), 'backup')} damaged. `dynamo backup "
             f"{folder.url} --repair` writes again what the cluster still has; `dynamo restore "

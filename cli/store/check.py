@@ -52,20 +52,20 @@ def check(read: bool, as_json: bool, config: ClusterConfig) -> None:
     with open_store(config) as store:
         try:
             with counting("checked") as counter:
-                found = scan.Scan(store, counter.relative_update, is_report=True).run()
+                findings = scan.Scan(store, counter.relative_update, is_report=True).run()
         except DynamoError as error:
             _blame_corruption(store, error, as_json)
             raise
         damaged = _read_files(store) if read else {}
         corrupt = damage.unreadable(store, store.corrupt_keys())
-        missing = scan.damaged(store, found.incomplete)
+        missing = scan.damaged(store, findings.incomplete)
         for path, problems in _files_with(store, corrupt).items():
             damaged.setdefault(path, {}).update(problems)
     for path, chunk_keys in missing.items():
         damaged.setdefault(path, {}).update(dict.fromkeys(chunk_keys, Problem.MISSING))
-    chunks = _count_chunks(found, damaged)
-    counts = show.Table(("chunks", "kind"), [(f"{chunks[one]:,}", KINDS[one]) for one in KINDS])
-    value = {"files": found.files, "chunks": chunks, **_described(damaged, corrupt)}
+    chunks = _count_chunks(findings, damaged)
+    counts = show.Table(("chunks", "kind"), [(f"{chunks[kind]:,}", KINDS[kind]) for kind in KINDS])
+    value = {"files": findings.files, "chunks": chunks, **_described(damaged, corrupt)}
     show.answer(as_json, value, [str(counter), counts, *_view(damaged, corrupt)])
     if faults := _faults(damaged, [key for key in corrupt if not keys.upload_of(key)]):
         raise CommandError(faults)
@@ -101,18 +101,19 @@ def _blame_corruption(store: Store, error: DynamoError, as_json: bool) -> None:
     raise CommandError(f"{_faults(damaged, corrupt)}. The rest was not checked: {error}")
 
 
-def _count_chunks(found: scan.Findings, damaged: Damaged) -> dict[str, int]:
+def _count_chunks(findings: scan.Findings, damaged: Damaged) -> dict[str, int]:
     uploads = {
-        "of_files": found.of_files,
-        "of_deleted_files": found.of_deleted - found.of_files,
-        "in_progress": found.in_progress - found.of_files - found.of_deleted,
-        "of_cache": found.of_cache,
-        "unnamed": found.unnamed,
+        "of_files": findings.of_files,
+        "of_deleted_files": findings.of_deleted - findings.of_files,
+        "in_progress": findings.in_progress - findings.of_files - findings.of_deleted,
+        "of_cache": findings.of_cache,
+        "unnamed": findings.unnamed,
     }
     counts = {
-        kind: sum(len(found.chunks.get(upload, ())) for upload in uploads[kind]) for kind in uploads
+        kind: sum(len(findings.chunks.get(upload, ())) for upload in uploads[kind])
+        for kind in uploads
     }
-    problems = {key: problem for one in damaged.values() for key, problem in one.items()}
+    problems = {key: problem for file in damaged.values() for key, problem in file.items()}
     counts["missing"], counts["corrupt"] = _missing_and_corrupt(problems)
     return counts
 

@@ -46,9 +46,13 @@ def delete_files(
         older = Spool((key, record) for key, record in kept if recursive or record.path == path)
         if not (readings or older or plain):
             raise _nothing_to_delete(store, path)
-        for names in calls.in_batches(chain(readings, (one.path for _, one in older.items()))):
+        for names in calls.in_batches(
+            chain(readings, (record.path for _, record in older.items()))
+        ):
             check_rules(store, names, adding=False)
-        size_bytes = sum(files.newest(name, one).size_bytes for name, one in readings.items())
+        size_bytes = sum(
+            files.newest(name, reading).size_bytes for name, reading in readings.items()
+        )
         if recursive:
             what = f"{show.number_of(len(readings), 'file')}, {show.size(size_bytes)}"
             what += f", and {show.number_of(len(older), 'deleted file')}" if older else ""
@@ -61,9 +65,9 @@ def delete_files(
             trash.drop(store, records)
         purged = _delete(store, readings, purge, path.rstrip("/") + "/" if recursive else "")
         if purge:
-            live = (one for _, reading in readings.items() for one in among(reading.values))
+            live = (file for _, reading in readings.items() for file in among(reading.values))
             _report_kept_space(
-                store, config, chain(live, (one.manifest for _, one in older.items()))
+                store, config, chain(live, (record.manifest for _, record in older.items()))
             )
     if recursive:
         click.echo(f"deleted {show.number_of(len(readings), 'file')}", err=True)
@@ -92,9 +96,9 @@ def _report_kept_space(store: Store, config: ClusterConfig, purged: Iterable[Man
     with suppress(DynamoError):  # the purge itself has succeeded
         size_bytes = 0
         for batch in calls.in_batches(purged):
-            marks = sorted(keys.SHARED + upload for upload in keys.uploads_in(batch))
-            marked = {key.removeprefix(keys.SHARED) for key, _ in calls.read_all(store, marks)}
-            size_bytes += sum(one.size_bytes for one in batch if keys.uploads_in([one]) & marked)
+            markers = sorted(keys.SHARED + upload for upload in keys.uploads_in(batch))
+            marked = {key.removeprefix(keys.SHARED) for key, _ in calls.read_all(store, markers)}
+            size_bytes += sum(file.size_bytes for file in batch if keys.uploads_in([file]) & marked)
         if not size_bytes:
             return
         silent = node_view.silent(node_view.statuses(store, config))
@@ -171,11 +175,11 @@ def undelete(
     """
     paths.check_name(path)
     with open_store(config) as store:
-        found = trash.versions(store, path)
+        versions = trash.versions(store, path)
         if only_list:
-            _list_deleted(found, as_json)
+            _list_deleted(versions, as_json)
             return
-        plan = _restoration(store, found, path, version, replace)
+        plan = _restoration(store, versions, path, version, replace)
         restored = [record.path for _, record in plan.restored]
         check_rules(store, restored)
         paths.check_writable(store, restored)
@@ -185,8 +189,8 @@ def undelete(
         with counting("restored") as counter:
             counter.set_size(len(restored))
             for is_last in False, True:  # `_SUCCESS` must appear after all its parts
-                some = [one for one in records if is_success(one[1].path) == is_last]
-                moves.undelete(store, some, counter.relative_update)
+                batch = [kept for kept in records if is_success(kept[1].path) == is_last]
+                moves.undelete(store, batch, counter.relative_update)
     removed = sorted(set(plan.removed).difference(restored))
     if as_json:
         answer = {"left": plan.left, "earlier": plan.earlier, "removed": removed}
@@ -210,13 +214,15 @@ def _renewed(plan: Restoration) -> list[Kept]:
     def renew(record: trash.Deleted) -> trash.Deleted:
         return structs.replace(record, manifest=structs.replace(record.manifest, modified_at=now))
 
-    return [(key, renew(one) if one.path in plan.renewed else one) for key, one in plan.restored]
+    return [
+        (key, renew(file) if file.path in plan.renewed else file) for key, file in plan.restored
+    ]
 
 
 def _name_earlier(plan: Restoration) -> None:
     """Warn about restored files that were deleted well before the rest, perhaps on purpose."""
     last_at = max((record.deleted_at for _, record in plan.restored), default=0.0)
-    names = [one.path for _, one in plan.restored if one.deleted_at < last_at - EARLIER_S]
+    names = [file.path for _, file in plan.restored if file.deleted_at < last_at - EARLIER_S]
     if names:
         more = f" and {len(names) - NAMES_SHOWN:,} more" * (len(names) > NAMES_SHOWN)
         click.echo(
@@ -228,41 +234,41 @@ def _name_earlier(plan: Restoration) -> None:
 
 
 def _restoration(
-    store: Store, found: Versions, path: str, version: int, replace: bool
+    store: Store, versions: Versions, path: str, version: int, replace: bool
 ) -> Restoration:
     """Plan what to restore. If `path` has been both a file and a folder, the later one wins."""
-    if not found:
+    if not versions:
         raise RequestError(
             f"no deleted file is kept of {path!r}; `dynamo undelete --list /` shows all. They are "
             "dropped after keep_deleted_s, and when space runs out"
         )
-    if max(found, key=lambda name: found[name][0][1].deleted_at) == path:
-        chosen = found[path][version - 1 : version]
+    if max(versions, key=lambda name: versions[name][0][1].deleted_at) == path:
+        chosen = versions[path][version - 1 : version]
         plan = Restoration(chosen, [], [], []) if chosen else None
     else:
-        inside = {name: kept for name, kept in found.items() if name != path}
+        inside = {name: kept for name, kept in versions.items() if name != path}
         plan = restoration(inside, _present(store, inside, path, replace), version, replace)
     if plan is None:
         raise RequestError(f"no version {version} is kept of {path!r}; --list shows the versions")
     return plan
 
 
-def _present(store: Store, found: Versions, path: str, replace: bool) -> dict[str, Manifest]:
+def _present(store: Store, versions: Versions, path: str, replace: bool) -> dict[str, Manifest]:
     """Return the existing files that restoring the folder `path` could replace or mix with.
 
     These are the files at the same paths, or in the same job outputs or tables. With
     `replace`, an output that encloses `path` is not included.
     """
-    folders = {folder for name in found for folder in paths.parents(name)}
-    marks = {f"{folder}/{SUCCESS}" for folder in folders}
-    marks = {name for name in marks if not replace or paths.is_below(name, path.rstrip("/"))}
-    outputs = (marks & found.keys()) | dict(calls.read_all(store, sorted(marks))).keys()
-    prefixes = {mark.removesuffix(SUCCESS) for mark in outputs}
-    tables = set(map(table_of, found)) - {""}
+    folders = {folder for name in versions for folder in paths.parents(name)}
+    markers = {f"{folder}/{SUCCESS}" for folder in folders}
+    markers = {name for name in markers if not replace or paths.is_below(name, path.rstrip("/"))}
+    outputs = (markers & versions.keys()) | dict(calls.read_all(store, sorted(markers))).keys()
+    prefixes = {marker.removesuffix(SUCCESS) for marker in outputs}
+    tables = set(map(table_of, versions)) - {""}
     prefixes |= {max(table, path.rstrip("/"), key=len) + "/" for table in tables}
-    beside = (name for prefix in prefixes for name in store.list(prefix))
-    readings = calls.read_all(store, sorted({*found, *beside}))
-    return {name: next(iter(among(one.values)), _PLAIN_VALUE) for name, one in readings}
+    neighbours = (name for prefix in prefixes for name in store.list(prefix))
+    readings = calls.read_all(store, sorted({*versions, *neighbours}))
+    return {name: next(iter(among(reading.values)), _PLAIN_VALUE) for name, reading in readings}
 
 
 def _remove_outputs(store: Store, names: list[str]) -> None:
@@ -275,7 +281,7 @@ def _remove_outputs(store: Store, names: list[str]) -> None:
             calls.raise_failed("delete", batch, failed)
 
 
-def _list_deleted(found: Versions, as_json: bool) -> None:
+def _list_deleted(versions: Versions, as_json: bool) -> None:
     entries = [
         {
             "path": record.path,
@@ -284,7 +290,7 @@ def _list_deleted(found: Versions, as_json: bool) -> None:
             "deleted_at": record.deleted_at,
             "writer": record.manifest.writer or None,
         }
-        for records in found.values()
+        for records in versions.values()
         for number, (_, record) in enumerate(records, start=1)
     ]
     cells: show.Cells = {

@@ -131,8 +131,8 @@ def du(path: str, summarize: bool, by_user: bool, as_json: bool, config: Cluster
     folder = path.rstrip("/")
     with open_store(config) as store:
         itself = listing.summaries(store, [(folder, b"")] if folder else [], "none")
-        found = chain(itself.items(), listing.described(store, folder + "/"))
-        sizes = {name: (one.size_bytes, one.writer) for name, one in found if one}
+        summaries = chain(itself.items(), listing.described(store, folder + "/"))
+        sizes = {name: (file.size_bytes, file.writer) for name, file in summaries if file}
         deleted = [record.manifest.size_bytes for _, record in trash.under(store, path)]
     if folder and not sizes and not deleted:
         raise FileMissing(path)
@@ -140,7 +140,7 @@ def du(path: str, summarize: bool, by_user: bool, as_json: bool, config: Cluster
     for name, (size_bytes, writer) in () if summarize else sizes.items():
         groups.setdefault(writer if by_user else _child(folder, name), []).append(size_bytes)
     column = "writer" if by_user else "path"
-    entries = [{column: name or None, **_total(found)} for name, found in groups.items()]
+    entries = [{column: name or None, **_total(group)} for name, group in groups.items()]
     if by_user:
         entries.sort(key=lambda entry: -entry["size_bytes"])
     total = _total([size_bytes for size_bytes, _ in sizes.values()])

@@ -70,11 +70,11 @@ def _upload(source: Path, path: str) -> Upload:
 
 def _check(uploads: Sequence[Upload]) -> None:
     sources: dict[str, Path] = {}
-    for one in uploads:
-        if (other := sources.setdefault(one.path, one.source)) != one.source:
-            raise RequestError(f"{other} and {one.source} would both become {one.path}")
-        if not os.access(one.source, os.R_OK):
-            raise RequestError(f"{one.source} can't be read: check its permissions")
+    for upload in uploads:
+        if (other := sources.setdefault(upload.path, upload.source)) != upload.source:
+            raise RequestError(f"{other} and {upload.source} would both become {upload.path}")
+        if not os.access(upload.source, os.R_OK):
+            raise RequestError(f"{upload.source} can't be read: check its permissions")
 
 
 # Down --------------------------------------------------------------------------------------------

@@ -28,7 +28,7 @@ CELLS: show.Cells = {
 
 @click.command()
 @click.argument("name", required=False, metavar="[/FOLDER]")
-@click.option("--owner", metavar="NAME", help="Whose folder it is; '' for nobody's.")
+@click.option("--owner", metavar="NAME", help="Set the owner; '' removes it.")
 @click.option("--allow", multiple=True, metavar="NAME", help="Add a writer; can be repeated.")
 @click.option("--deny", multiple=True, metavar="NAME", help="Remove a writer; can be repeated.")
 @click.option("--quota", metavar="SIZE", help="Such as 500GB or 2TiB; none for no quota.")
@@ -89,10 +89,10 @@ def folder(
             was_guarded = folders.read(store).is_guarded(name)
             folders.change(store, name, changed)
             _take_effect(store, name)
-        found = folders.read(store)
-    if name and is_change and found.is_guarded(name) and not was_guarded:
-        _say_who_may_write(name, found.rules[name])
-    entries = [_entry(found, one) for one in ([name] if name else sorted(found.rules))]
+        state = folders.read(store)
+    if name and is_change and state.is_guarded(name) and not was_guarded:
+        _say_who_may_write(name, state.rules[name])
+    entries = [_entry(state, path) for path in ([name] if name else sorted(state.rules))]
     nothing = "no folder has a rule: all users may write everywhere"
     show.answer(as_json, entries, [show.table(CELLS, entries) if entries else nothing])
 
@@ -124,7 +124,7 @@ def _check_admin(config: ClusterConfig) -> None:
 
 
 def _check_people(store: Store, names: Iterable[str]) -> None:
-    known = {one.name for one in people.everyone(store) if one.can_write and not one.revoked_at}
+    known = {user.name for user in people.everyone(store) if user.can_write and not user.revoked_at}
     for name in sorted(set(names) - known):
         raise RequestError(
             f"{name} has no key that may write, so nothing was changed; `mapreduce keys list` "
@@ -145,12 +145,12 @@ def _take_effect(store: Store, name: str) -> None:
     time.sleep(folders.FRESH_S)
 
 
-def _entry(found: Folders, name: str) -> dict[str, Any]:
-    rule = found.rules.get(name, Rule())
+def _entry(state: Folders, name: str) -> dict[str, Any]:
+    rule = state.rules.get(name, Rule())
     return {
         "folder": name,
         "owner": rule.owner or None,
         "writers": list(rule.writers),
-        "used_bytes": None if rule.is_empty else found.used_bytes.get(name),
+        "used_bytes": None if rule.is_empty else state.used_bytes.get(name),
         "quota_bytes": rule.quota_bytes,
     }

@@ -68,17 +68,17 @@ class _Stay(NamedTuple):
 
 
 def restoration(
-    found: Versions, present: Mapping[str, Manifest], version: int, replace: bool
+    versions: Versions, present: Mapping[str, Manifest], version: int, replace: bool
 ) -> Restoration | None:
     """Plan how to restore a state of a folder, or return None if there is no such state.
 
     Version 1 is the latest state. `present` holds the existing files, which the plan changes
     only if `replace` is true.
     """
-    stays = [stay for path in {*found, *present} for stay in _stays(path, found, present)]
+    stays = [stay for path in {*versions, *present} for stay in _stays(path, versions, present)]
     outputs = _Outputs(stays)
     gone = [stay for stay in stays if stay.kept]
-    tables = Tables((record for kept in found.values() for _, record in kept), present)
+    tables = Tables((record for kept in versions.values() for _, record in kept), present)
 
     def is_superseded(stay: _Stay) -> bool:
         is_reloaded = bool(stay.kept and tables.successors(stay.kept[1]))
@@ -88,7 +88,7 @@ def restoration(
     periods = list(_periods(free))
     if version > len(periods):
         has_version = version <= max(1, len(list(_periods(gone)))) and not free
-        return Restoration([], [], sorted(found), []) if has_version else None
+        return Restoration([], [], sorted(versions), []) if has_version else None
     first_at, last_at = periods[version - 1]
     candidates = free + [stay for stay in stays if not stay.kept]
     state, removed = outputs.of_one_run(_state(candidates, first_at, last_at))
@@ -96,7 +96,7 @@ def restoration(
     successors = {record.path: tables.successors(record) for _, record in restored}
     removed = removed.union(*set(successors.values()))
     restorable = {stay.path for stay in free}
-    unchanged = found.keys() - {record.path for _, record in restored}
+    unchanged = versions.keys() - {record.path for _, record in restored}
     return Restoration(
         restored,
         sorted(removed) if replace else [],
@@ -106,14 +106,16 @@ def restoration(
     )
 
 
-def _stays(path: str, found: Versions, present: Mapping[str, Manifest]) -> Iterator[_Stay]:
+def _stays(path: str, versions: Versions, present: Mapping[str, Manifest]) -> Iterator[_Stay]:
     """Yield the lifetime of each file that has been at `path`, oldest first.
 
     Consecutive equal manifests are merged, because a failed delete leaves a deletion record
     for a file that still exists.
     """
     ends: list[tuple[Manifest, float, Kept | None]]
-    ends = [(kept[1].manifest, kept[1].deleted_at, kept) for kept in reversed(found.get(path, []))]
+    ends = [
+        (kept[1].manifest, kept[1].deleted_at, kept) for kept in reversed(versions.get(path, []))
+    ]
     ends += [(present[path], math.inf, None)] if path in present else []
     free_at = -math.inf
     for _, equal in groupby(ends, key=lambda end: end[0]):
@@ -233,7 +235,7 @@ class _Outputs:
     def _folder(self, path: str) -> str:
         """Return the job output folder that `path` belongs to, or "" if there is none."""
         outputs = (folder for folder in paths.parents(path) if folder in self._runs)
-        own = (one for one in outputs if made_by_commit([path.removeprefix(f"{one}/")]))
+        own = (folder for folder in outputs if made_by_commit([path.removeprefix(f"{folder}/")]))
         return max(own, key=len, default=self._listed.get(path, ""))
 
     def _run(self, stay: _Stay) -> float | None:

@@ -47,9 +47,11 @@ def give_up(key: str | None, partitions: bool, yes: bool, config: ClusterConfig)
 
 def _give_up_key(config: ClusterConfig, key: str) -> None:
     check_key(key)
-    done, _ = newest_ring(config)
-    copies = copies_of(key, done).items()
-    damaged = {node: done.addresses[node] for node, got in copies if isinstance(got, CorruptData)}
+    reply, _ = newest_ring(config)
+    copies = copies_of(key, reply).items()
+    damaged = {
+        node: reply.addresses[node] for node, copy in copies if isinstance(copy, CorruptData)
+    }
     if not damaged:
         raise RequestError(f"no replica that answers has a corrupt copy of {key!r}: nothing to do")
     node = admin.give_up(key, damaged)
@@ -57,26 +59,26 @@ def _give_up_key(config: ClusterConfig, key: str) -> None:
 
 
 def _give_up_partitions(config: ClusterConfig, *, is_confirmed: bool) -> None:
-    done, _ = newest_ring(config)
-    found = admin.statuses(done.addresses)
-    if silent := node_view.silent(found):
+    reply, _ = newest_ring(config)
+    answers = admin.statuses(reply.addresses)
+    if silent := node_view.silent(answers):
         raise CommandError(
             f"no answer from {', '.join(silent)}, which may have the missing data: start it, or if "
             f"it is lost permanently: `dynamo remove {silent[0]}`"
         )
-    statuses = node_view.answered(found)
+    statuses = node_view.answered(answers)
     unknown = node_view.unknown_partitions(statuses)
     if not unknown:
         raise RequestError("no partition is unknown: there is nothing to give up")
     click.echo(node_view.describe_unknown(unknown, statuses))
-    for line in _losses(unknown, done.ring):
+    for line in _losses(unknown, reply.ring):
         click.echo(line)
     if not is_confirmed:
         raise CommandError(
             "nothing was given up; if these disks will not come back: "
             "dynamo give-up --partitions --yes"
         )
-    admin.give_up_partitions(unknown, done.addresses)
+    admin.give_up_partitions(unknown, reply.addresses)
     click.echo(f"{show.number_of(len(unknown), 'partition')} given up; now run `dynamo check`")
 
 

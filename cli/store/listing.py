@@ -75,8 +75,8 @@ def ls(
             last = page[limit - 1][0] if len(page) > limit else None
             listed = iter(page[:limit])
         if as_json:
-            found = list(entries(store, listed))
-            show.answer(as_json, found if limit is None else {"entries": found, "after": last}, ())
+            rows = list(entries(store, listed))
+            show.answer(as_json, rows if limit is None else {"entries": rows, "after": last}, ())
             return
         first = list(itertools.islice(listed, 1))
         if not first and not after and prefix.startswith("/"):
@@ -99,10 +99,10 @@ def ls(
 def entries(store: Store, listed: Iterator[tuple[str, bytes]]) -> Iterator[dict[str, Any]]:
     """Yield the name and size of each listed key, and for a file also its time and writer."""
     while batch := list(itertools.islice(listed, LISTED_AT_ONCE)):
-        for key, one in summaries(store, batch, "none").items():
+        for key, summary in summaries(store, batch, "none").items():
             yield {
                 "key": key,
-                "size_bytes": one.size_bytes,
-                "modified_at": one.modified_at,
-                "writer": one.writer or None,
+                "size_bytes": summary.size_bytes,
+                "modified_at": summary.modified_at,
+                "writer": summary.writer or None,
             }

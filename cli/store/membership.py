@@ -120,21 +120,23 @@ def plan(clear: bool, as_json: bool, config: ClusterConfig) -> None:
       dynamo plan
       dynamo plan --clear
     """
-    found = _look(config)
-    table = found.cluster.ring_state
+    survey = _look(config)
+    ring_state = survey.cluster.ring_state
     if clear:
-        admin.clear(found)
-        words = ", ".join(map(str, table.staged))
+        admin.clear(survey)
+        words = ", ".join(map(str, ring_state.staged))
         click.echo(f"discarded: {words}" if words else "nothing was planned")
         return
-    if (wanted := plan_of(found.cluster, config)).changes:
-        planned = _planned(wanted, found, config)
+    if (wanted := plan_of(survey.cluster, config)).changes:
+        planned = _planned(wanted, survey, config)
         show.answer(as_json, planned, plan_view.view(planned))
         return
-    running = f"; {table.change} is in progress, see `dynamo transfers`" if table.change else ""
+    running = (
+        f"; {ring_state.change} is in progress, see `dynamo transfers`" if ring_state.change else ""
+    )
     nothing = f"nothing is planned; see `dynamo join --help`{running}"
-    ring = table.reading
-    sites = sites_of(found.cluster, table.reading.members)
+    ring = ring_state.reading
+    sites = sites_of(survey.cluster, ring_state.reading.members)
     r, w = (ring.quorum(configured) for configured in layout.quorums(config))
     usable = plan_view.usable_space(ring, sites)
     tolerance = tolerance_view.sentence(ring, r, w, sites, config)
@@ -164,19 +166,19 @@ def commit(plan: str | None, timeout_s: float, config: ClusterConfig) -> None:
       dynamo commit
       dynamo commit 1.2-n1
     """
-    found = _look(config)
-    table = found.cluster.ring_state
-    wanted = plan_of(found.cluster, config)
+    survey = _look(config)
+    ring_state = survey.cluster.ring_state
+    wanted = plan_of(survey.cluster, config)
     if not wanted.changes:
         raise RequestError("nothing is planned; see `dynamo join --help` and `dynamo transfers`")
     if plan and plan != wanted.name:
         raise RequestError(f"plan {plan} was replaced by {wanted.name}; see `dynamo plan`")
-    planned = _planned(wanted, found, config)
+    planned = _planned(wanted, survey, config)
     # A user who commits a join or a leave may have an outdated cluster.ini, so lowering the
     # number of replicas along with it must be confirmed by naming the plan.
-    _check_commit(planned, is_confirmed=bool(plan) or not table.staged)
+    _check_commit(planned, is_confirmed=bool(plan) or not ring_state.staged)
     click.echo("\n".join([plan_view.headline(planned), *plan_view.replicas_lines(planned)]))
-    committed = admin.commit(found, table.ring_version, layout=wanted.layout)
+    committed = admin.commit(survey, ring_state.ring_version, layout=wanted.layout)
     unaware = _wait_until_seen(config, committed.ring_state.ring_version, timeout_s)
     for name, reason in unaware.items():
         click.echo(f"warning: {name} does not know of the change yet, which waits for it: {reason}")
@@ -200,15 +202,15 @@ def transfers(watch: bool, as_json: bool, config: ClusterConfig) -> None:
       dynamo transfers
       dynamo transfers --watch
     """
-    looks = _looks(config)
+    reports = _looks(config)
     if watch:
         value = dict if as_json else None
-        show.watch(lambda: next(looks), transfers_view.view, value, lambda report: report["done"])
+        show.watch(lambda: next(reports), transfers_view.view, value, lambda report: report["done"])
         return
-    report = next(looks)
+    report = next(reports)
     if not report["done"]:
         time.sleep(show.EVERY_S)  # transfer rates need two samples
-        report = next(looks)
+        report = next(reports)
     show.answer(as_json, report, transfers_view.view(report))
 
 
@@ -221,54 +223,54 @@ def _look(config: ClusterConfig, without: str = "") -> ClusterReport:
 
 
 def _stage(config: ClusterConfig, change: Change) -> None:
-    found = _look(config, without=change.joins)
+    survey = _look(config, without=change.joins)
     if change.joins:
-        _check_joins(found, change.joins, config)
-    if change.kind is ChangeKind.REMOVE and change.node in found.by_node:
+        _check_joins(survey, change.joins, config)
+    if change.kind is ChangeKind.REMOVE and change.node in survey.by_node:
         raise RequestError(
             f"{change.node} answers, so it is not lost; `dynamo leave {change.node}` loses no data"
         )
-    admin.stage(found, change)
+    admin.stage(survey, change)
     click.echo(f"planned: {change}; `dynamo plan` shows its effect, `dynamo commit` starts it")
 
 
-def _check_joins(found: ClusterReport, name: str, config: ClusterConfig) -> None:
+def _check_joins(survey: ClusterReport, name: str, config: ClusterConfig) -> None:
     """Raise if the node `name` can't join, because the change would never complete.
 
     The node must answer, have the cluster's number of partitions, belong to no other cluster,
     and hold no old data.
     """
-    if name not in found.by_node:
+    if name not in survey.by_node:
         raise Unreachable(
-            f"{name} does not answer: {found.unreachable[name]}; start it (`dynamo serve {name}`, "
+            f"{name} does not answer: {survey.unreachable[name]}; start it (`dynamo serve {name}`, "
             "`mapreduce up`), then join it"
         )
-    own = found.by_node[name].ring_state
-    table = found.cluster.ring_state
+    own = survey.by_node[name].ring_state
+    ring_state = survey.cluster.ring_state
     as_new_node = (
         f"stop it, move its data folder {config.node(name).data} away, start it again and join it "
         "as a new node"
     )
-    if len(own.owners) != len(table.owners):
+    if len(own.owners) != len(ring_state.owners):
         raise RequestError(
             f"{name} is configured for {len(own.owners)} partitions, and the cluster has "
-            f"{len(table.owners)}, which can't be changed: write partitions = {len(table.owners)} "
+            f"{len(ring_state.owners)}, which can't be changed: write partitions = {len(ring_state.owners)} "
             f"in its cluster.ini; {as_new_node}"
         )
-    if own.ring_version.epoch > 0 and own.cluster_id != table.cluster_id:
+    if own.ring_version.epoch > 0 and own.cluster_id != ring_state.cluster_id:
         raise RequestError(
             f"{name} belongs to another cluster, of {', '.join(own.members)}; remove it there "
             f"(`dynamo leave {name}`), then {as_new_node}"
         )
-    if _has_old_copies(found, name):
+    if _has_old_copies(survey, name):
         raise RequestError(
             f"{name} was removed from this cluster and still has its old data, which would bring "
             f"back keys that were deleted since; {as_new_node}"
         )
 
 
-def _has_old_copies(found: ClusterReport, name: str) -> bool:
-    status = admin.statuses({name: found.addresses[name]})[name]
+def _has_old_copies(survey: ClusterReport, name: str) -> bool:
+    status = admin.statuses({name: survey.addresses[name]})[name]
     return isinstance(status, dict) and bool(status["transfer"]["has_old_copies"])
 
 
@@ -283,11 +285,11 @@ def _check_commit(planned: dict[str, Any], is_confirmed: bool) -> None:
         )
 
 
-def _planned(wanted: Plan, found: ClusterReport, config: ClusterConfig) -> dict[str, Any]:
-    names = found.addresses.keys() & {*found.cluster.members, *found.by_node}
-    statuses = admin.statuses({name: found.addresses[name] for name in names})
+def _planned(wanted: Plan, survey: ClusterReport, config: ClusterConfig) -> dict[str, Any]:
+    names = survey.addresses.keys() & {*survey.cluster.members, *survey.by_node}
+    statuses = admin.statuses({name: survey.addresses[name] for name in names})
     try:
-        return plan_view.describe(wanted, found.cluster, statuses, config)
+        return plan_view.describe(wanted, survey.cluster, statuses, config)
     except ValueError as error:
         raise RequestError(str(error)) from error
 
@@ -296,14 +298,16 @@ def _wait_until_seen(config: ClusterConfig, rank: RingVersion, timeout_s: float)
     """Wait until all live members know a ring version; return those that don't, and why."""
     deadline = time.monotonic() + timeout_s
     while True:
-        found = _look(config)
+        survey = _look(config)
         versions = {
-            name: cluster.ring_state.ring_version for name, cluster in found.by_node.items()
+            name: cluster.ring_state.ring_version for name, cluster in survey.by_node.items()
         }
-        table = found.cluster.ring_state
-        unaware = [name for name in table.live if name not in versions or versions[name] < rank]
+        ring_state = survey.cluster.ring_state
+        unaware = [
+            name for name in ring_state.live if name not in versions or versions[name] < rank
+        ]
         if not unaware or time.monotonic() > deadline:
-            return {name: found.unreachable.get(name, "not yet") for name in unaware}
+            return {name: survey.unreachable.get(name, "not yet") for name in unaware}
         time.sleep(POLL_S)
 
 
@@ -315,9 +319,9 @@ def _looks(config: ClusterConfig) -> Iterator[dict[str, Any]]:
     before: dict[str, Any] | None = None
     looked_at = 0.0
     while True:
-        found = _look(config)
+        survey = _look(config)
         now = time.monotonic()
-        report = transfers_view.describe(found, admin.statuses(found.addresses))
+        report = transfers_view.describe(survey, admin.statuses(survey.addresses))
         if before:
             report = transfers_view.with_rates(report, before, now - looked_at)
         yield report

@@ -42,9 +42,9 @@ def _differences(cluster: ClusterState, wanted: Layout) -> Iterator[str]:
     ring = cluster.ring_state.final
     if wanted.n != state.n:
         yield f"replicas {state.n} -> {wanted.n}"
-    given = {site.node: site for site in wanted.sites}
+    configured = {site.node: site for site in wanted.sites}
     before = sites_of(cluster, ring.members)
-    after = [given.get(site.node, site) for site in before]
+    after = [configured.get(site.node, site) for site in before]
     for key in Site._fields[1:]:
         nodes = [
             old.node for old, new in zip(before, after) if getattr(old, key) != getattr(new, key)

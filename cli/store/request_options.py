@@ -135,8 +135,8 @@ def request_options(*names: str) -> Callable[[Command], Command]:
         @functools.wraps(command)
         def gather(**arguments: Any) -> Any:
             request = {name: arguments.pop(name) for name in names}
-            given = {name: value for name, value in request.items() if value is not None}
-            return command(request=given, **arguments)
+            specified = {name: value for name, value in request.items() if value is not None}
+            return command(request=specified, **arguments)
 
         decorated: Command = gather
         for name in reversed(names):

@@ -53,7 +53,7 @@ NAMED = 5
 @click.option(
     "--overwrite", is_flag=True, help="Replace keys, files, jobs and outputs that differ."
 )
-@click.option("--keep-existing", is_flag=True, help="Leave those as they are, restore the others.")
+@click.option("--keep-existing", is_flag=True, help="Keep what differs, and restore the rest.")
 @click.option("--skip-damaged", is_flag=True, help="Restore what is intact of a damaged backup.")
 @click.option("--ignore-space", is_flag=True, help="Begin even if the disks seem too small.")
 @click.option("--dry-run", is_flag=True, help="Check and compare; write nothing.")
@@ -107,21 +107,23 @@ def restore(
             config, plan, overwrite, refuse=not (dry_run or ignore_space)
         )
         if dry_run:
-            found = {**survey.counts, "needed_bytes": needed_bytes, "fits": fits}
+            figures = {**survey.counts, "needed_bytes": needed_bytes, "fits": fits}
             state = "is damaged" if plan.damage else "is whole"
             needs = f"it needs about {show.size(needed_bytes)} on the nodes' disks"
-            _answer(as_json, backup, plan, found, f"{state}: {survey}; {needs}")
+            _answer(as_json, backup, plan, figures, f"{state}: {survey}; {needs}")
         else:
             counts = _write(work, plan, survey, store, config, overwrite)
-            found = {name: counts[name] for name in ("files", "keys", "same", "kept")}
+            figures = {name: counts[name] for name in ("files", "keys", "same", "kept")}
             state = "restored in part" if plan.damage else "restored"
-            _answer(as_json, backup, plan, found, f"{state}: {_written(counts)}")
+            _answer(as_json, backup, plan, figures, f"{state}: {_written(counts)}")
     if plan.damage:
         raise CommandError("the backup is damaged, and what it has lost is left out")
 
 
-def _answer(as_json: bool, backup: Backup, plan: Plan, found: Mapping[str, int], text: str) -> None:
-    value: dict[str, object] = {"backup": backup.number, **found}
+def _answer(
+    as_json: bool, backup: Backup, plan: Plan, figures: Mapping[str, int], text: str
+) -> None:
+    value: dict[str, object] = {"backup": backup.number, **figures}
     lines = [f"backup {backup.number} of {show.moment(backup.began_at)} {text}"]
     if plan.damage:
         value |= {**backups.damage_described(plan.damage), "held_back": sorted(plan.held_back)}
@@ -146,15 +148,15 @@ def _check_space(
     """
     cluster, asking = backups.survey(config)
     with asking:
-        statuses = [one for one in asking.status().values() if not isinstance(one, str)]
+        statuses = [status for status in asking.status().values() if not isinstance(status, str)]
     ring = cluster.ring_state.final
     volumes = space.volumes(statuses, ring.preference_lists, config.reserve_mb << 20)
     new_bytes = plan.stored_bytes[Found.NOTHING]
     all_bytes = new_bytes + plan.stored_bytes[Found.OTHER] * overwrite
     shortage = "; ".join(
-        f"{show.size(one.needed_bytes(all_bytes))} on the disk of {', '.join(one.nodes)}, which "
-        f"has {show.size(one.room_bytes)} free above reserve_mb"
-        for one in space.too_small(volumes, all_bytes)
+        f"{show.size(disk.needed_bytes(all_bytes))} on the disk of {', '.join(disk.nodes)}, which "
+        f"has {show.size(disk.room_bytes)} free above reserve_mb"
+        for disk in space.too_small(volumes, all_bytes)
     )
     if refuse and space.too_small(volumes, new_bytes):
         raise CommandError(
@@ -185,7 +187,7 @@ class _Survey:
     def note(self, key: str, found: Found) -> None:
         self._found[found] += 1
         if self._unmatched:
-            self._unmatched = {one for one in self._unmatched if not key.startswith(one)}
+            self._unmatched = {p for p in self._unmatched if not key.startswith(p)}
         if found is Found.OTHER and len(self._differing) < NAMED:
             self._differing.append(key)
         if found is Found.OTHER and key.startswith("/") and key.endswith(SUCCESS):

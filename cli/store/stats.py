@@ -51,20 +51,20 @@ def status(as_json: bool, config: ClusterConfig) -> None:
       dynamo status --json
     """
     with open_store(config, may_be_down=True) as store:
-        found = node_view.statuses(store, config)
-        of_folders = folders.warnings(store) if node_view.answered(found) else []
-    warnings = [*node_view.warnings(found), *of_folders]
-    layout = _layout(node_view.answered(found), config)
-    key = keyfiles.chosen() if node_view.answered(found) else None
+        answers = node_view.statuses(store, config)
+        folder_warnings = folders.warnings(store) if node_view.answered(answers) else []
+    warnings = [*node_view.warnings(answers), *folder_warnings]
+    layout = _layout(node_view.answered(answers), config)
+    key = keyfiles.chosen() if node_view.answered(answers) else None
     connected_as = key and {"name": key.name, "role": key.role, "key_file": key.path}
     value = {
-        "nodes": found,
+        "nodes": answers,
         "tolerance": layout["tolerance"],
         "warnings": [*warnings, *layout["warnings"]],
         "connected_as": connected_as,
     }
     show.answer(as_json, value, _status_view(value, config))
-    _fail_for_silent(found)
+    _fail_for_silent(answers)
 
 
 def _layout(statuses: node_view.Statuses, config: ClusterConfig) -> dict[str, Any]:
@@ -115,22 +115,22 @@ def stats(node: str | None, watch: bool, as_json: bool, config: ClusterConfig) -
     with open_store(config, may_be_down=True) as store:
 
         def read() -> dict[str, Any]:
-            found = node_view.statuses(store, config)
-            return {name: found[name] for name in names}
+            answers = node_view.statuses(store, config)
+            return {name: answers[name] for name in names}
 
         if watch:
             show.watch(read, _watched, figures if as_json else None)
             return
-        found = read()
-    show.answer(as_json, figures(found), _view(found))
-    _fail_for_silent(found)
+        answers = read()
+    show.answer(as_json, figures(answers), _view(answers))
+    _fail_for_silent(answers)
 
 
-def _view(found: Mapping[str, Any]) -> Iterator[str | show.Table]:
-    for table in tables(node_view.answered(found)):
+def _view(answers: Mapping[str, Any]) -> Iterator[str | show.Table]:
+    for table in tables(node_view.answered(answers)):
         yield table
         yield ""
-    for name, status in node_view.answered(found).items():
+    for name, status in node_view.answered(answers).items():
         bulk = status.get("bulk_work")  # nodes of release 0.3.0 don't report this
         if bulk and (bulk["yields"] or bulk["waiting"]):
             yield (
@@ -140,16 +140,16 @@ def _view(found: Mapping[str, Any]) -> Iterator[str | show.Table]:
             )
 
 
-def _watched(found: Mapping[str, Any]) -> Iterator[str | show.Table]:
-    yield from _view(found)
-    yield from (f"warning: no answer from {name}" for name in node_view.silent(found))
+def _watched(answers: Mapping[str, Any]) -> Iterator[str | show.Table]:
+    yield from _view(answers)
+    yield from (f"warning: no answer from {name}" for name in node_view.silent(answers))
 
 
-def figures(found: Mapping[str, Any]) -> dict[str, Any]:
+def figures(answers: Mapping[str, Any]) -> dict[str, Any]:
     """Return the output of `stats --json`: each node's status, and totals over all nodes."""
-    statuses = node_view.answered(found)
+    statuses = node_view.answered(answers)
     return {
-        "nodes": found,
+        "nodes": answers,
         "total": {kind: total_of(kind, statuses) for kind in KINDS},
     }
 
@@ -188,6 +188,6 @@ def _pair(text: Callable[[float], str], section: Mapping[str, Any], *keys: str) 
     return " / ".join(text(section[key]) for key in keys)
 
 
-def _fail_for_silent(found: Mapping[str, Any]) -> None:
-    if silent := node_view.silent(found):
+def _fail_for_silent(answers: Mapping[str, Any]) -> None:
+    if silent := node_view.silent(answers):
         raise CommandError(f"no answer from {', '.join(silent)}; start nodes with `mapreduce up`")

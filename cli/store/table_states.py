@@ -29,16 +29,16 @@ class Tables:
     """An index of the existing parts of updated tables, to find what replaced a deleted part."""
 
     def __init__(self, deleted: Iterable[trash.Deleted], present: Mapping[str, Manifest]) -> None:
-        known = [*((one.path, one.manifest) for one in deleted), *present.items()]
+        known = [*((record.path, record.manifest) for record in deleted), *present.items()]
         tables = {table_of(path) for path, _ in known if tag_in(path)} - {""}
-        written = {(path, one.modified_at) for path, one in known}
+        written = {(path, file.modified_at) for path, file in known}
         self._parts: dict[str, dict[float, list[str]]] = defaultdict(lambda: defaultdict(list))
         """Existing part paths, by the folder that their job may have replaced and by write time."""
-        for path, one in present.items():
+        for path, file in present.items():
             if (table := table_of(path)) in tables:
-                is_whole = not tag_in(path) and (f"{table}/{SUCCESS}", one.modified_at) in written
+                is_whole = not tag_in(path) and (f"{table}/{SUCCESS}", file.modified_at) in written
                 folder = table if is_whole else posixpath.dirname(path)
-                self._parts[folder][one.modified_at].append(path)
+                self._parts[folder][file.modified_at].append(path)
         self._later: dict[tuple[str, float], frozenset[str]] = {}
 
     def successors(self, deleted: trash.Deleted) -> frozenset[str]:
@@ -47,7 +47,7 @@ class Tables:
             return frozenset()
         key = posixpath.dirname(deleted.path), deleted.deleted_at
         if key not in self._later:
-            loads = (one for folder in {table, key[0]} for one in self._parts[folder].items())
+            loads = (load for folder in {table, key[0]} for load in self._parts[folder].items())
             later = (paths for written_at, paths in loads if written_at >= deleted.deleted_at)
             self._later[key] = frozenset().union(*later)
         return self._later[key]

@@ -95,7 +95,9 @@ def restart(
     """
     if over_ssh and host is not None:
         raise RequestError("--ssh restarts all hosts; don't combine it with --host")
-    names = [one.name for one in config.hosts] if over_ssh else [this_host(config, host, "restart")]
+    names = (
+        [entry.name for entry in config.hosts] if over_ssh else [this_host(config, host, "restart")]
+    )
     if inventory:
         click.echo(msgspec.json.encode(hosts.inventory_here(config, names[0])))
         return
@@ -144,7 +146,9 @@ class _Progress:
         self.problem = ""
 
     def _state_of(self, index: int) -> str:
-        return "done" if index < self.done else "unfinished" if index < self.begun else "not begun"
+        if index < self.done:
+            return "done"
+        return "unfinished" if index < self.begun else "not begun"
 
     def state(self) -> str:
         """Describe which steps of an aborted restart are done, and how to continue."""

@@ -22,12 +22,16 @@ class Health(NamedTuple):
     statuses: Mapping[tuple[str, str], Status]
 
     def of_kind(self, kind: str) -> dict[str, Status]:
-        return {name: status for (its, name), status in self.statuses.items() if its == kind}
+        return {name: status for (k, name), status in self.statuses.items() if k == kind}
 
     @property
     def leader(self) -> str:
         """The name of the leading master; "" if there is none."""
-        terms = {name: one["term"] for name, one in self.of_kind("master").items() if one["leads"]}
+        terms = {
+            name: status["term"]
+            for name, status in self.of_kind("master").items()
+            if status["leads"]
+        }
         return max(terms, key=terms.__getitem__, default="")
 
     def problems(self, servers: Collection[Server]) -> list[str]:
@@ -37,7 +41,9 @@ class Health(NamedTuple):
     def backlogs(self) -> dict[str, int]:
         """Return the size of each repair backlog, keyed like "n1: hints for n2"."""
         nodes = self.of_kind("node").items()
-        return {f"{name}: {what}": left for name, one in nodes for what, left in _backlogs(one)}
+        return {
+            f"{name}: {what}": left for name, status in nodes for what, left in _backlogs(status)
+        }
 
     @property
     def awaits_earlier_release(self) -> bool:
@@ -51,9 +57,9 @@ class Health(NamedTuple):
         """Return a message for each of `servers` that runs a release other than `version`."""
         reported = {server: self._version_of(server) for server in servers}
         return [
-            f"{server} runs release {its}, not {version}"
-            for server, its in reported.items()
-            if its and its != version
+            f"{server} runs release {running}, not {version}"
+            for server, running in reported.items()
+            if running and running != version
         ]
 
     def _version_of(self, server: Server) -> str:
@@ -78,13 +84,15 @@ class Health(NamedTuple):
 def observe(config: ClusterConfig, store: Store, masters: Connection | None) -> Health:
     """Ask all servers for their status."""
     nodes = node_view.answered(node_view.statuses(store, config))
-    statuses: dict[tuple[str, str], Status] = {("node", name): one for name, one in nodes.items()}
+    statuses: dict[tuple[str, str], Status] = {
+        ("node", name): status for name, status in nodes.items()
+    }
     if masters is not None:
         infos = masters.leader_infos().values()
         statuses |= {("master", info["master"]): info for info in infos}
         if any(info["leads"] for info in infos):
             with contextlib.suppress(DynamoError):
-                statuses |= {("worker", one["name"]): one for one in masters.workers()}
+                statuses |= {("worker", status["name"]): status for status in masters.workers()}
     for kind, name, _, state, version, _ in gateway_view.rows(config):
         if state == "up":
             statuses[kind, name] = {"version": version}

@@ -75,15 +75,15 @@ def steps(servers: Sequence[Server], quorums: Quorums, leader: str) -> list[Step
     hosts: dict[str, list[Server]] = {}
     for server in servers:
         hosts.setdefault(server.host, []).append(server)
-    in_order = sorted(hosts.values(), key=lambda some: leader in names_of("master", some))
-    return [step for some in in_order for step in _steps_of_host(some, quorums, leader)]
+    in_order = sorted(hosts.values(), key=lambda group: leader in names_of("master", group))
+    return [step for group in in_order for step in _steps_of_host(group, quorums, leader)]
 
 
 def _steps_of_host(servers: Sequence[Server], quorums: Quorums, leader: str) -> Iterator[Step]:
     if not quorums.pause_without(servers):
         yield Step(tuple(servers))
         return
-    for server in sorted(servers, key=lambda one: leader in names_of("master", [one])):
+    for server in sorted(servers, key=lambda server: leader in names_of("master", [server])):
         yield Step((server,), quorums.pause_without([server]))
 
 

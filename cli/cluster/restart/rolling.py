@@ -71,7 +71,7 @@ class RollingRestart:
         """Raise unless the installed releases can work with the running servers."""
         self.installed = {name: host.inventory() for name, host in self._hosts.items()}
         self._servers = [server for server in self._servers if server.host not in self._hosts]
-        self._servers += [server for one in self.installed.values() for server in one.servers]
+        self._servers += [server for host in self.installed.values() for server in host.servers]
         check_protocols(self.installed, self._observe())
         for host in self._hosts.values():
             host.check_files()
@@ -105,25 +105,25 @@ class RollingRestart:
     def steps(self) -> list[Step]:
         """Wait until the cluster is healthy, and plan its restart."""
 
-        def problems_in(found: Health) -> list[str]:
-            self.changes = check_protocols(self.installed, found)
-            return found.problems(self._needed())
+        def problems_in(observed: Health) -> list[str]:
+            self.changes = check_protocols(self.installed, observed)
+            return observed.problems(self._needed())
 
-        found = self._await(problems_in, "the cluster is not healthy")
+        observed = self._await(problems_in, "the cluster is not healthy")
         known = plan.names_of("worker", self._servers)
-        self.joined_workers = sorted(found.of_kind("worker").keys() - known)
+        self.joined_workers = sorted(observed.of_kind("worker").keys() - known)
         reply, _ = newest_ring(self._config)
         quorums = plan.Quorums(
             reply.ring.preference_lists,
             max(reply.r, reply.w, reply.n // 2 + 1),
-            masters=found.of_kind("master"),
-            workers=found.of_kind("worker"),
+            masters=observed.of_kind("master"),
+            workers=observed.of_kind("worker"),
         )
         ours = [server for server in self._servers if server.host in self._hosts]
         if not self.changes:
-            return plan.steps(ours, quorums, found.leader)
-        steps = plan.steps(plan.of_store(ours), quorums, found.leader)
-        steps = [step for step in steps if self._outdated(step, found)]
+            return plan.steps(ours, quorums, observed.leader)
+        steps = plan.steps(plan.of_store(ours), quorums, observed.leader)
+        steps = [step for step in steps if self._outdated(step, observed)]
         joint = plan.joint_step(self._servers)
         if self._hosts.keys() >= {*joint.hosts}:
             return [*steps, joint]
@@ -153,7 +153,7 @@ class RollingRestart:
             self._restart(step)
         needed = self._servers if step.is_joint else self._needed()
         self._await(
-            lambda found: found.problems(needed) + self._outdated(step, found),
+            lambda observed: observed.problems(needed) + self._outdated(step, observed),
             "the cluster has not caught up",
         )
 
@@ -169,11 +169,11 @@ class RollingRestart:
         for wave in step.waves():
             remote_hosts.on_hosts([self._config.host(name) for name in wave], restart_on)
 
-    def _outdated(self, step: Step, found: Health) -> list[str]:
+    def _outdated(self, step: Step, observed: Health) -> list[str]:
         return [
             problem
             for host in step.hosts
-            for problem in found.outdated(step.servers_on(host), self.installed[host].version)
+            for problem in observed.outdated(step.servers_on(host), self.installed[host].version)
         ]
 
     def _hand_over(self, stopping: Collection[str]) -> None:
@@ -181,18 +181,18 @@ class RollingRestart:
         if self._masters is None or not stopping:
             return
         masters = self._masters
-        successor = next(one.name for one in self._config.masters if one.name not in stopping)
+        successor = next(m.name for m in self._config.masters if m.name not in stopping)
 
-        def still_leads(found: Health) -> list[str]:
-            if found.leader in stopping:
+        def still_leads(observed: Health) -> list[str]:
+            if observed.leader in stopping:
                 with contextlib.suppress(DynamoError):  # the next poll shows whether it worked
-                    masters.hand_over(self._config.master(found.leader).address, successor)
-                return [f"master {found.leader} still leads"]
-            return found.problems(self._servers)
+                    masters.hand_over(self._config.master(observed.leader).address, successor)
+                return [f"master {observed.leader} still leads"]
+            return observed.problems(self._servers)
 
         if (leader := self._await_health("the cluster is no longer healthy").leader) in stopping:
-            found = self._await(still_leads, "no other master has taken over")
-            self._say(f"  master {leader} has handed over to {found.leader}")
+            observed = self._await(still_leads, "no other master has taken over")
+            self._say(f"  master {leader} has handed over to {observed.leader}")
 
     @contextlib.contextmanager
     def _drained(self, workers: Collection[str]) -> Iterator[None]:
@@ -205,7 +205,7 @@ class RollingRestart:
         if self._masters is None or not workers:
             yield
             return
-        drained = {one["name"] for one in self._masters.workers() if one["draining"]}
+        drained = {worker["name"] for worker in self._masters.workers() if worker["draining"]}
         for worker in sorted(drained.intersection(workers)):
             self._say(f"  worker {worker} is drained, and will take tasks again after its restart")
         try:
@@ -242,28 +242,28 @@ class RollingRestart:
         return plan.of_store(self._servers) if self.changes else self._servers
 
     def _await_health(self, failure: str) -> Health:
-        return self._await(lambda found: found.problems(self._needed()), failure)
+        return self._await(lambda observed: observed.problems(self._needed()), failure)
 
     def _await(self, problems_in: Callable[[Health], list[str]], failure: str) -> Health:
         """Poll the cluster until `problems_in` reports nothing, and return that state."""
         told_at = time.monotonic()
         patience = Patience(self._timeout_s, told_at)
-        while problems := problems_in(found := self._observe()):
+        while problems := problems_in(observed := self._observe()):
             now = time.monotonic()
-            patience.note(found.backlogs(), now)
+            patience.note(observed.backlogs(), now)
             if limit := patience.exhausted(now):
                 lines = "".join(f"\n  {problem}" for problem in problems)
-                raise CommandError(f"{failure} after {limit}:{lines}{self._advice(found)}")
+                raise CommandError(f"{failure} after {limit}:{lines}{self._advice(observed)}")
             if now - told_at >= PROGRESS_S:
                 told_at = now
                 more = f", and {len(problems) - 1} more" if problems[1:] else ""
                 self._say(f"  waiting: {problems[0]}{more}")
             time.sleep(POLL_S)
-        return found
+        return observed
 
-    def _advice(self, found: Health) -> str:
+    def _advice(self, observed: Health) -> str:
         """Return advice to append to the error of a wait that timed out, or ""."""
-        if not found.awaits_earlier_release:
+        if not observed.awaits_earlier_release:
             return ""
         if self._timeout_s is not None:
             return "\nWithout --timeout, the command waits as long as repair makes progress."

@@ -38,13 +38,13 @@ class Change(NamedTuple):
         return self.protocol not in release.SERVER_TO_MASTER or self.installed < self.running
 
 
-def check_protocols(installed: Mapping[str, Inventory], found: Health) -> list[Change]:
+def check_protocols(installed: Mapping[str, Inventory], health: Health) -> list[Change]:
     """Return the protocol changes that require restarting masters and workers together.
 
     Raises `CommandError` if the upgrade needs a full stop, or if the hosts' installed
     releases have different protocol numbers.
     """
-    changes = (_check_host(host, inventory, found) for host, inventory in installed.items())
+    changes = (_check_host(host, inventory, health) for host, inventory in installed.items())
     needed = sorted({change for of_host in changes for change in of_host})
     if len({frozenset(inventory.protocols.items()) for inventory in installed.values()}) > 1:
         listed = ", ".join(f"{there.version} on {host}" for host, there in installed.items())
@@ -55,7 +55,7 @@ def check_protocols(installed: Mapping[str, Inventory], found: Health) -> list[C
     return needed
 
 
-def _check_host(host: str, inventory: Inventory, found: Health) -> Iterator[Change]:
+def _check_host(host: str, inventory: Inventory, health: Health) -> Iterator[Change]:
     def refusal(reason: str) -> CommandError:
         return CommandError(
             f"this upgrade needs a stop: release {inventory.version} on {host} {reason}. "
@@ -63,7 +63,7 @@ def _check_host(host: str, inventory: Inventory, found: Health) -> Iterator[Chan
         )
 
     for kind, protocols in PROTOCOLS_OF.items():
-        for name, status in found.of_kind(kind).items():
+        for name, status in health.of_kind(kind).items():
             server = f"{kind} {name}"
             if not (running := status.get("protocols")):
                 raise refusal(f"does not work with {server}, which runs {release.BEFORE_NUMBERS}")
