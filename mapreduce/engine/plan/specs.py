@@ -272,6 +272,8 @@ class SubjobSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """See `Layout.partitions`."""
     broadcast: tuple[tuple[str, dict[str, bytes]], ...] = ()
     """For each of `StepSpec.broadcast` its folder, and if that is a URL its files' digests."""
+    salts: bytes = b""
+    """See `Layout.salts`."""
 
     @property
     def reducers(self) -> int:

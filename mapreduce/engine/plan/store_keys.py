@@ -43,7 +43,8 @@ NAME is a job's name (`check_job_name`). The name of a run begins with the name 
 is RUN.STEP, or RUN.STEP.sample. Numbers are decimal and padded, so that keys sort numerically. STEP
 and ATTEMPT count from 1; RUN (of a piece), BLOCK and SEQ count from 0. TERM is the term of the
 master that wrote the key (`mapreduce.cluster.consensus.election`). All pieces for one reducer share
-the routing part in braces, so they are stored on the nodes of `reducer_key(subjob, reducer)`.
+the routing part in braces, so they are stored on the nodes of its `reducer_key`. REDUCER is five
+digits for the reducer's index, preceded by its salt unless that is 0.
 
 If the last arguments of a function are left out, it returns the prefix of all such keys. A new kind
 of key also needs its form in `dynamo.own_keys`.
@@ -65,7 +66,7 @@ WORKERS = f"{JOBS}.workers"
 PENDING_DELETIONS = "piece:deleting:"
 PENDING_DROPS = "piece:dropping:"
 
-_BLOCK = re.compile(r"piece:\{([^:]+):([0-9]+)\}:([0-9]+)\.([0-9]+)\.([0-9]+):([0-9]+)")
+_BLOCK = re.compile(r"piece:\{([^:]+):[0-9]*([0-9]{5})\}:([0-9]+)\.([0-9]+)\.([0-9]+):([0-9]+)")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 
 
@@ -266,9 +267,16 @@ def server_log(run: str, server: str = "", incarnation: str = "", sequence: int 
     return f"{prefix}{server}:{incarnation}:{sequence:010d}" if server else prefix
 
 
-def reducer_key(job: str, reducer: int) -> str:
-    """A key for `store.locate`, which returns the nodes that store all pieces for this reducer."""
-    return f"piece:{{{job}:{reducer:05d}}}"
+def reducer_key(job: str, reducer: int, salt: int = 0) -> str:
+    """Return a key that is stored on the same nodes as all pieces for this reducer.
+
+    The salt selects these nodes: see `mapreduce.engine.runs.salts`.
+
+    >>> reducer_key("wc", 2), reducer_key("wc", 2, salt=41)
+    ('piece:{wc:00002}', 'piece:{wc:4100002}')
+    """
+    # With a separator, the scans and backups of release 0.5 would take pieces for a user's keys.
+    return f"piece:{{{job}:{salt or ''}{reducer:05d}}}"
 
 
 def pieces(run: str) -> str:
@@ -290,13 +298,15 @@ def written_by_tasks(run: str) -> tuple[str, ...]:
     return pieces(run), split_points(run), chunks_prefix(run)
 
 
-def block(job: str, partition: int, map_index: int, attempt: int, run: int, block: int) -> str:
+def block(
+    job: str, partition: int, map_index: int, attempt: int, run: int, block: int, salt: int = 0
+) -> str:
     """The key of one block of a piece.
 
     >>> block("wc", 2, 17, 1, 0, 3)
     'piece:{wc:00002}:00017.1.0:00003'
     """
-    return f"{reducer_key(job, partition)}:{map_index:05d}.{attempt}.{run}:{block:05d}"
+    return f"{reducer_key(job, partition, salt)}:{map_index:05d}.{attempt}.{run}:{block:05d}"
 
 
 def origin(job: str, map_index: int, attempt: int) -> str:
@@ -338,8 +348,10 @@ def origin_of(block_key: str) -> str:
 def block_key(job: str, piece: Piece, index: int) -> str:
     if piece.origin:
         job, map_index, attempt = piece.origin.split(":")
-        return block(job, piece.partition, int(map_index), int(attempt), piece.run, index)
-    return block(job, piece.partition, piece.map_index, piece.attempt, piece.run, index)
+        return block(
+            job, piece.partition, int(map_index), int(attempt), piece.run, index, piece.salt
+        )
+    return block(job, piece.partition, piece.map_index, piece.attempt, piece.run, index, piece.salt)
 
 
 def block_keys(job: str, piece: Piece) -> list[str]:

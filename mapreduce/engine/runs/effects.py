@@ -15,6 +15,7 @@ from mapreduce.engine.plan.specs import TaskResult
 from mapreduce.engine.runs import named_files, piece_deletion, tables
 from mapreduce.engine.runs.requests import Publish
 from mapreduce.engine.runs.run import Run
+from mapreduce.engine.runs.salts import choose_salts
 from mapreduce.engine.runs.subjob import Layout, Subjob
 from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.engine.shuffle import sampling
@@ -86,12 +87,13 @@ def _choose_partitions(run: Run, subjob: Subjob, splits: Sequence[inputs.Split])
 def make_layout(
     store: Store, run: Run, subjob: Subjob, splits: Sequence[inputs.Split], partitions: int
 ) -> Layout:
-    """Make the layout: ask which nodes will store the pieces of each reduce task."""
+    """Make the layout: choose which nodes will store the pieces of each reduce task."""
     reducers = 1 if subjob.sampling else partitions
     if run.files == "local":
         return Layout(splits, ((),) * reducers, partitions)
-    keys = (store_keys.reducer_key(subjob.name, index) for index in range(reducers))
-    return Layout(splits, tuple(map(store.locate, keys)), partitions)
+    salts = choose_salts(store.locate, subjob.name, reducers)
+    keys = (store_keys.reducer_key(subjob.name, index, salt) for index, salt in enumerate(salts))
+    return Layout(splits, tuple(map(store.locate, keys)), partitions, salts)
 
 
 def publish(store: Store, run: Run, request: Publish, *, sandboxed: bool = False) -> None:

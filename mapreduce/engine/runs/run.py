@@ -227,6 +227,7 @@ class Run:
             uncompressed_bytes=UNCOMPRESSED_BYTES // max(1, len(splits)),
             first_slice=next(iter(splits[0].slices), None) if splits else None,
             partitions=subjob.layout.partitions,
+            salts=subjob.layout.salts,
             broadcast=tuple(
                 (self.folder(sent), self._steps[sent].digests if is_url(self._work) else {})
                 for sent in self.spec.steps[step].broadcast

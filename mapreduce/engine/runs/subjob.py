@@ -45,6 +45,8 @@ class Layout(msgspec.Struct, frozen=True):
     reduce_nodes: tuple[tuple[str, ...], ...] = ()
     partitions: int = 0
     """The number of reducers of the step, as decided when it, or its sampling, was planned."""
+    salts: bytes = b""
+    """For each reduce the salt of new pieces (`engine.runs.salts`); empty without a cluster."""
 
 
 class SubjobResult(msgspec.Struct, frozen=True, kw_only=True):

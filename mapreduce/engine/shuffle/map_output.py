@@ -1,4 +1,4 @@
-"""All pieces of one map attempt, in 12 bytes each.
+"""All pieces of one map attempt, in 12 bytes each, and one more for a salt.
 
 The master keeps these for every map task of a step: millions of pieces for a terabyte. So what the
 pieces of an attempt have in common is stored once, and their numbers are rows in an array:
@@ -34,9 +34,14 @@ class SortedRun(msgspec.Struct, frozen=True, array_like=True):
     is_table: bool = False
     attached: tuple[tuple[bytes, ...], ...] = ()
     """For each row its blocks; empty if they are stored."""
+    salts: bytes = b""
+    """For each row its salt; empty if all are 0."""
 
     def __post_init__(self) -> None:
-        if len(self.rows) % self._row.size or len(self.attached) not in (0, len(self)):
+        if len(self.rows) % self._row.size or {len(self.attached), len(self.salts)} - {
+            0,
+            len(self),
+        }:
             raise ValueError("the rows of a sorted run are incomplete")
 
     @classmethod
@@ -49,8 +54,15 @@ class SortedRun(msgspec.Struct, frozen=True, array_like=True):
             is_wide = True
         first = pieces[0]
         attached = tuple(piece.attached for piece in pieces)
+        salts = bytes(piece.salt for piece in pieces)
         return cls(
-            first.run, rows, is_wide, first.lines, first.is_table, attached if any(attached) else ()
+            first.run,
+            rows,
+            is_wide,
+            first.lines,
+            first.is_table,
+            attached if any(attached) else (),
+            salts if any(salts) else b"",
         )
 
     def __len__(self) -> int:
@@ -131,6 +143,7 @@ class MapOutput(msgspec.Struct, frozen=True, omit_defaults=True):
             run.attached[index] if run.attached else (),
             self.column_types,
             self.origin,
+            run.salts[index] if run.salts else 0,
         )
 
 

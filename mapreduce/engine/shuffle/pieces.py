@@ -46,6 +46,8 @@ class Piece(msgspec.Struct, frozen=True, array_like=True):
     (`map_output.for_reducer`)."""
     origin: str = ""
     """For a piece from a cluster's cache, the attempt that has stored it (`store_keys.origin`)."""
+    salt: int = 0
+    """The salt in the keys of its blocks (`store_keys.reducer_key`)."""
 
 
 Put = Callable[[int, int, int, bytes], None]

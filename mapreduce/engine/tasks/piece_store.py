@@ -23,9 +23,19 @@ _SINK_BYTES = 4 << 20
 
 
 class PieceSink:
-    """Stores the blocks of one map attempt. Discards them if `store` is None."""
+    """Stores the blocks of one map attempt. Discards them if `store` is None.
 
-    def __init__(self, store: Store | None, attempt: AttemptId, ttl_s: float = PIECE_TTL_S) -> None:
+    `salts` contains the salt of each partition, or is empty if the keys have no salts.
+    """
+
+    def __init__(
+        self,
+        store: Store | None,
+        attempt: AttemptId,
+        ttl_s: float = PIECE_TTL_S,
+        salts: bytes = b"",
+    ) -> None:
+        self._salts = salts
         self._ttl_s = ttl_s
         self.stored_bytes = 0
         self._store = store
@@ -35,7 +45,10 @@ class PieceSink:
 
     def put(self, partition: int, run: int, block: int, data: bytes) -> None:
         task = self._attempt.task
-        key = store_keys.block(task.job, partition, task.index, self._attempt.number, run, block)
+        salt = self._salts[partition] if self._salts else 0
+        key = store_keys.block(
+            task.job, partition, task.index, self._attempt.number, run, block, salt
+        )
         self._waiting[key] = data
         self._waiting_bytes += len(data)
         if self._waiting_bytes >= _SINK_BYTES:
@@ -43,7 +56,12 @@ class PieceSink:
 
     def finish(self, pieces: tuple[Piece, ...], attached_bytes: int) -> tuple[Piece, ...]:
         """Store the last blocks of the attempt's `pieces`. If there are at most `attached_bytes` in
-        all, attach them instead. Returns the pieces."""
+        all, attach them instead. Returns the pieces with their salts."""
+        if self._salts:
+            pieces = tuple(
+                msgspec.structs.replace(piece, salt=self._salts[piece.partition])
+                for piece in pieces
+            )
         if self._store is None or self.stored_bytes + self._waiting_bytes > attached_bytes:
             self.flush()
             return pieces

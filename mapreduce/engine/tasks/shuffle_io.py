@@ -44,7 +44,8 @@ def store_map_output(
     attempt = task.task_spec.attempt
     store = task.environment.pieces if task.selection.keeps_output else None
     are_kept = task.environment.keeps_pieces
-    sink = PieceSink(store, attempt, KEPT_PIECE_TTL_S if are_kept else PIECE_TTL_S)
+    ttl_s = KEPT_PIECE_TTL_S if are_kept else PIECE_TTL_S
+    sink = PieceSink(store, attempt, ttl_s, task.subjob.salts)
     writer = PieceWriter(attempt.task.index, attempt.number, sink.put)
     collector = _make_collector(task, pairs, writer, partitioning, combiner)
     stays_here = task.environment.files == "local" and not are_kept

@@ -26,7 +26,8 @@ def test_pieces_come_back_all_and_by_partition(seed):
         lines, is_table = draw.choice([(None, False), (None, True), (LineForm(b",", 2), False)])
         attached = (draw.randbytes(3),) if is_attached else ()
         numbers = partition, run, 1, records, size_bytes
-        return Piece(3, 1_000_001, *numbers, lines, is_table, attached, "types", "job.1:0:1")
+        salt = draw.choice([0, 0, 63])
+        return Piece(3, 1_000_001, *numbers, lines, is_table, attached, "types", "job.1:0:1", salt)
 
     pieces = [piece(run, one) for run in range(3) for one in partitions if draw.random() < 0.7]
     output = sent(draw.sample(pieces, len(pieces))).map_output
