@@ -45,14 +45,16 @@ def slots_used(folder: Path, runner: str, work_s: float, names: Sequence[str]) -
     return [work_s / seconds for seconds in figures(folder, LAUNCHERS[runner], *program)]
 
 
-def print_cores_served(size_mb: int, slots: int) -> None:
+def print_cores_served(size_mb: int, slots: int, jobs: int) -> None:
     rows = size_mb * busiest_server.ROWS_PER_MB
-    print(f"| nodes | sort of {size_mb} MB | join of {rows:,} rows |\n|---:|---:|---:|")
+    print("| nodes | job | cores | bytes of the busiest node ÷ mean |\n|---:|---|---:|---:|")
+    titles = f"sort of {size_mb} MB", f"join of {rows:,} rows"
     with tempfile.TemporaryDirectory(prefix="bench-cores-") as name:
         busiest_server.write_inputs(folder := prepared(Path(name), slots), size_mb)
         for launcher in ((sys.executable, "-c", WITH_ONE_NODE, "cluster"), LAUNCHERS["cluster"]):
-            cells = (f"{one:.0f}" for one in figures(folder, launcher, busiest_server.__name__))
-            print(f"| {' | '.join(cells)} |", flush=True)
+            nodes, *medians = figures(folder, launcher, busiest_server.__name__, str(jobs))
+            for title, cores, share in zip(titles, medians[::2], medians[1::2], strict=True):
+                print(f"| {nodes:.0f} | {title} | {cores:.0f} | {share:.2f} |", flush=True)
     print()
 
 
@@ -81,6 +83,7 @@ def main(arguments: Sequence[str] = ()) -> None:
     parser.add_argument("--work-s", type=float, default=2560, help="of all calls of a program")
     parser.add_argument("--portions", type=int, default=10_000)
     parser.add_argument("--shuffle-mb", type=int, default=500)
+    parser.add_argument("--jobs", type=int, default=busiest_server.JOBS, help="of each shuffle")
     parser.add_argument("--slots", type=int, default=64)
     parser.add_argument("--only", nargs="+", choices=programs, default=programs)
     parser.add_argument("--runners", nargs="+", choices=LAUNCHERS, default=list(LAUNCHERS))
@@ -88,7 +91,7 @@ def main(arguments: Sequence[str] = ()) -> None:
     if count := given.portions:
         print(f"{count:,} portions: {portion_ms(count):.1f} ms of processor time each\n")
     if given.shuffle_mb:
-        print_cores_served(given.shuffle_mb, given.slots)
+        print_cores_served(given.shuffle_mb, given.slots, given.jobs)
     if not given.work_s:
         return
     with tempfile.TemporaryDirectory(prefix="bench-cores-") as name:

@@ -3,11 +3,15 @@
     mapreduce cluster -- python -m benchmarks.programs.busiest_server
 
 A server answers in one thread. So a job can use at most its tasks' processor time, divided by that
-of the busiest thread of any server. Prints the number of nodes, and that figure for each shuffle.
+of the busiest thread of any server. Prints the number of nodes, and two medians for each shuffle:
+that figure, and the bytes that the busiest node has written to files, divided by the nodes' mean.
+The optional argument is the number of jobs for each median.
 """
 
 import base64
 import random
+import statistics
+import sys
 import time
 from collections import Counter
 from pathlib import Path
@@ -18,6 +22,7 @@ from mapreduce import Dataset, RunResult
 
 ROWS_PER_MB = 12_000
 IDLE_S = 15.0
+JOBS = 5
 
 
 def sort() -> Dataset:
@@ -62,21 +67,42 @@ def tasks_s(result: RunResult) -> float:
     return sum(stage["usage"].get("cpu_seconds", 0.0) for stage in stages if stage)
 
 
-def main() -> None:
+def nodes_among(servers: list[psutil.Process]) -> list[psutil.Process]:
+    return [server for server in servers if "serve" in server.cmdline()]
+
+
+def written_bytes(nodes: list[psutil.Process]) -> Counter[int]:
+    return Counter({node.pid: node.io_counters().write_chars for node in nodes})
+
+
+def measure(
+    shuffle: Dataset, servers: list[psutil.Process], idle_s: Counter[int]
+) -> tuple[float, float]:
+    """Run a job. Return the cores it could use, and the busiest node's bytes over the mean."""
+    nodes = nodes_among(servers)
+    before_bytes = written_bytes(nodes)
+    before_s = threads_s(servers)
+    began_at = time.monotonic()
+    result = shuffle.write("shuffled", overwrite=True)
+    waits = (time.monotonic() - began_at) / IDLE_S
+    used_s = threads_s(servers) - before_s
+    written = written_bytes(nodes) - before_bytes
+    busiest_s = max(seconds - waits * idle_s[thread] for thread, seconds in used_s.items())
+    return tasks_s(result) / busiest_s, max(written.values()) * len(nodes) / written.total()
+
+
+def main(jobs: int = JOBS) -> None:
     servers = psutil.Process().parent().children()  # and this program, which may be the limit too
-    print(sum("serve" in server.cmdline() for server in servers))
+    print(len(nodes_among(servers)))
     # A job takes longer on few cores than on many, so the cost of mere waiting must not count.
     Dataset.range(4).collect()
     before_s = threads_s(servers)
     Dataset.from_items([IDLE_S]).map(time.sleep).collect()
     idle_s = threads_s(servers) - before_s
     for shuffle in SHUFFLES:
-        before_s, began_at = threads_s(servers), time.monotonic()
-        result = shuffle().write("shuffled", overwrite=True)
-        waits, used_s = (time.monotonic() - began_at) / IDLE_S, threads_s(servers) - before_s
-        busiest_s = max(seconds - waits * idle_s[thread] for thread, seconds in used_s.items())
-        print(tasks_s(result) / busiest_s)
+        cores, shares = zip(*(measure(shuffle(), servers, idle_s) for _ in range(jobs)))
+        print(statistics.median(cores), statistics.median(shares))
 
 
 if __name__ == "__main__":
-    main()
+    main(*map(int, sys.argv[1:]))
