@@ -19,4 +19,6 @@ def test_it_prints_the_cost_of_a_portion_and_a_row_for_a_program(capsys):
 @pytest.mark.long
 def test_it_prints_the_cores_that_one_node_and_the_default_nodes_serve(capsys):
     cores.main(["--work-s", "0", "--portions", "0", "--shuffle-mb", "2", "--slots", "16"])
-    assert re.search(r"\| 1( \| \d+){2} \|\n\| [12]( \| \d+){2} \|", capsys.readouterr().out)
+    rows = re.findall(r"\| ([12]) \| (\w+) of .* \| \d+ \| ([\d.]+) \|", capsys.readouterr().out)
+    assert rows[:2] == [("1", "sort", "1.00"), ("1", "join", "1.00")]
+    assert [job for _, job, _ in rows[2:]] == ["sort", "join"]

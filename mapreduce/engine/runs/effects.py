@@ -91,7 +91,7 @@ def make_layout(
     reducers = 1 if subjob.sampling else partitions
     if run.files == "local":
         return Layout(splits, ((),) * reducers, partitions)
-    salts = choose_salts(store.locate, subjob.name, reducers)
+    salts = choose_salts(store, subjob.name, reducers)
     keys = (store_keys.reducer_key(subjob.name, index, salt) for index, salt in enumerate(salts))
     return Layout(splits, tuple(map(store.locate, keys)), partitions, salts)
 

@@ -1,21 +1,41 @@
 """Salts spread reducers evenly over real rings, at a bounded cost."""
 
-import functools
 import statistics
 from collections import Counter
 
 import pytest
 
 from dynamo import own_keys
+from dynamo.store import MemoryStore
 from dynamo.values.ring import Ring, claim
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.options import REDUCERS_LIMIT
 from mapreduce.engine.runs.salts import MAX_CANDIDATES, MAX_LOOKUPS, choose_salts
 
 
-def locator(nodes: int, copies: int):
-    ring = Ring(claim([f"n{number}" for number in range(nodes)], partitions=64, n=copies))
-    return functools.partial(ring.preference_list, n=copies)
+class StoreWithRing(MemoryStore):
+    def __init__(self, ring: Ring) -> None:
+        super().__init__()
+        self.ring = ring
+        self.lookups = 0
+
+    def locate(self, key):
+        self.lookups += 1
+        return self.ring.preference_list(key, self.ring.n)
+
+    def _partition_owners(self):
+        return self.ring.preference_lists
+
+
+def equal_nodes(count: int, copies: int) -> StoreWithRing:
+    names = [f"n{number}" for number in range(count)]
+    return StoreWithRing(Ring(claim(names, partitions=64, n=copies), n=copies))
+
+
+def loads(store: StoreWithRing, subjob: str, reducers: int) -> Counter[str]:
+    salts = enumerate(choose_salts(store, subjob, reducers))
+    keys = (store_keys.block(subjob, reducer, 0, 1, 0, 0, salt) for reducer, salt in salts)
+    return Counter(node for key in keys for node in store.locate(key))
 
 
 @pytest.mark.parametrize(
@@ -23,25 +43,24 @@ def locator(nodes: int, copies: int):
     [(8, 1, 8), (8, 1, 64), (5, 3, 8), (10, 3, 16), (10, 3, 64), (30, 3, 64)],
 )
 def test_the_busiest_node_serves_little_more_than_the_mean(nodes, copies, reducers):
-    locate = locator(nodes, copies)
+    store = equal_nodes(nodes, copies)
+    highest = [max(loads(store, f"sort-{job}.1", reducers).values()) for job in range(5)]
+    assert statistics.median(highest) <= 1.1 * reducers * copies / nodes
 
-    def highest_load(subjob: str) -> int:
-        salts = enumerate(choose_salts(locate, subjob, reducers))
-        keys = (store_keys.block(subjob, reducer, 0, 1, 0, 0, salt) for reducer, salt in salts)
-        return max(Counter(node for key in keys for node in locate(key)).values())
 
-    median = statistics.median(highest_load(f"sort-{number}.1") for number in range(5))
-    assert median <= 1.1 * reducers * copies / nodes
+def test_nodes_of_different_capacity_keep_their_shares():
+    store = StoreWithRing(Ring(("small", *3 * ["medium"], *4 * ["large"]) * 8, n=1))
+    assert loads(store, "sort.1", 16) == {"small": 2, "medium": 6, "large": 8}
 
 
 @pytest.mark.parametrize(
     ("nodes", "reducers", "max_lookups"),
-    [(10, 0, 0), (10, 1, 1), (3, 8, MAX_CANDIDATES + 7), (30, 1024, MAX_LOOKUPS)],
+    [(10, 0, 0), (10, 1, 0), (3, 8, 8), (30, 1024, MAX_LOOKUPS)],
 )
 def test_the_search_is_short(nodes, reducers, max_lookups):
-    locate = functools.cache(locator(nodes, 3))
-    assert len(choose_salts(locate, "sort.1", reducers)) == reducers
-    assert locate.cache_info().misses <= max_lookups
+    store = equal_nodes(nodes, 3)
+    assert len(choose_salts(store, "sort.1", reducers)) == reducers
+    assert store.lookups <= max_lookups
 
 
 @pytest.mark.parametrize("salt", [0, 1, MAX_CANDIDATES - 1])
