@@ -9,6 +9,12 @@ from pathlib import Path
 from Cython.Build import cythonize
 from setuptools import Extension, setup
 
+if Path("dynamo/cli").is_file():
+    raise SystemExit(
+        "dynamo/cli must be a symbolic link, but this copy of the source has text files in place "
+        "of links. Clone it again with `git clone -c core.symlinks=true`; on Windows, within WSL."
+    )
+
 source_checksum = runpy.run_path("mapreduce/data/extensions.py")["source_checksum"]
 
 

@@ -31,6 +31,16 @@ jobs:
       - run: chown -R root . # git refuses a repository of another user
       - run: .ci/run ${{ matrix.part }}
 
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - run: make demo
+
   site:
     runs-on: ubuntu-latest
     steps:
