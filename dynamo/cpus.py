@@ -114,6 +114,6 @@ def _groups(cgroups: str, controller: str) -> Iterator[tuple[str, Path]]:
 def _quota(kind: str, folder: Path) -> float:
     try:
         quota, period = " ".join((folder / name).read_text() for name in _QUOTA_FILES[kind]).split()
-    except OSError:  # this cgroup has no CPU controller
+    except (OSError, ValueError):  # this cgroup has no CPU controller, or the file is empty
         return math.inf
     return math.inf if quota in ("max", "-1") else int(quota) / int(period)

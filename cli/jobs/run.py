@@ -26,7 +26,9 @@ from mapreduce.terminal import safe_text
 )
 @click.option("--limit", type=click.IntRange(1), help="Map at most this many records (inline).")
 @click.option(
-    "--processes", type=click.IntRange(1), help="Number of processes.  [default: one per CPU]"
+    "--processes",
+    type=click.IntRange(1),
+    help="Number of processes.  [default: one per CPU, if memory allows]",
 )
 @click.option(
     "--master",

@@ -7,6 +7,7 @@ when the parent exits.
 import contextlib
 import os
 import selectors
+import signal
 import time
 from collections.abc import Callable
 from multiprocessing.connection import Connection, Pipe
@@ -17,6 +18,7 @@ import msgspec
 
 from dynamo.errors import UNDECODABLE
 from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.specs import (
     JobSpec,
     MapOutputUpdate,
@@ -29,6 +31,7 @@ from mapreduce.engine.processes import killing, sandbox, scratch, task_limits
 from mapreduce.engine.processes.launched import Launched
 from mapreduce.engine.processes.output_tail import OutputTail
 from mapreduce.engine.processes.worker_limits import BindMount
+from mapreduce.engine.runs import killed_tasks
 from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.engine.tasks.progress import AttemptProgress
 from mapreduce.executor import launching
@@ -280,6 +283,9 @@ class TaskProcess:
         self.spent |= bool(message.error and self._is_resumed)
         self.has_failed |= bool(message.error)
         self.has_results = message.keeps_results or self._is_resumed
+        ignores_limit = subjob.spec.memory_limit_bytes and not task_limits.CAN_LIMIT_MEMORY
+        if ignores_limit and self.allowance.worker:  # a local run has warned at its start
+            message = _with_warning(message, task_limits.MEMORY_NOT_LIMITED)
         return msgspec.structs.replace(
             message,
             output=self._tail.text(),
@@ -368,7 +374,9 @@ class TaskProcess:
         if self.allowance.is_sandboxed and code > _SIGNALLED:
             code = _SIGNALLED - code
         error = f"the task's process {_exit_reason(code)} while it ran {task_spec.attempt}"
-        if spec.memory_limit_bytes:
+        if code == -signal.SIGKILL:
+            error += f"; {killed_tasks.REMEDY}"
+        if spec.memory_limit_bytes and task_limits.CAN_LIMIT_MEMORY:
             error += f"; {task_limits.too_large(spec.memory_limit_bytes)}"
         if self.allowance.memory_mb:
             error += f"; {self.allowance.explained(MemoryError())}"
@@ -390,6 +398,14 @@ class TaskProcess:
             usage=self._watch.usage,
             spent=True,
         )
+
+
+def _with_warning(outcome: Outcome, text: str) -> Outcome:
+    if outcome.result is None:
+        return outcome
+    notes = *outcome.result.notes, Note(topic="warning", text=text)
+    result = msgspec.structs.replace(outcome.result, notes=notes)
+    return msgspec.structs.replace(outcome, result=result)
 
 
 def _with_store_sockets(config: ChildConfig, folder: str) -> ChildConfig:

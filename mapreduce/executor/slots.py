@@ -24,20 +24,10 @@ from mapreduce.executor.messages import ChildConfig
 from mapreduce.executor.process import OpenEndpoint, TaskProcess
 from mapreduce.executor.resource_monitor import ResourceMonitor
 from mapreduce.executor.templates import imports
+from mapreduce.executor.thread_counts import thread_counts
 from mapreduce.executor.warm.spares import Spares
 from mapreduce.features.environments.installations import Installation
 
-THREAD_COUNTS = (
-    "OMP_NUM_THREADS",
-    "OPENBLAS_NUM_THREADS",
-    "MKL_NUM_THREADS",
-    "BLIS_NUM_THREADS",
-    "VECLIB_MAXIMUM_THREADS",
-    "NUMEXPR_NUM_THREADS",
-    "NUMBA_NUM_THREADS",
-    "RAYON_NUM_THREADS",
-    "POLARS_MAX_THREADS",
-)
 PARKED = 2
 """How many processes a slot keeps for other runs than that of its task."""
 
@@ -60,19 +50,6 @@ class Setup:
 
 
 PLAIN = Setup()
-
-
-def thread_counts(threads: int, users: Mapping[str, str]) -> dict[str, str]:
-    """The variables that limit the threads of libraries; those in `users` stay. Libraries follow
-    OMP_NUM_THREADS only if their own variable is not set, so the user's value holds for all.
-
-    >>> counts = thread_counts(2, {"OMP_NUM_THREADS": "8", "MKL_NUM_THREADS": "1"})
-    >>> counts["OPENBLAS_NUM_THREADS"], counts["MKL_NUM_THREADS"]
-    ('8', '1')
-    """
-    general = users.get("OMP_NUM_THREADS", "").partition(",")[0]
-    default = general if general.isdigit() else str(threads)
-    return {name: users.get(name, default) for name in THREAD_COUNTS}
 
 
 class Slot:

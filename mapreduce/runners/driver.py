@@ -47,6 +47,7 @@ from mapreduce.features.reuse.reuser import Reuser
 from mapreduce.runners.local.errands import in_a_process
 from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.runners.result import Progress, RunResult
+from mapreduce.runners.start_warnings import warn_once
 from mapreduce.terminal import safe_name
 
 
@@ -112,6 +113,8 @@ class Driver:
 
     def __enter__(self) -> Self:
         self._claim.enter_context(self._output.claimed())
+        for text in self._output.leftover_warnings():
+            warn_once(text)
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *error: object) -> None:

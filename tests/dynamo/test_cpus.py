@@ -17,6 +17,7 @@ def version_1(folder, quota):
     ("kind", "groups", "root", "files", "expected"),
     [
         ("cgroup2", "0::/", "/", {"cpu.max": "1500 1000"}, 1.5),
+        ("cgroup2", "0::/", "/", {"cpu.max": ""}, math.inf),
         ("cgroup2", "0::/a", "/", {"a/cpu.max": "max 1000", "b/cpu.max": "1 1000"}, math.inf),
         ("cgroup2", "0::/a/b", "/", {"a/cpu.max": "2000 1000", "a/b/cpu.max": "8000 1000"}, 2),
         ("cgroup", "3:cpu,cpuacct:/a\n2:cpuset:/b\n0::/", "/", version_1("a", "3000"), 3),

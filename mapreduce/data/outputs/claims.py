@@ -64,6 +64,11 @@ def is_dead(entry: Path) -> bool:
     return _host_if_free(entry) in (_this_host(), b"")
 
 
+def is_foreign(entry: Path) -> bool:
+    """Return whether an entry belongs to a run of another host that may be dead or alive."""
+    return _host_if_free(entry) not in (None, _this_host(), b"")
+
+
 def _host_if_free(entry: Path) -> bytes | None:
     if not TAG.fullmatch(tag := tag_of(entry.name)):
         return None

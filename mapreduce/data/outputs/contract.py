@@ -63,6 +63,10 @@ class Output(ABC):
         not in the way of the next one. Only local folders can tell that (`claims`)."""
         return contextlib.nullcontext()
 
+    def leftover_warnings(self) -> list[str]:
+        """Return warnings about the unfinished files that `claimed` can't safely delete."""
+        return []
+
     def check_distinct(self, new: Iterable[str], old: Iterable[str] = ()) -> None:  # noqa: B027
         """Raise `JobError` if the place takes the name of a new file or folder for another one."""
 

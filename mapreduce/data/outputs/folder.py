@@ -58,6 +58,17 @@ class FolderOutput(TreeOutput):
         finally:
             self.remove_if_empty(self.temporary)
 
+    def leftover_warnings(self) -> list[str]:
+        folders = set[Path]()
+        with contextlib.suppress(OSError):  # a folder may go while it is listed
+            entries = self._folder.glob(f"{TEMPORARY}*/*")
+            folders.update(entry.parent for entry in entries if claims.is_foreign(entry))
+        return [
+            f"{folder} contains unfinished files of a run on another host or in another "
+            "container: delete that folder when no job is writing to the output"
+            for folder in sorted(folders)
+        ]
+
     def remove_dead_runs(self) -> None:
         """Delete the temporary files of the programs that have died on this host."""
         with contextlib.suppress(OSError):  # a folder may go while it is listed

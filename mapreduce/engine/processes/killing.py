@@ -178,7 +178,8 @@ def marked(mark: str) -> set[int]:
     import psutil
 
     for process in psutil.pids():
-        with contextlib.suppress(psutil.Error, OSError):  # it has exited, or is another user's
+        # It may have exited, or be another user's. On macOS psutil can then raise SystemError.
+        with contextlib.suppress(psutil.Error, OSError, SystemError):
             if psutil.Process(process).environ().get(MARK) == mark:
                 result.add(process)
     return result

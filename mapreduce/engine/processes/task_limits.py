@@ -3,16 +3,19 @@ memory limit.
 
 The memory limit is the soft RLIMIT_DATA (setrlimit(2)): the memory that the process has when the
 task begins, plus `memory_limit_bytes`. A soft limit can be raised again for the next task. Linux
-counts all private memory for it, macOS none.
+counts all private memory for it. macOS refuses any useful value, so no limit is set there.
 """
 
 import contextlib
 import resource
 import shutil
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 MIB = 1 << 20
+CAN_LIMIT_MEMORY = sys.platform == "linux"
+MEMORY_NOT_LIMITED = "memory_limit_bytes (--memory-limit) is ignored, because it needs Linux"
 
 
 def too_slow(limit_s: float) -> str:
@@ -46,7 +49,7 @@ def room(place: str, folder: Path) -> str:
 def memory(limit_bytes: int) -> contextlib.AbstractContextManager[None]:
     """Limit the memory of this process to `limit_bytes` more than it has now; 0: no limit. A
     `MemoryError` gets a note about the limit."""
-    return _limited(limit_bytes) if limit_bytes else contextlib.nullcontext()
+    return _limited(limit_bytes) if limit_bytes and CAN_LIMIT_MEMORY else contextlib.nullcontext()
 
 
 @contextlib.contextmanager

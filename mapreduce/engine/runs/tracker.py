@@ -10,7 +10,7 @@ from typing import Any, NamedTuple, Protocol
 
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.specs import MapOutputUpdate, SubjobSpec, Task, is_early
-from mapreduce.engine.runs import lifecycle
+from mapreduce.engine.runs import killed_tasks, lifecycle
 from mapreduce.engine.runs.hooks import Hooks, Reporter
 from mapreduce.engine.runs.journal_entries import Entry
 from mapreduce.engine.runs.lifecycle import Lifecycle
@@ -154,6 +154,8 @@ class Tracker:
         if isinstance(event, events.JobStarted) and event.group:
             run = self._lives[event.group].run
             self._scheduled[event.job] = run.subjob_spec(run.subjobs[event.job])
+        if isinstance(event, events.AttemptFailed):
+            self._warn_if_killed(event)
         decided = self._scheduler.handle(event, self._now)
         if self._observe:
             self._observe(event, decided)
@@ -168,6 +170,10 @@ class Tracker:
                 yield self._assign(life.run, action)
             elif life:
                 yield from self._tell_run(life, action)
+
+    def _warn_if_killed(self, failure: events.AttemptFailed) -> None:
+        if life := self._life_of(failure.attempt.task.job):
+            killed_tasks.warn_if_killed(life.run, failure)
 
     def _assign(self, run: Run, action: events.RunAttempt) -> Assign:
         subjob = action.attempt.task.job

@@ -58,10 +58,12 @@ class UsageWatch:
         return Usage(cpu_seconds=cpu_s, peak_memory_bytes=self._peak_bytes, records=self.records)
 
     def measure(self) -> None:
-        now = time.monotonic()
-        self.due_at = now + min(EVERY_S, now - self._began_at)
+        """Measure the process and its descendants, and set the time of the next measurement."""
         if tree := self._tree():
             self._add(process_tree.cpu_s(tree), max(map(peak_memory.of_process, tree)))
+        # The interval begins now, because listing processes can take longer than the interval.
+        now = time.monotonic()
+        self.due_at = now + min(EVERY_S, now - self._began_at)
 
     def wait(self) -> int:
         """Wait for the process, which was killed or has crashed. Returns its exit code."""

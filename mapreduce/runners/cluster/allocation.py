@@ -8,7 +8,6 @@ import contextlib
 import functools
 import hashlib
 import os
-import sys
 import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -28,12 +27,13 @@ from mapreduce.engine.processes import inheritance
 from mapreduce.engine.runs import tables
 from mapreduce.errors import JobError
 from mapreduce.executor import launching
-from mapreduce.executor.slots import THREAD_COUNTS
+from mapreduce.executor.thread_counts import thread_warnings
 from mapreduce.features.checks import check_spec
 from mapreduce.runners.cluster import shared_paths, unnamed
 from mapreduce.runners.cluster.client import Cluster
 from mapreduce.runners.cluster.submission import Submission
 from mapreduce.runners.result import Progress, RunResult
+from mapreduce.runners.start_warnings import warn_once
 
 _FILE = "file://"
 
@@ -42,7 +42,7 @@ def can_run(spec: JobSpec) -> bool:
     """False, with a warning, for a job that names another store: our servers know only theirs."""
     for path in (spec.output, *(given.path for given in spec.inputs)):
         if "dynamo://" in path or path.startswith(KEYS):
-            _warn_once(f"jobs that use {path} run on this host alone")
+            warn_once(f"jobs that use {path} run on this host alone")
             return False
     return True
 
@@ -54,13 +54,17 @@ def run(folder: str, spec: JobSpec, code: bytes, progress: Progress | None) -> R
     if (start := meeting.read("stages", "command")) is None:
         raise JobError(f"the cluster of {folder} has ended: unset {inheritance.ALLOCATION}")
     if spec.reuses and not start["is_kept"]:
-        _warn_once("the cache for reuse ends with this cluster: give it --keep FOLDER")
+        warn_once("the cache for reuse ends with this cluster: give it --keep FOLDER")
     check_spec(spec)
     sent = _for_cluster(spec, _caller(meeting, start["variables"], start["is_kept"]))
     leftovers.remove(meeting)
     output = _checked_output(spec, sent.name)
-    for warning in (*shared_paths.check(meeting, sent), *_thread_warnings(spec)):
-        _warn_once(warning)
+    for warning in (
+        *shared_paths.check(meeting, sent),
+        *thread_warnings(spec),
+        *output.leftover_warnings(),
+    ):
+        warn_once(warning)
     cluster = _cluster(folder, os.getpid())
     with output.claimed(), _waiting_for(meeting, sent):
         try:
@@ -134,21 +138,3 @@ def _waiting_for(meeting: Meeting, spec: JobSpec) -> Iterator[None]:
     finally:
         meeting.remove("programs", spec.name)
         meeting.remove("outputs", spec.name)
-
-
-def _thread_warnings(spec: JobSpec) -> Iterator[str]:
-    """Batch scripts often set the number of threads for one process that has the whole host."""
-    cpus = max(step.cpus or 1 for step in spec.steps)
-    given = {name: os.environ.get(name, "") for name in THREAD_COUNTS if name not in spec.env}
-    counts = {name: value.partition(",")[0] for name, value in given.items()}
-    if excess := [name for name, one in counts.items() if one.isdecimal() and int(one) > cpus]:
-        yield (
-            f"with {', '.join(f'{name}={given[name]}' for name in excess)}, each task may start "
-            f"that many threads, but has only {cpus} of its host's CPUs: unset {' '.join(excess)}, "
-            "and give cpus= to the functions that need threads"
-        )
-
-
-@functools.cache
-def _warn_once(text: str) -> None:
-    print(f"warning: {text}", file=sys.stderr)

@@ -15,7 +15,8 @@ import msgspec
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
 from mapreduce.engine.plan.specs import JobSpec
-from mapreduce.engine.processes import killing, machine
+from mapreduce.engine.processes import killing, machine, task_limits
+from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.engine.runs.run import Run
 from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.events import AttemptId
@@ -24,16 +25,18 @@ from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.executor.executor import Executor
 from mapreduce.executor.file_limit import slots_that_fit
 from mapreduce.executor.templates.stock import end_templates
+from mapreduce.executor.thread_counts import thread_warnings
 from mapreduce.executor.warm.spares import Spares
 from mapreduce.features.checks import check_requests, request_warnings
 from mapreduce.features.diagnostics.idle_slots import IdleWatch
 from mapreduce.features.outcomes import Outcome
 from mapreduce.runners.driver import Driver
-from mapreduce.runners.local import errands
+from mapreduce.runners.local import errands, process_count
 from mapreduce.runners.local.one_worker import WORKER, scheduler
 from mapreduce.runners.local.packstore import PackStore
 from mapreduce.runners.printed import Printed
 from mapreduce.runners.result import Progress, RunResult
+from mapreduce.runners.start_warnings import warn_once
 
 _TICK_S = 0.2
 
@@ -46,8 +49,9 @@ def run(
     progress: Progress | None = None,
     program: Program | None = None,
 ) -> RunResult:
-    """Run a job over local files in `processes` processes, by default one for each usable CPU.
+    """Run a job over local files in `processes` processes.
 
+    The default is one process for each usable CPU, or as many as fit into the memory.
     What tasks print appears on stderr. Failed tasks are retried. Raises `JobFailed` with the
     traceback of user code. `program` is what `code` was pickled from. With it, processes that have
     results of `per_process(keep=True)` are shared with the program's other runs.
@@ -56,6 +60,7 @@ def run(
     check_requests(spec, {"this machine": here.capacity}, "run the job on a cluster")
     for text in request_warnings(spec, {"this machine": here.capacity}):
         print(f"warning: {text}", file=sys.stderr)  # now, as Slurm may kill the run for it
+    max_processes = processes or process_count.default(spec, here.cpus, here.memory_bytes)
     is_in_task = killing.MARK in os.environ  # whose children are killed when it ends
     # Libraries can't be unloaded, so the next run would find this one's requirements.
     spares = Spares(program) if program and not (spec.requirements or is_in_task) else None
@@ -71,9 +76,12 @@ def run(
         open_store = functools.partial(PackStore, pieces)
         store = PackStore(pieces)
         tables = scheduler()
-        idle = IdleWatch(tables, slots=processes or here.cpus)
+        idle = IdleWatch(tables, slots=max_processes)
         with Driver(spec, code, store, Path(folder), tables, progress=progress) as driver:
-            slots = slots_that_fit(_useful(processes or here.cpus, driver.run))
+            slots = slots_that_fit(_useful(max_processes, driver.run))
+            if max_processes < _useful(processes or here.cpus, driver.run):
+                warn_once(process_count.warning(spec, here.cpus, here.memory_bytes))
+            _warn_of_environment(spec, here, slots)
             with (
                 driver.keep_work_on_error(),
                 Executor(
@@ -86,6 +94,14 @@ def run(
             return driver.result()
         spares.keep(most=here.cpus + 1)
         return driver.result(spares.notes)
+
+
+def _warn_of_environment(spec: JobSpec, here: WorkerLimits, slots: int) -> None:
+    if spec.memory_limit_bytes and not task_limits.CAN_LIMIT_MEMORY:
+        warn_once(task_limits.MEMORY_NOT_LIMITED)
+    if slots > 1:
+        for text in thread_warnings(spec, here.cpus // slots):
+            warn_once(text)
 
 
 @contextlib.contextmanager

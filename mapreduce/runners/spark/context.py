@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 from dynamo.cpus import usable_cpus
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError
-from mapreduce.executor.slots import thread_counts
+from mapreduce.executor.thread_counts import thread_counts
 
 if TYPE_CHECKING:
     from pyspark import SparkConf, SparkContext

@@ -11,7 +11,7 @@ import pytest
 from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.executor import executor
 from mapreduce.executor.process import TaskProcess
-from mapreduce.executor.slots import THREAD_COUNTS
+from mapreduce.executor.thread_counts import THREAD_COUNTS
 from mapreduce.features.environments import installations
 from tests.mapreduce.bench import Bench, alive
 from tests.waiting import DEADLINE_S, wait_until

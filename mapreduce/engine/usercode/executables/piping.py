@@ -58,7 +58,7 @@ def why_not(program: str, folder: Path, error: Exception) -> str:
     """Explain to the user why a program could not be started in `folder`."""
     path = folder / program
     if isinstance(error, PermissionError):
-        return f"{program!r} is not executable: run `chmod +x {program}`"
+        return why_not_executable(program, folder)
     if isinstance(error, FileNotFoundError) and "/" in program and path.is_file():
         with path.open("rb") as file:
             first = file.readline(200).decode(errors="replace").strip()
@@ -68,6 +68,19 @@ def why_not(program: str, folder: Path, error: Exception) -> str:
     if getattr(error, "errno", 0) == 8:  # ENOEXEC
         return f"{program!r} is not a program for this machine, and has no #! line"
     return str(error)
+
+
+def why_not_executable(program: str, folder: Path) -> str:
+    """Explain why the system denies the permission to run a program in `folder`."""
+    with contextlib.suppress(OSError):
+        path = (folder / program).resolve()
+        if os.statvfs(path).f_flag & getattr(os, "ST_NOEXEC", 0):  # only Linux has the flag
+            return (
+                f"{program!r} can't run, because {path.parent} is on a disk that is mounted with "
+                f"noexec: name its interpreter in the command, as in 'sh {program}', or use "
+                "another disk; workers keep a job's programs in their TMPDIR"
+            )
+    return f"{program!r} is not executable: run `chmod +x {program}`"
 
 
 def piped(

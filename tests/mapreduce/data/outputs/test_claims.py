@@ -61,11 +61,14 @@ def test_a_run_that_may_be_alive_keeps_its_files(tmp_path):
 
 @pytest.mark.parametrize("update", ["", "first"])
 @pytest.mark.parametrize("how", [{}, {"overwrite": True}, {"append": True}], ids=str)
-def test_a_free_claim_of_another_host_keeps_its_files_and_blocks_no_run(tmp_path, update, how):
+def test_a_free_claim_of_another_host_keeps_its_files_and_blocks_no_run(
+    tmp_path, update, how, capsys
+):
     with (output := of_run(tmp_path, "first", update)).claimed():
         part = part_of(output)
         with on_another_host():
             assert write(tmp_path, **how) == ["_SUCCESS", "_temporary", "part-00000"]
+        assert f"{tmp_path / output.temporary} contains unfinished" in capsys.readouterr().err
         assert list(output.read_part(part)) == [b"first"]
         assert Dataset.read(tmp_path).collect(runner="inline") == ["0"]
 

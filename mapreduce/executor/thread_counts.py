@@ -1,0 +1,47 @@
+"""The environment variables that set how many threads the libraries in a task start."""
+
+import os
+from collections.abc import Iterator, Mapping
+
+from mapreduce.engine.plan.specs import JobSpec
+
+THREAD_COUNTS = (
+    "OMP_NUM_THREADS",
+    "OPENBLAS_NUM_THREADS",
+    "MKL_NUM_THREADS",
+    "BLIS_NUM_THREADS",
+    "VECLIB_MAXIMUM_THREADS",
+    "NUMEXPR_NUM_THREADS",
+    "NUMBA_NUM_THREADS",
+    "RAYON_NUM_THREADS",
+    "POLARS_MAX_THREADS",
+)
+
+
+def thread_counts(threads: int, users: Mapping[str, str]) -> dict[str, str]:
+    """The variables that limit the threads of libraries; those in `users` stay. Libraries follow
+    OMP_NUM_THREADS only if their own variable is not set, so the user's value holds for all.
+
+    >>> counts = thread_counts(2, {"OMP_NUM_THREADS": "8", "MKL_NUM_THREADS": "1"})
+    >>> counts["OPENBLAS_NUM_THREADS"], counts["MKL_NUM_THREADS"]
+    ('8', '1')
+    """
+    general = users.get("OMP_NUM_THREADS", "").partition(",")[0]
+    default = general if general.isdigit() else str(threads)
+    return {name: users.get(name, default) for name in THREAD_COUNTS}
+
+
+def thread_warnings(spec: JobSpec, slot_cpus: int = 1) -> Iterator[str]:
+    """Yield a warning if the environment tells each task to start more threads than it has CPUs.
+
+    Batch scripts often set the number of threads for one process that has the whole host.
+    """
+    cpus = max(step.cpus or slot_cpus for step in spec.steps)
+    values = {name: os.environ.get(name, "") for name in THREAD_COUNTS if name not in spec.env}
+    counts = {name: value.partition(",")[0] for name, value in values.items()}
+    if excess := [name for name, n in counts.items() if n.isdecimal() and int(n) > cpus]:
+        yield (
+            f"with {', '.join(f'{name}={values[name]}' for name in excess)}, each task may start "
+            f"that many threads, but has only {cpus} of its host's CPUs: unset {' '.join(excess)}, "
+            "and give cpus= to the functions that need threads"
+        )
