@@ -46,8 +46,8 @@ def test_no_map_runs_again_after_a_join_and_a_takeover_or_with_reuse(tmp_path: P
         folder.mkdir()
     with JobCluster(folders[0]) as cluster:
         join(cluster, "n4")  # three nodes store everything, and need no salts
-        reused = with_finished_maps(cluster, folders[2], "reused", reducers=REDUCERS)
-        assert cluster.master.interrupt_job(reused.name)["has_kept_work"]
+        reused = with_finished_maps(cluster, folders[2], "reused", reducers=REDUCERS, reuse=True)
+        assert cluster.master.kill_job(reused.name)["has_kept_work"]
         job = with_finished_maps(cluster, folders[1], "continued", reducers=REDUCERS)
         subjob = store_keys.subjob(job.record()["run"], 0)
 
