@@ -167,8 +167,9 @@ def _local_program(program: str) -> list[str]:
             return []
         raise JobError(f"there is no program {program!r}")
     if not os.access(program, os.X_OK):
-        advice = definitions.advice(program)
-        raise JobError(advice or f"{program!r} is not executable: run `chmod +x {program}`")
+        from mapreduce.engine.usercode.executables.piping import why_not_executable  # rarely needed
+
+        raise JobError(definitions.advice(program) or why_not_executable(program, Path()))
     return [] if Path(program).is_absolute() else [program]
 
 
