@@ -1,1 +1,1 @@
-"""The commands that create, run, watch and control jobs."""
+"""The commands that create, run, watch and control jobs. Start reading at run.py."""

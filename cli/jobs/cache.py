@@ -17,7 +17,7 @@ from mapreduce.cluster.connection import Connection
 from mapreduce.features.reuse.local.cache_folder import CacheFolder
 
 Listing = dict[str, Any]
-"""`jobs`, each with `job`, `entries`, `size_bytes` and `used_at`; and the limits of the cache."""
+"""A cache's size and age limits, and under "jobs" each job's entry count, size and last use."""
 
 _COLUMNS: show.Cells = {
     "job": lambda one: one["job"],
@@ -49,11 +49,13 @@ def cache(
     as_json: bool,
     config: str,
 ) -> None:
-    """List or clear the finished work that is kept for --reuse: on this machine, and on the cluster
-    if there is a cluster.ini or a key file with addresses.
+    """List or clear the finished work that is kept for --reuse.
 
-    JOB is the name of the job that has saved the work, or a pattern such as 'wc-*'. Without it, all
-    jobs are meant. `clear` removes only your own entries. It harms no running job, and no output.
+    This covers the cache on this machine, and the cluster's cache if there is a cluster.ini or a
+    key file with addresses.
+
+    JOB is the name of the job that saved the work, or a pattern such as 'wc-*'; the default is all
+    jobs. `clear` removes only your own entries, and does not affect running jobs or any output.
 
     \b
     Examples:
@@ -127,7 +129,8 @@ def _has_cluster(path: str) -> bool:
 def _clear(
     folder: CacheFolder | None, master: Connection | None, patterns: Sequence[str], all_users: bool
 ) -> dict[str, dict[str, int]]:
-    """The cluster comes first: if it refuses, nothing has changed."""
+    """Clear matching entries from both caches, and return what was removed from each."""
+    # The cluster comes first, so that nothing has changed if it refuses.
     cleared = {}
     if master:
         try:
@@ -143,7 +146,8 @@ def _clear(
 
 
 def _cleared_line(place: str, cleared: Mapping[str, int]) -> str:
-    """
+    """Describe what was removed from one cache.
+
     >>> _cleared_line("cluster", {"entries": 1, "size_bytes": 812, "in_use": 2})
     'cluster cache: removed 1 entry, 812 B; 2 stay, as running jobs use them'
     """

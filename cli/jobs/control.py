@@ -1,5 +1,4 @@
-"""The commands of `mapreduce` for jobs that exist: show, pause, kill and remove them, and drain
-workers."""
+"""The `mapreduce` commands that show, pause, kill and remove jobs, and drain workers."""
 
 import fnmatch
 import heapq
@@ -231,8 +230,9 @@ def history(
 @click.argument("task", required=False)
 @config_option
 def kill_job(name: str, task: str | None, config: ClusterConfig) -> None:
-    """Kill the job NAME: its processes end within two seconds, and its intermediate data is
-    deleted.
+    """Kill the job NAME.
+
+    Its processes end within two seconds, and its intermediate data is deleted.
 
     With TASK, kill only the running attempts of that task in the current step. The task starts
     again; this does not count as a failure.
@@ -347,7 +347,7 @@ def _delete_uploads(config: ClusterConfig, master: Connection) -> None:
 
 
 def _matching(patterns: Iterable[str], names: Sequence[str]) -> list[str]:
-    """The names that match `patterns`; a name without wildcards is returned even if no job has it.
+    """Expand `patterns` against `names`. A pattern without wildcards is returned as it is.
 
     >>> _matching(["a*", "b"], ["a1", "a2"])
     ['a1', 'a2', 'b']
@@ -391,6 +391,6 @@ def drain(worker: str, undo: bool, wait: bool, config: ClusterConfig) -> None:
 
 
 def still_busy(master: Connection, names: Collection[str]) -> list[dict[str, Any]]:
-    """Those of the drained workers that have not heard of it yet, or still run tasks."""
+    """Return the workers in `names` that still run tasks or have not yet begun to drain."""
     workers = [worker for worker in master.workers() if worker["name"] in names]
     return [worker for worker in workers if worker["running"] or not worker["draining"]]

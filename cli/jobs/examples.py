@@ -5,7 +5,7 @@ from pathlib import Path
 
 import click
 
-# In a checkout it has links to the files, in an installed package the files themselves.
+# This folder contains symbolic links in a checkout, and real files in an installed package.
 MANUAL = Path(str(files("mapreduce"))) / "manual"
 EXAMPLES = MANUAL / "examples"
 
@@ -47,7 +47,7 @@ def _find(name: str) -> Path:
     paths = _paths()
     if path := paths.get(name.removesuffix(".py")):
         return path
-    import difflib  # only errors need it
+    import difflib  # imported late, because only the error message needs it
 
     close = " or ".join(difflib.get_close_matches(name, paths))
     advice = f"did you mean {close}? " if close else ""

@@ -1,4 +1,4 @@
-"""Jobs of executables on the command line.
+"""Builds the specification of a job whose mapper and reducer are external programs.
 
 The first word after the job's name is its SOURCE if it ends in .py; then --mapper, --reducer and
 --combiner name classes. Without SOURCE they are programs.
@@ -23,11 +23,13 @@ _FOR_CLASSES = (
     *(name for name in names(StepOptions, is_code=True) if name not in PROGRAMS),
     *("own_inputs", "modules", "outputs", "concurrency"),
 )
-"""Options that need the classes of a SOURCE."""
+"""Options that apply only to Python jobs, and are refused for external programs."""
 
 
 def is_source(first: str, options: Mapping[str, Any]) -> bool:
-    """True if the first word is the SOURCE of a job; `RequestError` if that is ambiguous.
+    """Return whether the first argument is the job's Python source, rather than an input.
+
+    Raises `RequestError` if that is ambiguous.
 
     >>> is_source("wc.py", {"mapper": "Words"}), is_source("book.txt", {"mapper": "./map"})
     (True, False)
@@ -49,12 +51,12 @@ def is_source(first: str, options: Mapping[str, Any]) -> bool:
 
 
 def check_for_source(options: Mapping[str, Any]) -> None:
-    """Raise `RequestError` for options that only programs use."""
+    """Raise `RequestError` if a Python job was given options meant for external programs."""
     _refuse(options, LINES, "is for programs; leave out SOURCE")
 
 
 def executables(inputs: Sequence[str], output: str, given: Mapping[str, Any]) -> JobSpec:
-    """The job of the programs given in the options. Raises for a program that can't be run."""
+    """Return the specification of a job that runs external programs, after checking them."""
     advice = "give a SOURCE that ends in .py, and the names of its classes"
     _refuse(given, _FOR_CLASSES, f"is for classes: {advice}")
     if params := given.get("params"):
@@ -88,14 +90,14 @@ def executables(inputs: Sequence[str], output: str, given: Mapping[str, Any]) ->
 
 
 def check_here(spec: JobSpec) -> None:
-    """Raise for a program that is not installed on this machine, for a job that runs here."""
+    """Before a local run, raise if one of the job's programs is not installed."""
     if spec.code.kind == "executables":
         steps = [streaming.step(spec.code.lines, step) for step in spec.steps]
         streaming.check_installed(steps, spec.files)
 
 
 def job_name(options: Mapping[str, Any]) -> str:
-    """The default name of a job of programs: `bin/map.py -x` runs as map."""
+    """Derive a job name from the mapper or reducer command: `bin/map.py -x` gives "map"."""
     command = options.get("mapper") or options.get("reducer")
     return Path(Executable(command).words[0]).stem if command else "job"
 
@@ -106,7 +108,7 @@ def _refuse(given: Mapping[str, Any], refused: Sequence[str], why: str) -> None:
 
 
 def _reducing(given: Mapping[str, Any]) -> dict[str, Any]:
-    """Without --reducer and --reducers, the mapper's lines are the output, unsorted."""
+    """Return the step's reducer settings. Without --reducer or --reducers the job is map-only."""
     if "reducer" not in given and not given.get("reducers"):
         return {"reducers": 0}
     return {"reducer": given.get("reducer", "cat"), "reducers": given.get("reducers", 1)}
@@ -154,7 +156,7 @@ _INSTEAD: Mapping[str, str] = {
 
 
 def check_params(params: Mapping[str, str]) -> None:
-    """Raise `RequestError` for a property that would have no effect as a job parameter.
+    """Raise `RequestError` if --set names a Hadoop property that would have no effect here.
 
     >>> check_params({"stop.words": "a the"})
     >>> check_params({"mapred.reduce.tasks": "4"})

@@ -1,4 +1,4 @@
-"""Creates jobs on the master from a user's files, and again from the same files as they are now.
+"""Creates cluster jobs from a user's files, and recreates them after the files have changed.
 
 The arguments of the command are part of a job's specification, with the digests of its local files.
 So `run_job` can report files that have changed, and can create the job again from them.
@@ -33,7 +33,7 @@ from mapreduce.terminal import safe_name
 
 
 class Arguments(msgspec.Struct, frozen=True):
-    """The arguments of `described`."""
+    """The command-line arguments that created a job, stored for `run_job --update`."""
 
     folder: str
     """The current folder of the command. Local paths in the arguments are relative to it."""
@@ -44,7 +44,7 @@ class Arguments(msgspec.Struct, frozen=True):
     digests: dict[str, str]
     """Absolute path -> SHA-256, for the source, side files, programs and modules."""
     secrets: tuple[str, ...] = ()
-    """The variables that were given with a value. They are not in `options`, which all can read."""
+    """Names from --env NAME=VALUE. The values are omitted, since all users can read this record."""
     stored_digest: str = ""
     """The SHA-256 of a source from the store; "" for a local one."""
 
@@ -59,15 +59,18 @@ def described(
     local: Collection[str] = (),
     replace: bool = False,
 ) -> Submission:
-    """Describe a job; `options` are those of `job_options.JobCommand`. The inputs of the command
-    that are `local` will be uploaded, and so will the relative paths that a job file names."""
+    """Build a job's submission from command-line arguments, and record the arguments in it.
+
+    `options` come from a `JobCommand`. The inputs in `local` are marked for upload, as are
+    relative input paths that the job file itself names.
+    """
     own_inputs = options.get("own_inputs", ())
     given = {*inputs, *(path for _, path in own_inputs)}
     named, code = describe(name, source, inputs, output, to.store, local, **options)
     of_file = (one.path for one in named.inputs if one.path not in given)
     job = Submission(to, named, code, {*local, *filter(is_uploaded, of_file)}, replace=replace)
     spec = job.spec
-    # The job keeps these copies when it is created again.
+    # Record the uploaded copies instead of the local paths, so that --update reuses them.
     copies = {old.path: new.path for old, new in zip(named.inputs, spec.inputs, strict=True)}
     inputs = tuple(copies.get(path, path) for path in inputs)
     own_inputs = tuple((mapper, copies.get(path, path)) for mapper, path in own_inputs)
@@ -107,7 +110,8 @@ def upload(job: Submission) -> None:
 
 
 def _upload_summary(uploaded: Sequence[input_copies.Copy], there: int) -> str:
-    """
+    """Describe how many input files were uploaded, and how many were already in the store.
+
     >>> _upload_summary([input_copies.Copy(Path("a"), "/uploads/1/a", 812, (812, 0, 0))], 2)
     'uploaded 1 file of the input, 812 B; 2 files were in the store already'
     """
@@ -126,7 +130,7 @@ def _upload_summary(uploaded: Sequence[input_copies.Copy], there: int) -> str:
 
 
 def unchanged(to: Connections, name: str, reuse_options: Sequence[str]) -> Start:
-    """Start a job as it was created, and report files that have changed since."""
+    """Return a function that starts a job with its stored code, and warns of changed files."""
     arguments = _arguments(to, name)
     changed = [safe_name(path.name) for path in _changed_files(to, arguments)] if arguments else []
 
@@ -144,7 +148,7 @@ def unchanged(to: Connections, name: str, reuse_options: Sequence[str]) -> Start
 
 def _changed_files(to: Connections, given: Arguments) -> Iterator[Path]:
     if given.source and given.stored_digest:
-        with contextlib.suppress(DynamoError):  # the job does not need the file any more
+        with contextlib.suppress(DynamoError):  # harmless: the job has its own copy of the source
             if stored_source.read(to.store, Path(given.source)).digest != given.stored_digest:
                 yield Path(given.source)
     for path, digest in given.digests.items():
@@ -153,22 +157,25 @@ def _changed_files(to: Connections, given: Arguments) -> Iterator[Path]:
 
 
 def check_local_source(to: Connections, name: str, what: str) -> None:
-    """Refuse `what` if the job was created from a source in the store."""
+    """Raise if the job's source came from the store. `what` names the refused action."""
     given = _arguments(to, name)
     if given and given.source and given.stored_digest:
         raise stored_source.refusal(Path(given.source), what)
 
 
 def updated(to: Connections, name: str, reuse_options: Sequence[str]) -> Start:
-    """Create a job again, from its files as they are now, and start it."""
+    """Prepare a job from its current files, and return a function that recreates and starts it."""
     job = described_again(to, name)
     upload(job)
     return lambda gives_up: job.start(gives_up, reuse_options)
 
 
 def described_again(to: Connections, name: str) -> Submission:
-    """A job with its files as they are now. --reuse-despite-changes was meant for the changes of
-    that time, so only --reuse is left of it. The source comes from where it came before."""
+    """Rebuild a job's submission from its stored arguments and the current state of its files.
+
+    The source is read from its original place, local or in the store. --reuse-despite-changes
+    becomes plain --reuse, because the user approved only the earlier changes.
+    """
     to.master.job_status(name)  # raises if there is no such job
     given = _arguments(to, name)
     if given is None:
@@ -184,7 +191,8 @@ def described_again(to: Connections, name: str) -> Submission:
         )
     path = None if given.source is None else Path(given.source)
     source = stored_source.take(to.store, path) if path and given.stored_digest else path
-    stored = _stored(to, name)  # with tokens, for which the master keeps the values
+    # The stored `env` holds tokens in place of secret values, which the master keeps.
+    stored = _stored(to, name)
     kept = [f"{secret}={stored.env[secret]}" for secret in given.secrets if stored]
     options = {**given.options, "env": (*given.options.get("env", ()), *kept)}
     if options.pop("reuse_despite_changes", False):
@@ -200,8 +208,7 @@ def described_again(to: Connections, name: str) -> Submission:
 
 
 def run_and_wait(to: Connections, name: str, details: bool, start: Start) -> None:
-    """Start a job and wait for its end. The error of a job that failed names the command that runs
-    it with corrected files."""
+    """Start a job and wait for it. If it fails, say how to rerun it with corrected files."""
     try:
         wait_and_tell(to, name, details, start)
     except CommandError as error:
@@ -211,7 +218,7 @@ def run_and_wait(to: Connections, name: str, details: bool, start: Start) -> Non
 
 
 def _how_to_update(to: Connections, name: str) -> str:
-    with contextlib.suppress(DynamoError):  # it would hide how the job ended
+    with contextlib.suppress(DynamoError):  # an error here must not hide the job's own failure
         record = of_reply(to.master.job_status(name))
         command = f"mapreduce run_job {name} --wait --update"
         if record.state != "failed" or not _arguments(to, name):
@@ -223,7 +230,7 @@ def _how_to_update(to: Connections, name: str) -> str:
 
 
 def _arguments(to: Connections, name: str) -> Arguments | None:
-    """The arguments of a job; None if it was not created by a command."""
+    """Return the arguments that created a job, or None if no command created it."""
     spec = _stored(to, name)
     return msgspec.json.decode(spec.arguments, type=Arguments) if spec and spec.arguments else None
 

@@ -1,4 +1,4 @@
-"""From command-line arguments to the job specification that a runner takes.
+"""Turns command-line arguments into the job specification that a runner takes.
 
 A source file has classes with fixed names (`MyMapper`, `MyReducer`, ...), which are found without
 running the file, or a complete job: a `Job` or a `Dataset` named `job`, or a function `job` that
@@ -42,7 +42,7 @@ def describe(
     local: Collection[str] = (),
     **options: Any,
 ) -> tuple[JobSpec, bytes]:
-    """The specification of a job and the bytes of its code, which are empty without SOURCE.
+    """Return a job's specification and its source code, which is empty for external programs.
 
     `options` are those of a `JobCommand`; the paths of side files and modules are still local.
     `store` is that of the cluster, if the job is for one, and `local` are the inputs to upload.
@@ -62,9 +62,10 @@ def describe(
             job = _complete_job(code, code_spec, given, env)
             if loading.is_pipeline(job):
                 pipeline = _for_pipeline(given, output)
-                # For a cluster, only relative paths are local.
+                # Make uploaded inputs relative, or they would be looked up in the store.
                 measured = [os.path.relpath(one) if one in local else one for one in inputs]
-                if small_sides := job.small_sides(store, measured):  # once, as files may grow
+                # Choose the small sides of joins once and record them, because files may grow.
+                if small_sides := job.small_sides(store, measured):
                     pipeline["small_sides"] = small_sides
                 input_format = pipeline.get("input_format", "auto")
                 pipeline |= job._inference_options(store, measured, input_format)
@@ -82,7 +83,7 @@ def describe(
 
 
 def source_in(words: Sequence[str], options: Mapping[str, Any]) -> Path | None:
-    """The Python file with the job's code; None for a job of programs."""
+    """Return the job's Python file from the arguments, or None for external programs."""
     if words and executable_description.is_source(words[0], options):
         return Path(words[0])
     if not any(options.get(name) for name in executable_description.PROGRAMS):
@@ -93,7 +94,7 @@ def source_in(words: Sequence[str], options: Mapping[str, Any]) -> Path | None:
 
 
 def default_name(source: Path | None, options: Mapping[str, Any]) -> str:
-    """A job name made from a file name.
+    """Derive a valid job name from the name of the source file or program.
 
     >>> default_name(Path("/x/word count.py"), {}), default_name(Path("/x/---.py"), {})
     ('word-count', 'job')
@@ -103,26 +104,27 @@ def default_name(source: Path | None, options: Mapping[str, Any]) -> str:
 
 
 def _is_complete(defined: Collection[str], given: Mapping[str, Any]) -> bool:
-    """True if a source that defines these names stands for its `job`, not for its classes."""
+    """Return whether to run the `job` that a source file defines, rather than its classes."""
     return source_check.JOB in defined and "mapper" not in given
 
 
 def _of_stored(
     name: str, source: StoredSource, inputs: tuple[str, ...], output: str, given: dict[str, Any]
 ) -> JobSpec:
-    """The job of a source that must not run here."""
+    """Build the specification for a source file from the store, without running its code."""
     path, code = source
     if _is_complete(source_check.names_in(code, str(path)), given):
         raise refusal(path, "a file that defines `job` runs on this machine, so it")
     spec = _changed(_one_step(code, path, inputs, output, given), name, given)
-    if isinstance(formats.writing(spec.output_format), WritePickle):  # a job's owner trusts them
+    # A job's owner trusts the job's pickles, but any user could have replaced this source.
+    if isinstance(formats.writing(spec.output_format), WritePickle):
         raise refusal(path, "pickled output can run code where it is read, so it")
     source_check.check_classes(code, spec)
     return spec
 
 
 def _read(source: Path) -> tuple[bytes, list[str]]:
-    """A source file, and the names defined at its top level."""
+    """Return a source file's contents and the names defined at its top level."""
     expected = "SOURCE must be the Python file with the job's classes"
     try:
         code = source.read_bytes()
@@ -138,7 +140,10 @@ def _read(source: Path) -> tuple[bytes, list[str]]:
 def _complete_job(
     source: bytes, code: Code, given: Mapping[str, Any], env: Mapping[str, str]
 ) -> Any:
-    """The `Job` or `Dataset` in a source file. A traceback of its own errors begins there."""
+    """Run a source file and return the `Job` or `Dataset` that it defines.
+
+    If the file raises, the `SourceError` shows a traceback that begins in the user's code.
+    """
     if own := [option for option in ("own_inputs", *names(StepOptions)) if option in given]:
         raise RequestError(
             f"{code.filename} defines a complete job, which sets {flag_of(own[0])} itself: "
@@ -167,7 +172,7 @@ def _complete_job(
 
 
 def _for_pipeline(given: dict[str, Any], output: str) -> dict[str, Any]:
-    """Move the options on which the steps of a `Dataset` depend to the arguments of `to_job`."""
+    """Pop the options that affect how a `Dataset` compiles, and return them for `to_job`."""
     renamed = {"output_format": "format"}
     chosen = [name for name in ("input_format", "output_format", "partition_by") if name in given]
     return {"output": output} | {renamed.get(name, name): given.pop(name) for name in chosen}
@@ -178,13 +183,13 @@ def _loaded_job(source: bytes, code: Code, params: Mapping[str, str]) -> Any:
 
 
 def _with_requirements(given: Mapping[str, Any], load: Callable[[], Any]) -> Any:
-    """Call `load`. Only if it misses a library are the --requirements installed here too."""
+    """Call `load`. If an import fails, install the job's --requirements locally and retry."""
     try:
         return load()
     except ModuleNotFoundError:
         if "requirements" not in given:
             raise
-    from mapreduce.features.environments import installing  # few jobs need it
+    from mapreduce.features.environments import installing  # imported late: rarely needed
 
     text = requirements.read(given["requirements"])
     env = variables.resolved(given.get("env", ()))
@@ -197,7 +202,7 @@ def _with_requirements(given: Mapping[str, Any], load: Callable[[], Any]) -> Any
 def _one_step(
     source: bytes, path: Path, inputs: tuple[str, ...], output: str, given: Mapping[str, Any]
 ) -> JobSpec:
-    """The job of the classes in a source file."""
+    """Build a one-step job specification from the mapper and reducer classes in a file."""
     own_inputs = given.get("own_inputs", ())
     mappers = tuple(dict.fromkeys(mapper for mapper, _ in own_inputs))
     code = Code(filename=str(path), mappers=mappers)
@@ -215,10 +220,10 @@ def _one_step(
 
 
 def _changed(spec: JobSpec, name: str, given: dict[str, Any]) -> JobSpec:
-    """`spec` with the options of the job as a whole."""
+    """Return `spec` with the name and the job-wide command-line options applied."""
     changes = {option: given[option] for option in names(JobOptions) if option in given}
     for option, value in changes.items():
-        if isinstance(value, dict):  # it adds to what a job file has
+        if isinstance(value, dict):  # merge with the job file's entries instead of replacing them
             changes[option] = getattr(spec, option) | value
     changes["name"] = name
     changes["env"] = spec.env | variables.resolved(given.get("env", ()))

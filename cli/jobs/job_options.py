@@ -17,7 +17,7 @@ from mapreduce.engine.plan.options import MIB, Declared, JobOptions, LineOptions
 Command = TypeVar("Command", bound=Callable[..., None])
 
 SHOWN_LIMIT = 10_000
-"""A larger upper limit would only clutter the help. It is checked with the job."""
+"""Upper bounds above this are left out of --help, and enforced when the job is validated."""
 
 
 class JobOption(click.Option):
@@ -48,7 +48,7 @@ class JobCommand(click.Command):
 def name_value_pairs(
     ctx: click.Context, parameter: click.Parameter, given: tuple[str, ...]
 ) -> dict[str, str]:
-    """NAME=VALUE options as a dict."""
+    """Parse a repeated NAME=VALUE option into a dict."""
     pairs = [text.partition("=") for text in given]
     if wrong := [text for text, (name, equals, _) in zip(given, pairs) if not (name and equals)]:
         raise click.BadParameter(f"{wrong[0]!r} is not of the form {parameter.metavar}")
@@ -56,7 +56,7 @@ def name_value_pairs(
 
 
 def in_bytes(given: Mapping[str, Any]) -> dict[str, Any]:
-    """The values of a command's options under the names and in the units of a job.
+    """Convert options named `*_mib` to the `*_bytes` options that a job takes.
 
     >>> in_bytes({"memory_mib": 2, "merged": True})
     {'memory_bytes': 2097152, 'merged': True}
@@ -68,7 +68,8 @@ def in_bytes(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def flag_of(name: str) -> str:
-    """
+    """Return the command-line flag of the job option `name`.
+
     >>> flag_of("own_inputs"), flag_of("sort_key")
     ('--input-for', '--sort-key')
     """
@@ -81,7 +82,7 @@ dry_run_option = click.option(
 
 
 def reuse_flags(command: Command) -> Command:
-    """Give a command only the options of reuse."""
+    """Add --reuse and its related flags to a command that takes no other job options."""
     for one in reversed(options.declared(JobOptions)):
         if one.about.topic == options.REUSE:
             flag = f"--{one.name.replace('_', '-')}"
@@ -90,7 +91,7 @@ def reuse_flags(command: Command) -> Command:
 
 
 def _option(declared: Declared) -> JobOption:
-    # Jobs store these names for `run_job --update`.
+    # These parameter names must not change, because jobs store them for `run_job --update`.
     name = declared.name.replace("_bytes", "_mib")
     about = declared.about
     flag = name.removesuffix("_s").replace("_", "-")
@@ -121,7 +122,7 @@ def _unit(declared: Declared) -> int:
 
 
 class _Count(click.IntRange):
-    """A number in a range, or `word` if that is not empty."""
+    """A click type for an integer in a range, or an optional keyword such as "auto"."""
 
     def __init__(self, least: int, most: int | None, word: str) -> None:
         super().__init__(least, most)
@@ -187,7 +188,7 @@ _OF_FILES = (
     JobOption("--requirements", topic=options.NEEDS, metavar="FILE",
               help="A requirements file of pip: each worker installs these libraries, once."),
 )  # fmt: skip
-"""These are not stored as they are given: files and variables are looked up first."""
+"""Hand-written options, whose files and variables are resolved before they enter the job spec."""
 
 _OPTIONS = (
     *map(_option, options.declared(StepOptions)),

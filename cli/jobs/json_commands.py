@@ -1,7 +1,7 @@
-"""The commands `mapreduce json`: a master and workers that exchange JSON messages, as specified in
-docs/origins/json-protocol.md.
+"""The `mapreduce json` commands: a master and workers that exchange JSON messages.
 
-They need neither a store nor a cluster.ini, and don't import their modules.
+docs/origins/json-protocol.md specifies the protocol. The commands need neither a store nor a
+cluster.ini, and don't import the modules for them.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from mapreduce.runners.jsonwire.processes import serve_master, serve_worker
 
 PORT = click.IntRange(1, 65535)
 MASTER_PORT = click.IntRange(2, 65535)
-"""Heartbeats use the next lower port."""
+"""A master's port is at least 2, because heartbeats use the port below it."""
 COUNT = click.IntRange(1, 100_000)
 
 
@@ -42,7 +42,7 @@ heartbeat_option = click.option(
 
 @click.group("json", cls=CommandGroup, context_settings=CONTEXT_SETTINGS)
 def json_group() -> None:
-    """A master and workers that exchange JSON over TCP and UDP: docs/origins/json-protocol.md.
+    """Run a master and workers that exchange JSON over TCP and UDP: docs/origins/json-protocol.md.
 
     Mappers and reducers are executables in any language that read stdin and write stdout. Start all
     processes in the same folder: paths are relative to it. No cluster is needed.

@@ -98,7 +98,7 @@ def output(
 
 
 def _chosen(name: str, files: Mapping[str, int], named: str) -> dict[str, int]:
-    """The files of the job's main output, or of a named one, with their sizes."""
+    """Return the sizes of the files of the output `named`, or of the main output, by name."""
     of = outputs.named_output_of
     if named and named not in map(of, files):
         names = ", ".join(dict.fromkeys(filter(None, map(of, files)))) or "none"
@@ -125,7 +125,7 @@ def _read(folder: Any, part: str, moved: Progress) -> Iterator[bytes]:
 
 
 def check_mergeable(spec: JobSpec) -> None:
-    """Raise if the order of a job's output files is not that of the keys in them."""
+    """Raise `RequestError` if the job's output files can't be merged into key order."""
     step = spec.steps[-1]
     if step.reducers == 0:
         raise RequestError(
@@ -152,7 +152,7 @@ def check_mergeable(spec: JobSpec) -> None:
 def _merged(
     folder: Any, parts: Mapping[str, int], spec: JobSpec, decoder: OutputDecoder, moved: Progress
 ) -> Iterator[bytes]:
-    """Lines of all pairs, sorted by key."""
+    """Yield the pairs of all parts as blocks of text lines, sorted by key."""
 
     def files(moved: Progress) -> list[merging.Sorted]:
         return [merging.Sorted(part, partial(pairs, part, moved)) for part in parts]

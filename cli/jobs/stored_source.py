@@ -29,7 +29,7 @@ class StoredSource(NamedTuple):
 
 
 def local_or_stored(store: Store, path: Path | None) -> Path | StoredSource | None:
-    """What the argument SOURCE names. A local file wins."""
+    """Resolve the SOURCE argument to a local path, or else to a file in the store."""
     if path is None or not path.is_absolute() or os.path.lexists(path):
         return path
     try:
@@ -42,14 +42,14 @@ def local_or_stored(store: Store, path: Path | None) -> Path | StoredSource | No
 
 
 def take(store: Store, path: Path) -> StoredSource:
-    """`read`, and tell the user."""
+    """Read a source file from the store, and tell the user where it came from."""
     source = read(store, path)
     click.echo(f"took the source {safe_name(str(path))} from the store", err=True)
     return source
 
 
 def read(store: Store, path: Path) -> StoredSource:
-    """Raises `FileMissing`, or `SourceError` for a file that is too large for a job's code."""
+    """Read a source file from the store. Raises `FileMissing`, or `SourceError` if too large."""
     manifest = files.stat(store, str(path))
     if manifest.size_bytes > VALUE_LIMIT_BYTES:
         raise SourceError(
@@ -60,7 +60,7 @@ def read(store: Store, path: Path) -> StoredSource:
 
 
 def refusal(path: Path, what: str) -> RequestError:
-    """The error for `what`, which only a local source may do."""
+    """Return the error for an action, `what`, that is unsafe with a source from the store."""
     download = shlex.join(["dynamo", "get", str(path), "-o", path.name])
     return RequestError(
         f"{what} needs a local source, but {path} is in the store, where other users can replace "

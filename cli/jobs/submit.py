@@ -64,8 +64,10 @@ def new_job(
     config: ClusterConfig,
     **options: Any,
 ) -> None:
-    """Create the job NAME: it runs the classes in the Python file SOURCE over files in the store,
-    or without SOURCE the programs --mapper and --reducer, in any language.
+    """Create the job NAME, which processes files in the store.
+
+    The job runs the Python file SOURCE or, without SOURCE, the programs --mapper and --reducer,
+    which can be in any language.
 
     The job is checked now; `mapreduce run_job NAME` starts it, and `mapreduce submit` does both.
 
@@ -192,8 +194,7 @@ def _print_preview(lines: list[str]) -> None:
 def replay(
     name: str, task: str, limit: int | None, debug: bool, trust: bool, config: ClusterConfig
 ) -> None:
-    """Run TASK of the latest run of the job NAME again, in this process, and print its output
-    pairs.
+    """Rerun TASK of the job NAME's latest run in this process, and print its output pairs.
 
     TASK is named as in the job's errors and logs: map-00003, or 2/map-00003 in the second step. The
     task reads its input from the store and changes nothing there. Before a reduce task, all map
@@ -221,7 +222,7 @@ def replay(
     try:
         with data_output() as output:
             env = variables_here(records.read_spec(to.store, record.name)[0])
-            # The masking ends before the debugger begins.
+            # Secrets are masked only inside this block, so the debugger's output is not filtered.
             with (
                 masked_output(env),
                 contextlib.closing(pairs_of(to.store, record, task_name)) as pairs,
@@ -247,7 +248,7 @@ def replay(
 
 
 def _check_own(record: JobRecord, danger: str) -> None:
-    """Raise if a job is another person's."""
+    """Raise if a job belongs to another user. `danger` explains the risk in the message."""
     if job_view.owner(record) not in ("", keyfiles.person()):
         raise RequestError(
             f"job {record.name} belongs to {record.owner}, and {danger}; add --trust if you "
@@ -256,7 +257,7 @@ def _check_own(record: JobRecord, danger: str) -> None:
 
 
 def _shown(given: Any) -> str:
-    """A key or a value as text; those of programs are bytes."""
+    """Format a key or value for printing, decoding the bytes that external programs emit."""
     return given.decode(errors="backslashreplace") if isinstance(given, bytes) else str(given)
 
 
@@ -307,8 +308,9 @@ def submit(
     config: ClusterConfig,
     **options: Any,
 ) -> None:
-    """Run the job in the Python file SOURCE on the cluster, over local files or files in the
-    store; or without SOURCE the programs --mapper and --reducer. Wait for the end of the job.
+    """Run a job on the cluster, over local files or files in the store, and wait for it to end.
+
+    The job runs the Python file SOURCE or, without SOURCE, the programs --mapper and --reducer.
 
     INPUT is a local file, folder or glob, a path in the store, which begins with /, or a URL. An
     absolute path that exists both on this machine and in the store is refused. scan:PREFIX reads
@@ -342,7 +344,8 @@ def submit(
     given = words if source is None else words[1:]
     local = local_inputs.among(to.store, [*given, *(path for _, path in options["own_inputs"])])
     job = job_creation.described(to, name, found, given + stored, output, options, local, replace)
-    if not job.local.paths:  # for a dry run, which the master does not check
+    # The master does not check a dry run. With local inputs, `upload` does this check.
+    if not job.local.paths:
         job.check()
     job_creation.upload(job)
     if dry_run:
@@ -375,7 +378,7 @@ def _check_fetch(output: str, target: Path, replace: bool) -> None:
 def _fetch(to: Connections, name: str, target: Path) -> None:
     record = of_reply(to.master.job_status(name))
     target.mkdir(parents=True, exist_ok=True)
-    # An older output stays until all of the new one is here.
+    # Download into a temporary folder, so that a failed download leaves an older output intact.
     with tempfile.TemporaryDirectory(prefix="_", dir=target) as new:
         downloads = file_transfer.plan_downloads(to.store, record.output, Path(new))
         file_transfer.download(to.store, downloads)

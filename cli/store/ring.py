@@ -82,8 +82,7 @@ def explain(key: str, as_json: bool, config: ClusterConfig) -> None:
 
 
 def explain_key(config: ClusterConfig, key: str) -> tuple[dict[str, Any], list[dict[str, Any]]]:
-    """The replicas of a key, as `explanation.explain` describes them, and what `newest_ring` says
-    about each node."""
+    """Return a report on a key's replicas, and the ring epoch or error of each node."""
     check_key(key)
     done, views = newest_ring(config)
     found = copies_of(key, done)
@@ -93,13 +92,13 @@ def explain_key(config: ClusterConfig, key: str) -> tuple[dict[str, Any], list[d
 
 
 def copies_of(key: str, ring: GetRingReply) -> dict[str, Siblings | DynamoError]:
-    """What each replica has of a key, in the order of the preference list."""
+    """Return each replica's copy of a key, or its error, in preference list order."""
     owners = ring.ring.preference_list(key, ring.n)
     return inspect.copies(key, {node: ring.addresses[node] for node in owners})
 
 
 def look(config: ClusterConfig) -> dict[str, Any]:
-    """The newest ring, the change in progress, and what each node knows: what --json prints."""
+    """Query the nodes and return the report that `dynamo ring --json` prints."""
     newest, views = newest_ring(config)
     change = describe_change(config)
     tolerance = tolerance_view.describe(newest, config, is_changing=bool(change["change"]))
@@ -107,7 +106,7 @@ def look(config: ClusterConfig) -> dict[str, Any]:
 
 
 def describe(done: GetRingReply) -> dict[str, Any]:
-    """The ring and the share of each member, in plain values."""
+    """Return the ring and each member's share of it as a JSON-compatible dict."""
     owned = Counter(done.owners)
     held = holders(done.ring)
     members = sorted({*done.addresses, *done.owners}, key=in_natural_order)
@@ -138,7 +137,7 @@ def describe(done: GetRingReply) -> dict[str, Any]:
 
 
 def describe_change(config: ClusterConfig) -> dict[str, Any]:
-    """The membership change in progress, if any, and nodes of cluster.ini that are not members."""
+    """Describe the current and planned membership changes, and the nodes that are not members."""
     found = admin.survey(config.node_addresses, cluster_name=config.required_name)
     table = found.cluster.ring_state
     return {
@@ -152,7 +151,8 @@ def describe_change(config: ClusterConfig) -> dict[str, Any]:
 
 
 def change_lines(table: dict[str, Any]) -> Iterator[str]:
-    """
+    """Yield lines about membership changes, and about nodes that are not members.
+
     >>> ring = {"phase": "filling", "change": "join n4", "planned": [], "no_members": ["n5"]}
     >>> print("\\n".join(change_lines(ring)))
     membership change in progress (join n4); see `dynamo transfers`
@@ -167,15 +167,15 @@ def change_lines(table: dict[str, Any]) -> Iterator[str]:
 
 
 def owner_lines(owners: Sequence[str]) -> Iterator[str]:
-    """The owners in order of the partitions; each line begins with the number of its first
-    partition.
+    """Yield the partitions' owners in lines, each prefixed with its first partition's number.
 
     >>> print("\\n".join(owner_lines(["n1", "n2", "n10", "n1"])))
        0  n1  n2  n10 n1
     """
     width = max(map(len, owners)) + 1
     per_line = max(1, (LINE_CHARACTERS - 6) // width)
-    per_line = 1 << per_line.bit_length() - 1  # a power of two: the ring's own quarters and eighths
+    # Round down to a power of two, so that each line is an even fraction of the ring.
+    per_line = 1 << per_line.bit_length() - 1
     for start in range(0, len(owners), per_line):
         names = "".join(owner.ljust(width) for owner in owners[start : start + per_line])
         yield f"{start:4}  {names}".rstrip()
@@ -206,7 +206,7 @@ def _view(table: dict[str, Any]) -> Iterator[str | show.Table]:
 
 
 def newest_ring(config: ClusterConfig) -> tuple[GetRingReply, list[dict[str, Any]]]:
-    """The ring with the highest epoch, and the epoch or the error of each node of cluster.ini."""
+    """Return the ring with the highest epoch, and each configured node's epoch or error."""
     check_listening(config)
     found = inspect.rings(list(config.node_addresses.values()), cluster=config.required_name)
     views = []

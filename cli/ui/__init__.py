@@ -1,6 +1,6 @@
 """The dashboard: shows the cluster and its jobs in a browser.
 
-`server` runs it, `guard` decides who may see it, `pages` has an address for each page. What a page
-shows comes from `questions`, which asks the servers once for all browsers; pure functions turn it
-into what the templates draw. Needs the extra `ui`.
+Start reading at `pages`, which has a route for each page. `server` runs the web server, and
+`guard` controls access. Pages get their data from `questions`, a cache of queries that all
+browsers share, and pure functions prepare it for the templates. Requires the `ui` extra.
 """

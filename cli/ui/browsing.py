@@ -18,7 +18,7 @@ PAGE_ENTRIES = 100
 
 
 class FolderItem(NamedTuple):
-    """A folder, whose name ends with "/", or a key."""
+    """An entry of a listing: a key, or a folder if the name ends with "/"."""
 
     key: str
     name: str
@@ -28,14 +28,14 @@ class FolderItem(NamedTuple):
 
 
 class Page(NamedTuple):
-    """Some entries below a prefix. The next page begins after `next_after`; "" on the last."""
+    """One page of a listing. `next_after` is the cursor for the next page, or "" at the end."""
 
     entries: Sequence[FolderItem]
     next_after: str
 
 
 class Value(NamedTuple):
-    """One of the siblings of a key. A file has `modified_at`."""
+    """One sibling of a key, with its preview. `modified_at` is None unless it is a file."""
 
     size_bytes: int
     modified_at: float | None
@@ -44,7 +44,7 @@ class Value(NamedTuple):
 
 
 class Item(NamedTuple):
-    """One key. `explained` is what `dynamo explain` shows."""
+    """The data for a key's page. `explained` is the report of `dynamo explain`."""
 
     key: str
     values: Sequence[Value]
@@ -53,8 +53,10 @@ class Item(NamedTuple):
 
 
 def page(store: Store, prefix: str, after: str = "") -> Page:
-    """The entries below `prefix`: files by folder, other keys one by one. Without a prefix, the
-    keys of users that are not files."""
+    """List one page of the keys that start with `prefix`, grouping files into folders.
+
+    An empty prefix lists the users' plain keys.
+    """
     wanted = Listing(prefix, after, "/" * prefix.startswith("/"), PAGE_ENTRIES + 1, "none")
     found = entries_of(store, wanted) if prefix else ((key, b"") for key in own_keys(store, after))
     listed = list(itertools.islice(found, PAGE_ENTRIES + 1))
@@ -73,7 +75,7 @@ def page(store: Store, prefix: str, after: str = "") -> Page:
 
 
 def own_keys(store: Store, after: str = "") -> Iterator[str]:
-    """The keys of users that are not files, without reading through all others.
+    """Yield the users' plain keys, jumping over the key ranges of files and internal data.
 
     >>> from dynamo.store import MemoryStore
     >>> store = MemoryStore()
@@ -93,20 +95,22 @@ def own_keys(store: Store, after: str = "") -> Iterator[str]:
 
 
 def contents(store: Store, key: str) -> tuple[int, Iterable[bytes]]:
-    """The size and the blocks of a file or of a plain value; of siblings, the newest. Raises
-    `FileMissing` if there is none."""
+    """Return the size and the data blocks of a file or plain value, using the newest sibling.
+
+    Raises `FileMissing` if the key has no value.
+    """
     reading = store.get(key)
     if reading.value is None:
         raise FileMissing(key)
     try:
         manifest = files.manifests_in(key, reading)[0]
-    except CorruptData:  # a plain value
+    except CorruptData:  # the value is not a manifest, so the key is not a file
         return len(reading.value), [reading.value]
     return manifest.size_bytes, files.read_range(store, manifest, 0, manifest.size_bytes)
 
 
 def folders_above(prefix: str) -> list[tuple[str, str]]:
-    """The folders of a path and their names, from the root.
+    """Return breadcrumbs for a path: each enclosing folder and its label, from the root down.
 
     >>> folders_above("/out/wc/part-00000")
     [('/', 'files'), ('/out/', 'out'), ('/out/wc/', 'wc')]
@@ -121,8 +125,8 @@ def folders_above(prefix: str) -> list[tuple[str, str]]:
 
 
 def item(store: Store, config: ClusterConfig, key: str) -> Item:
-    """A key with its siblings, and what each replica has. The replicas are described before the
-    values are read, as reading repairs them."""
+    """Return a key's siblings and a report on its replicas."""
+    # Inspect the replicas first, because read repair would hide their differences.
     explained, _ = ring_commands.explain_key(config, key)
     try:
         return Item(key, _values(store, key), explained, "")
@@ -135,7 +139,7 @@ def _values(store: Store, key: str) -> list[Value]:
     if key.startswith("/"):
         try:
             return [_file(store, key, manifest) for manifest in files.manifests_in(key, reading)]
-        except CorruptData:  # a plain value under a path
+        except CorruptData:  # the key looks like a path, but holds a plain value
             pass
     return [_plain(key, value) for value in reading.values]
 

@@ -1,4 +1,4 @@
-"""The servers, the ring and the load of a cluster, as its page draws them."""
+"""Prepares the server tables, ring picture and load charts of the dashboard's cluster page."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
@@ -12,22 +12,27 @@ from dynamo.config import ClusterConfig
 from dynamo.net.server.metrics import SHORT_S
 
 SEGMENTS = 256
-"""The picture of a ring with more partitions has only some of them: others would be too narrow."""
+"""Larger rings are sampled down to about this many segments, so that each remains visible."""
 CHART_WIDTH = 360.0
 CHART_HEIGHT = 60.0
 
 IDLE = [0, 0, 0.0]
-"""Ten seconds without requests, as in `dynamo.net.server.metrics.Metrics.last_hour`."""
+"""A load sample (writes, reads, p99 latency) for ten seconds without requests."""
 START_PERIODS = 6
-"""Nodes that start together may answer so many times ten seconds one after the other."""
+"""How many ten-second samples a node's history may lack before the chart's title mentions it.
+
+Nodes that are started together do not all come up at the same moment.
+"""
 
 SILENT_STATES = ("no answer", "lost", "never seen", "full", "read-only", "slow disk")
 """The states of servers that should answer and accept writes, but do not."""
 
 
 class Segment(NamedTuple):
-    """One partition in the picture. `role` is what the chosen node is for it: "owner", "replica" or
-    "other"."""
+    """One partition in the ring picture.
+
+    `role` is the selected node's role for the partition: "owner", "replica" or "other".
+    """
 
     position: int
     colour: str
@@ -43,7 +48,7 @@ class RingPicture(NamedTuple):
 
 
 class Chart(NamedTuple):
-    """A line over time. `points` are those of an SVG polyline, `area` of the polygon below it."""
+    """A time series chart. `points` is an SVG polyline, and `area` the polygon below it."""
 
     name: str
     latest: str
@@ -53,8 +58,7 @@ class Chart(NamedTuple):
 
 
 def draw_ring(ring: Mapping[str, Any], chosen: str = "") -> RingPicture:
-    """The picture of `ring`, as `ring_commands.describe` gives it; it shows what `chosen` stores,
-    or without it all partitions."""
+    """Lay out the ring picture, highlighting the partitions of the node `chosen`, if any."""
     owners = ring["owners"]
     names = [member["name"] for member in ring["members"]]
     colours = {name: ring_picture.colour(place) for place, name in enumerate(names)}
@@ -75,14 +79,14 @@ def _role(node: str, holders: Sequence[str]) -> str:
 
 
 class Load(NamedTuple):
-    """The load of all nodes together. `title` says of which time, and what is missing."""
+    """Charts of the cluster's total load. `title` gives the period, and any nodes left out."""
 
     title: str
     charts: Sequence[Chart]
 
 
 def load(loads: Mapping[str, Any]) -> Load:
-    """From the load of each node, as `Metrics.last_hour`, or a text if it does not answer."""
+    """Build the load charts from each node's `Metrics.last_hour` samples or error string."""
     return Load(load_title(loads), charts(loads))
 
 
@@ -120,7 +124,8 @@ def _points(values: Sequence[float], most: float) -> Iterator[str]:
 
 
 def load_title(loads: Mapping[str, Any]) -> str:
-    """
+    """Return the charts' title: the period covered, and the nodes with missing samples.
+
     >>> day = [[0, 0, 0.0]] * 360
     >>> load_title({"n1": day, "n2": "no answer", "n3": day[:6]})
     'last 60 min; without n2; n3 only for 1 min'
@@ -142,7 +147,7 @@ def _span(periods: int) -> str:
 
 
 def nodes(found: Mapping[str, Any], config: ClusterConfig) -> Table:
-    """The store nodes, with the columns of `dynamo status`, and which others see each as down."""
+    """Return the node table of `dynamo status`, with an added "seen as down by" column."""
     columns, rows = node_view.table(found, config)
     answers = node_view.answered(found)
     rows = [(*row, ", ".join(node_view.seen_as_down_by(str(row[0]), answers))) for row in rows]
@@ -155,12 +160,12 @@ def masters(infos: Mapping[str, Mapping[str, Any]], config: ClusterConfig) -> Ta
 
 
 def warnings(found: Mapping[str, Any], report: Mapping[str, Any] | None) -> list[str]:
-    """What needs attention: the warnings of `dynamo status` and `mapreduce scoreboard`."""
+    """Return the warnings of `dynamo status` and `mapreduce scoreboard`."""
     return [*node_view.warnings(found), *(scoreboard.concerns(report) if report else ())]
 
 
 def is_available(ring: Mapping[str, Any], silent: Sequence[str]) -> bool:
-    """True if all keys can be read and written while the nodes in `silent` don't answer.
+    """Return whether every partition still has its quorums without the `silent` nodes.
 
     >>> ring = {"preference_lists": [["n1", "n2", "n3"]], "read_quorum": 2, "write_quorum": 2}
     >>> is_available(ring, ["n1"]), is_available(ring, ["n1", "n2"])
@@ -171,13 +176,14 @@ def is_available(ring: Mapping[str, Any], silent: Sequence[str]) -> bool:
 
 
 def details(found: Mapping[str, Any], ring: Mapping[str, Any] | None) -> Iterable[str]:
-    """Hints, repairs and changes of members."""
+    """Return lines about membership changes, followed by the details of `dynamo status`."""
     changes = ring_commands.change_lines(dict(ring)) if ring else ()
     return [*changes, *node_view.detail_lines(node_view.answered(found))]
 
 
 def summary(found: Mapping[str, Any], report: Mapping[str, Any] | None) -> str:
-    """
+    """Summarize how many nodes are up and how busy the workers are.
+
     >>> summary({"n1": {}, "n2": "no answer"}, {"workers": [{"running": 1, "slots": 4}]})
     '1 of 2 nodes up. 1 worker, 1 of 4 slots in use.'
     """

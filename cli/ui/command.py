@@ -65,12 +65,12 @@ def ui(address: str | None, url: str | None, ready_fd: int | None, config: Clust
 
 
 def is_installed() -> bool:
-    """True if the packages of the extra `ui` are installed."""
+    """Return whether the packages of the `ui` extra are installed."""
     return all(map(importlib.util.find_spec, PACKAGES))
 
 
 def _checked(text: str, url: str, config: ClusterConfig) -> tuple[str, str]:
-    """Refuse an address that other machines reach if nobody has to log in."""
+    """Validate the address and URL, refusing to expose a dashboard that has no login."""
     try:
         address = checked(text)
         check = check_open if url else check_reach
@@ -84,11 +84,11 @@ def _checked(text: str, url: str, config: ClusterConfig) -> tuple[str, str]:
 
 
 def link_file(config: ClusterConfig, address: str) -> Path:
-    """Where a dashboard in the background writes its next link; only its user can read it."""
+    """Return the private file in which a background dashboard stores its next login link."""
     return config.data / "run" / f"ui-{address}.link"
 
 
 def running_link(config: ClusterConfig, address: str) -> str:
-    """The next link of the dashboard that `mapreduce up` has started; "" if it does not run."""
+    """Return the link to the dashboard that `mapreduce up` started, or "" if none is running."""
     running = [server.name for server in ClusterProcesses(config).running() if server.kind == "ui"]
     return link_file(config, address).read_text() if address in running else ""

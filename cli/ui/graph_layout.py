@@ -10,20 +10,20 @@ from collections.abc import Hashable, Mapping, Sequence
 from typing import NamedTuple
 
 LEAD = 34
-"""The width of the curves that come into a column. Its nodes follow them."""
+"""The horizontal space for incoming edges, to the left of a column's nodes."""
 WIDTH = 220
 TAIL = 10
-"""The width of the lines that leave a column."""
+"""The horizontal space for outgoing edges, to the right of a column's nodes."""
 ROW_GAP = 14
 
 
 class Column(NamedTuple):
     tops: dict[Hashable, int]
-    """Node -> y of its top."""
+    """The y coordinate of the top of each node in the column."""
     arrows: list[str]
-    """Paths for SVG, from the left border to the nodes."""
+    """SVG paths of the incoming edges, from the column's left side to its nodes."""
     lines: list[str]
-    """Paths to the right border: from the nodes, and past them from the left border."""
+    """SVG paths of the edges that leave the column's nodes or pass through the column."""
 
 
 class Drawing(NamedTuple):
@@ -32,15 +32,17 @@ class Drawing(NamedTuple):
 
 
 class _Passage(NamedTuple):
-    """The place where the edges from `node` cross a column."""
+    """A dummy node that reserves space where the edges from `node` pass through a column."""
 
     node: Hashable
     column: int
 
 
 def draw(reads: Mapping[Hashable, Sequence[Hashable]], heights: Mapping[Hashable, int]) -> Drawing:
-    """`reads` has for each node those with an edge to it; they come before it. All nodes lead to
-    the last one.
+    """Lay out a directed acyclic graph in columns.
+
+    `reads` maps each node to its predecessors, and is in topological order. Every node must
+    have a path to the last node.
 
     >>> print(*draw({"in": [], "map": ["in"]}, {"in": 20, "map": 60}).columns, sep="\\n")
     Column(tops={'in': 20}, arrows=[], lines=['M254 30h10'])
@@ -78,7 +80,7 @@ def draw(reads: Mapping[Hashable, Sequence[Hashable]], heights: Mapping[Hashable
 
 
 def _columns(reads: Mapping[Hashable, Sequence[Hashable]]) -> dict[Hashable, int]:
-    """Each node is as far right as it can be: next to its first reader."""
+    """Assign each node the rightmost column that is to the left of all its successors."""
     distance = dict.fromkeys(reads, 0)
     for node in reversed(list(reads)):
         for source in reads[node]:
@@ -92,7 +94,11 @@ def _tops(
     followers: Mapping[Hashable, Sequence[Hashable]],
     heights: Mapping[Hashable, int],
 ) -> dict[Hashable, int]:
-    """From right to left, orders each column by what follows its nodes, and centres it."""
+    """Return the y coordinate of each node.
+
+    Columns are placed from right to left. Each is sorted by the mean position of its nodes'
+    successors, to reduce crossings, and then centred vertically.
+    """
     top: dict[Hashable, int] = {}
 
     def pull(stop: Hashable) -> float:

@@ -40,7 +40,7 @@ Run `mapreduce ui` where the dashboard runs; it prints a new link.
 
 
 class Sessions:
-    """The browsers that may use the dashboard. A session is a random number with a signature."""
+    """Issues and verifies browser sessions. A session is a random string with a signature."""
 
     def __init__(self, *, has_login: bool) -> None:
         self.has_login = has_login
@@ -54,7 +54,7 @@ class Sessions:
         return f"{url or f'http://{address}'}/{token}"
 
     def open(self, link_token: str | None) -> str | None:
-        """A new session for the `token` of a link; None if that is not valid."""
+        """Exchange a link's token for a new session, or return None if the token is invalid."""
         if self.has_login:
             if not hmac.compare_digest((link_token or "").encode(), self._link_token.encode()):
                 return None
@@ -67,7 +67,7 @@ class Sessions:
         return hmac.compare_digest(signature.encode(), self._signed("session", number).encode())
 
     def form_token(self, session: str) -> str:
-        """What forms of this session contain."""
+        """Return the CSRF token that the session's forms must include."""
         return self._signed("form", session)
 
     def _signed(self, purpose: str, text: str) -> str:
@@ -75,7 +75,7 @@ class Sessions:
 
 
 class Guard:
-    """Passes only permitted requests to `app`, with `request.state.form_token`."""
+    """ASGI middleware that admits only permitted requests, and sets their `state.form_token`."""
 
     def __init__(
         self,
@@ -85,8 +85,10 @@ class Guard:
         changed_link: Callable[[], object] = lambda: None,
         url: str = "",
     ) -> None:
-        """`address` is the dashboard's host:port, `url` its public URL or "". `changed_link` is
-        called when a link was used."""
+        """Wrap `app`, which listens at `address` and has the public `url` if behind a proxy.
+
+        `changed_link` is called when a login link has been used up and replaced.
+        """
         self._app = app
         self._sessions = sessions
         self._changed_link = changed_link
@@ -106,7 +108,8 @@ class Guard:
             if message["type"] == "http.response.start":
                 headers = MutableHeaders(scope=message)
                 headers.update(HEADERS)
-                if "location" in headers:  # only a path: the browser knows the scheme and the host
+                # Redirect by path only, because a proxy may use another scheme and host.
+                if "location" in headers:
                     target = urlsplit(headers["location"])._replace(scheme="", netloc="")
                     headers["location"] = base + target.geturl()
             await send(message)
@@ -118,7 +121,7 @@ class Guard:
         await answer(scope, receive, send_protected)
 
     def _refusal(self, request: Request) -> Response | None:
-        """The reply to a request of another site; None if it is none."""
+        """Return an error response if the Host or Origin header is foreign, or else None."""
         host = request.headers.get("host", "")
         if _name(host) not in self._hosts:
             only = f"only at {', '.join(sorted(self._hosts))}"
@@ -129,7 +132,7 @@ class Guard:
         return None
 
     def _login(self, request: Request) -> Response | None:
-        """The reply that opens a session or asks for a link; None if a session is open."""
+        """Return a login redirect or a refusal, or None if the request may proceed."""
         session = request.cookies.get(self._cookie, "")
         if self._sessions.is_open(session):
             request.state.form_token = self._sessions.form_token(session)
@@ -154,12 +157,12 @@ class Guard:
 
 
 def _name(host: str) -> str:
-    """The header Host without its port."""
+    """Strip the port from a Host header."""
     return host if host.endswith("]") else host.rpartition(":")[0] or host
 
 
 def _without_token(request: Request) -> Response:
-    """Load the same page again, so that the token is not in the address that people copy."""
+    """Redirect to the same page without the login token, so that users don't copy it."""
     url = URL(scope=request.scope).remove_query_params("token")
     path = f"/{url.path.lstrip('/')}"  # "//name/" would lead to another site
     return RedirectResponse(f"{path}?{url.query}" if url.query else path, 303)

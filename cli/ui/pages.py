@@ -1,4 +1,4 @@
-"""The pages of the dashboard, by address.
+"""The dashboard's routes and request handlers.
 
 Each page is complete without JavaScript. `static/live.js` asks for the same page again and changes
 what differs.
@@ -32,7 +32,7 @@ HERE = Path(__file__).parent
 FORM_BYTES = 10_000
 JOBS_SHOWN = 200
 ACTIONS = {"kill": "kill_job", "pause": "pause_job", "resume": "resume_job", "run": "run_job"}
-"""What a page can do to a job, and the call of the master for it."""
+"""The master's method for each job action that the dashboard offers."""
 STATES = ("running", "paused", "new", "succeeded", "failed", "killed")
 
 
@@ -40,7 +40,7 @@ class Pages:
     """Answers requests with pages about one cluster."""
 
     def __init__(self, questions: Questions, base: str = "") -> None:
-        """`base` is the path that precedes all links, behind a proxy."""
+        """Set up the templates. Behind a proxy, `base` is the path prefix of all links."""
         self._ask = questions
         self._key = keyfiles.chosen()
         self._templates = jinja2.Environment(
@@ -96,7 +96,7 @@ class Pages:
     # Jobs ----------------------------------------------------------------------------------------
 
     def jobs(self, request: Request) -> Response:
-        """All jobs, the newest first."""
+        """Render the job list, newest first, filtered by name and state."""
         answer = self._ask.jobs()
         text = request.query_params.get("name", "")
         state = request.query_params.get("state", "")
@@ -122,7 +122,7 @@ class Pages:
         )
 
     def job(self, request: Request) -> Response:
-        """One job: its steps, attempts, profile, errors, counters and logs."""
+        """Render a job's page: its steps, attempts, profile, errors, counters and logs."""
         name = request.path_params["name"]
         task = request.query_params.get("task", "")
         answer = self._ask.job(name)

@@ -13,15 +13,15 @@ from mapreduce.data import formats
 from mapreduce.data.formats.ranges import BlocksReader, whole_file
 
 TEXT_BYTES = 64 << 10
-"""How much of a text is read."""
+"""How many bytes of a text file are read for its preview."""
 PARQUET_BYTES = 16 << 20
-"""Larger Parquet files have no preview: the file is read whole."""
+"""The size limit for previews of Parquet files, which are read in full."""
 ROWS = 50
 CELL_CHARACTERS = 300
 
 
 class Preview(NamedTuple):
-    """Rows of a table, or a text. `note` says what is left out, or why there is neither."""
+    """A preview as a table or as text. `note` says what is omitted, or why nothing is shown."""
 
     columns: Sequence[str] = ()
     rows: Sequence[Sequence[str]] = ()
@@ -30,14 +30,14 @@ class Preview(NamedTuple):
 
 
 def wanted_bytes(name: str, size_bytes: int) -> int:
-    """How much of the file `name` a preview needs."""
+    """Return how many bytes to read from the start of the file `name` for its preview."""
     if name.endswith(".parquet"):
         return size_bytes if size_bytes <= PARQUET_BYTES else 0
     return min(size_bytes, TEXT_BYTES)
 
 
 def preview(name: str, content: bytes, size_bytes: int) -> Preview:
-    """The preview of the file or key `name`, from the `wanted_bytes` at its beginning."""
+    """Build the preview of a file or value from `content`, its first `wanted_bytes` bytes."""
     if not size_bytes:
         return Preview(note="It is empty.")
     if name.endswith(".parquet"):
@@ -59,7 +59,7 @@ def preview(name: str, content: bytes, size_bytes: int) -> Preview:
 
 
 def _decoded(content: bytes) -> str | None:
-    """The text in UTF-8, whose last character may be cut off; None if it is none."""
+    """Decode UTF-8 whose last character may be cut off, or return None for binary data."""
     text = content.decode(errors="replace")
     if "\0" in text or "\N{REPLACEMENT CHARACTER}" in text[:-3]:
         return None

@@ -1,4 +1,4 @@
-"""What the pages ask the servers of a cluster: each thing once for all browsers that show it."""
+"""Cached queries ("questions") to the cluster's servers, shared by all the dashboard's viewers."""
 
 import heapq
 import itertools
@@ -35,37 +35,36 @@ from mapreduce.runners.cluster.logs import Log
 
 EVERY_S = 1.0
 SHARE = 0.2
-"""A slow question is asked less often: it takes at most this part of the time."""
+"""A slow query is repeated less often, so that it runs for at most this fraction of the time."""
 LONGEST_S = 30.0
-"""But at least this often, while somebody looks."""
+"""The cap on the refresh interval that `SHARE` imposes on a slow query."""
 FIRST_WAIT_S = 0.1
 """How long a page waits for an answer if there is none, or only one older than `OLD_S`."""
 NEXT_WAIT_S = 0.01
-"""How long it waits for a newer answer. If that comes later, the next page shows it."""
+"""How long a page waits for a refresh when a recent answer is already cached."""
 OLD_S = 60.0
 
 REMEMBERED = 200
-"""How many questions are kept with their last answers."""
+"""How many queries are cached. The least recently used is evicted first."""
 TASKS_LIMIT = 1000
-"""How many tasks of a past run a time line shows at most: the last ones."""
+"""The timeline of a past run shows at most this many tasks, those that ended last."""
 LOGS_LIMIT = 50
 """How many attempts a page shows the logs of."""
 LOG_CHARACTERS = 20_000
-"""A page shows the end of a longer log."""
+"""A page shows only this many characters from the end of a log."""
 SELDOM_S = 10.0
-"""For answers that hardly change."""
+"""The refresh interval for data that rarely changes."""
 
 JOB_S, TASK_S = 40e-6, 12e-6
-"""What a job in the list of jobs, and a task in the list of the latest tasks, take of the master's
-time."""
+"""The estimated time that the master spends per job, and per task, when listing them."""
 NODES_PER_S = 10
-"""How many nodes are asked each second, as each takes about a millisecond of this process."""
+"""The maximum rate of node status queries, since each costs the dashboard about 1 ms."""
 
 Value = TypeVar("Value")
 
 
 class Answer(NamedTuple, Generic[Value]):
-    """The last answer, and how old it is. `error` says why there is no newer one."""
+    """A query's last successful result and its age. `error` is set if the last refresh failed."""
 
     value: Value | None
     error: str = ""
@@ -81,8 +80,11 @@ def together(*answers: Callable[[], Answer[Any]]) -> list[Answer[Any]]:
 
 
 class Question(Generic[Value]):
-    """Calls `ask` while somebody wants the answer, and never twice at a time. The next call is
-    after `every_s` at the earliest, which may depend on the answer."""
+    """A cached query that is refreshed on demand by one background thread at a time.
+
+    `every_s` is the minimum interval between calls of `ask`, or a function that computes the
+    interval from the result.
+    """
 
     def __init__(
         self, ask: Callable[[], Value], every_s: float | Callable[[Value], float] = EVERY_S
@@ -98,7 +100,7 @@ class Question(Generic[Value]):
         """An answer that was asked for before this time is outdated."""
 
     def answer(self) -> Answer[Value]:
-        """The latest answer. Waits only for the first one."""
+        """Return the cached answer, after starting a refresh if due and waiting briefly for it."""
         with self._changed:
             if not self._asking and time.monotonic() >= self._next_at:
                 self._asking = True
@@ -113,7 +115,7 @@ class Question(Generic[Value]):
         return self._latest.value is not None and self._value_at > oldest_at
 
     def ask_again(self) -> None:
-        """The next `answer` waits for a new one, as something has been changed."""
+        """Mark the cached answer as outdated, so that the next `answer` refreshes it."""
         with self._changed:
             self._next_at, self._outdated_at = 0.0, time.monotonic()
 
@@ -128,7 +130,7 @@ class Question(Generic[Value]):
             pause_s = max(pause_s, min(LONGEST_S, (time.monotonic() - began_at) / SHARE))
         except DynamoError as failed:
             answer = Answer(last, str(failed), is_missing=isinstance(failed, JobError))
-        except Exception as failed:  # a page can show it, and the next try may succeed
+        except Exception as failed:  # the page shows the error, and a retry may succeed
             answer = Answer(last, f"{type(failed).__name__}: {failed}")
         with self._changed:
             self._asking = False
@@ -140,7 +142,7 @@ class Question(Generic[Value]):
 
 
 class Questions:
-    """The questions about one cluster, with the key of this process. For any number of threads."""
+    """All cached queries about one cluster, made with this process's key. Thread-safe."""
 
     def __init__(self, config: ClusterConfig) -> None:
         self.config = config
@@ -160,7 +162,7 @@ class Questions:
 
     @property
     def master(self) -> Connection:
-        """The masters. Raises `ConfigError` if cluster.ini has none."""
+        """The connection to the masters. Raises `ConfigError` if cluster.ini has none."""
         return self._master or open_master(self.config)
 
     def _answer(
@@ -169,7 +171,7 @@ class Questions:
         ask: Callable[[], Value],
         every_s: float | Callable[[Value], float] = EVERY_S,
     ) -> Answer[Value]:
-        """The answer to the question with this name, which `ask` asks the servers."""
+        """Return the answer of the cached query `name`, creating it from `ask` if needed."""
         with self._lock:
             question = self._questions.setdefault(name, Question(ask, every_s))
             self._questions.move_to_end(name)
@@ -180,7 +182,7 @@ class Questions:
     # Jobs ----------------------------------------------------------------------------------------
 
     def jobs(self) -> Answer[Sequence[JobRecord]]:
-        """The records of all jobs, the newest first."""
+        """Return the records of all jobs, newest first."""
         return self._answer(
             "jobs",
             lambda: list(map(of_reply, reversed(self.master.jobs()))),
@@ -191,7 +193,7 @@ class Questions:
         return self._answer(("job", name), lambda: of_reply(self.master.job_status(name)))
 
     def spec(self, record: JobRecord) -> Answer[JobSpec]:
-        """What a job is. It changes only with its revision."""
+        """Return a job's specification, which is fetched only once per revision."""
         key = store_keys.spec(record.name, record.revision)
         return self._answer(
             ("spec", key, record.created_at),
@@ -200,15 +202,17 @@ class Questions:
         )
 
     def changed(self, name: str) -> None:
-        """A job was changed: the next page shows it."""
+        """Invalidate a job's cached record and the job list, after the job was changed."""
         with self._lock:
             outdated = [self._questions.get(question) for question in (("job", name), "jobs")]
         for question in filter(None, outdated):
             question.ask_again()
 
     def tasks(self, record: JobRecord) -> Answer[list[PastTask]]:
-        """The last tasks of a job's latest run: those of earlier steps from the history, those of
-        the current step from the master."""
+        """Return the most recent tasks of a job's latest run.
+
+        Finished steps come from the stored history, and the current step from the master.
+        """
         name = record.name
         run = record.run
         past = Answer[list[PastTask]]([])
@@ -229,8 +233,12 @@ class Questions:
     def past_tasks(
         self, name: str, run: str, step: int = 0, ended_at: float = 0.0
     ) -> Answer[list[PastTask]]:
-        """The tasks in the history of a run: those of all steps before `step`, or of a run that has
-        ended. The master may store the last ones some seconds after `ended_at`."""
+        """Return the most recent tasks in a run's stored history.
+
+        Pass the current `step` of a running job, or `ended_at` for a run that has ended. The
+        master may store the last tasks seconds after the end, so the query is still refreshed,
+        at growing intervals.
+        """
         return self._answer(
             ("history", run, step),
             lambda: latest(history.tasks(self.store, name, run)),
@@ -238,12 +246,14 @@ class Questions:
         )
 
     def runs(self, name: str) -> Answer[list[JobRecord]]:
-        """The runs of a job that have ended, the newest first."""
+        """Return a job's finished runs, newest first."""
         return self._answer(("runs", name), lambda: history.runs(self.store, name))
 
     def logs(self, record: JobRecord, task: str) -> Answer[list[Log]]:
-        """What `task`, such as "map-00003" or "2/map-00003.1", has printed; "" for the tasks that
-        run and some others."""
+        """Return the logs of `task`, such as "map-00003" or "2/map-00003.1".
+
+        If `task` is "", return up to `LOGS_LIMIT` logs, those of running attempts first.
+        """
 
         def ask() -> list[Log]:
             found = logs.read_keys(self.store, record.run, log_keys(self.store, record, task))
@@ -263,7 +273,7 @@ class Questions:
         return self._answer(("item", key), ask, SELDOM_S)
 
     def result(self, record: JobRecord) -> Answer[list[browsing.Item]]:
-        """The beginning of a job's output: its first file that is not empty, if there is one."""
+        """Return a list with the job's first non-empty output file, if any, for a preview."""
 
         def ask() -> list[browsing.Item]:
             pages = browsing.page(self.store, f"{record.output.rstrip('/')}/")
@@ -275,7 +285,7 @@ class Questions:
     # The cluster ---------------------------------------------------------------------------------
 
     def nodes(self) -> Answer[dict[str, Any]]:
-        """The status of each node, or the reason why it does not answer, by name."""
+        """Return each node's status by name, or an error string if it did not answer."""
         ask = partial(node_view.statuses, self.store, self.config)
         return self._answer("nodes", ask, self._nodes_every_s)
 
@@ -297,18 +307,18 @@ class Questions:
         return self._answer("scoreboard", self._master.scoreboard)
 
     def leaders(self) -> Answer[dict[str, dict[str, Any]]]:
-        """What each master says about who leads, by address."""
+        """Return each master's view of who leads, by the master's address."""
         if self._master is None:
             return Answer({})
         return self._answer("leaders", self._master.leader_infos, 2.0)
 
     def ring(self) -> Answer[dict[str, Any]]:
-        """The ring and the change of members in progress, as `dynamo ring --json` prints them."""
+        """Return the ring and any membership change, as `dynamo ring --json` prints them."""
         return self._answer("ring", partial(ring_commands.look, self.config), self._nodes_seldom_s)
 
 
 def log_keys(store: Store, record: JobRecord, task: str) -> list[str]:
-    """The keys of at most `LOGS_LIMIT` logs; without a `task` first those of running attempts."""
+    """Return up to `LOGS_LIMIT` store keys of logs. Without `task`, running attempts come first."""
     current = store_keys.subjob(record.run, record.step - 1, record.sampling)
     running = (
         store_keys.logs(f"{record.run}.{one.step}" if one.step else current) + one.attempt
@@ -319,15 +329,16 @@ def log_keys(store: Store, record: JobRecord, task: str) -> list[str]:
 
 
 def log_end(text: str) -> str:
-    """The end of a log, from the beginning of a line."""
+    """Shorten a log to the whole lines within its last `LOG_CHARACTERS` characters."""
     if len(text) <= LOG_CHARACTERS:
         return text
     return f"...\n{text[-LOG_CHARACTERS:].partition(chr(10))[2]}"
 
 
 def pause_s(seconds: float) -> float:
-    """How long not to repeat a question that takes this much of the master's time, so that it takes
-    0.3% of it.
+    """Return the refresh interval for a query that costs the master `seconds` each time.
+
+    The interval limits the query to 0.3% of the master's time.
 
     >>> pause_s(0.001), pause_s(0.03)
     (1.0, 10.0)
@@ -336,7 +347,7 @@ def pause_s(seconds: float) -> float:
 
 
 def latest(tasks: Iterable[PastTask]) -> list[PastTask]:
-    """The `TASKS_LIMIT` tasks that ended last, of those whose times are known."""
+    """Return the `TASKS_LIMIT` tasks that ended last, ignoring tasks with unknown times."""
 
     def ended_at(task: PastTask) -> float:
         known = (one for one in task.attempts if timeline.has_times(one))

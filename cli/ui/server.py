@@ -26,9 +26,11 @@ def serve(
     changed_link: Callable[[str], None],
     ready: Callable[[], None] = lambda: None,
 ) -> None:
-    """Show the cluster at `address`, host:port, until SIGTERM or SIGINT. `changed_link` is called
-    with the link for the next browser, first before `ready`, which is called once it works.
-    `url` is where browsers reach it through a proxy, or ""."""
+    """Serve the dashboard at `address` (host:port) until SIGTERM or SIGINT.
+
+    `url` is the public URL behind a proxy, or "". `changed_link` receives each new login link.
+    `ready` is called after the first link, once the port is listening.
+    """
     sessions = Sessions(has_login=config.keys is not None or bool(url))
 
     def tell() -> None:
@@ -43,7 +45,7 @@ def serve(
         )
         tell()
         ready()  # connections wait in the listener until the server accepts them
-        with contextlib.suppress(KeyboardInterrupt):  # after a clean stop it repeats the signal
+        with contextlib.suppress(KeyboardInterrupt):  # uvicorn re-raises SIGINT after stopping
             uvicorn.Server(settings).run(sockets=[listener])
 
 
@@ -52,7 +54,7 @@ def _listening(address: str) -> Iterator[socket.socket]:
     try:
         listener = socket.create_server(addresses.split(address), family=addresses.family(address))
     except OSError as error:
-        reason = os.strerror(error.errno) if error.errno else str(error)  # its own text is long
+        reason = os.strerror(error.errno) if error.errno else str(error)  # str(error) is verbose
         raise NodeFailed(
             f"the dashboard can't listen on {address}: {reason}; stop what uses the port, or "
             "choose another address"

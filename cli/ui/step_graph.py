@@ -11,15 +11,18 @@ from mapreduce.engine.plan.specs import JobSpec, StepSpec
 from mapreduce.features.report.record import JobRecord, StepRecord, shown_state
 
 STEPS_LIMIT = 100
-"""A job with more has no graph."""
+"""No graph is drawn for a job with more steps than this."""
 LINE_HEIGHT = 18
 LINE_CHARACTERS = 29
 NAME_LINES = 4
 
 
 class Box(NamedTuple):
-    """`state` is "input", "waiting", "reused", or the state of a job. `percent` of its tasks are
-    done. `text` has all of it, unshortened."""
+    """A node of the graph, representing a step or its input files.
+
+    `state` is "input", "waiting", "reused" or a job state. `text` is the unabridged
+    description, and `percent` is the progress of the step's tasks.
+    """
 
     title: str
     state: str
@@ -40,7 +43,7 @@ class Graph(NamedTuple):
 
 
 def of_job(record: JobRecord, spec: JobSpec) -> Graph | None:
-    """None for a job of too many steps."""
+    """Return a job's step graph, or None if the job has more than `STEPS_LIMIT` steps."""
     if len(spec.steps) > STEPS_LIMIT:
         return None
     plan = Plan(spec)
@@ -81,13 +84,13 @@ def _step(record: JobRecord, number: int, step: StepSpec) -> Box:
 
 
 def _tasks(record: JobRecord, number: int, told: int) -> tuple[int, int, float]:
-    """How many tasks of a step are done, how many it has, and the progress of the running ones."""
+    """Return a step's finished tasks, total tasks, and the summed progress of running tasks."""
     begun: list[JobRecord | StepRecord] = [record, *record.parallel]
     step = next((one for one in begun if one.step == number), None)
     if step is None:
         return told, told, 0.0
     total = step.map.total + step.reduce.total
-    if step.sampling:  # the step's own tasks follow those of its sampling, and are not known yet
+    if step.sampling:  # the counts are of sampling tasks; the step's real tasks have not begun
         return 0, total, 0.0
     return step.map.done + step.reduce.done, total, step.map.underway + step.reduce.underway
 
@@ -106,7 +109,7 @@ def _state(record: JobRecord, number: int, done: int, total: int) -> str:
 
 
 def _lines(names: Sequence[str]) -> list[str]:
-    """A line for each class, and for each operation of a pipeline.
+    """Return a line for each class or pipeline operation of a step, shortened to fit its box.
 
     >>> _lines(["flat_map(str.split) > count_by(str.lower)", "sum"])
     ['flat_map(str.split)', 'count_by(str.lower)', 'sum']

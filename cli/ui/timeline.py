@@ -11,22 +11,21 @@ from mapreduce.cluster.history import PastAttempt, PastTask
 from mapreduce.features.report.record import JobRecord
 
 WIDTH = 1000.0
-"""The whole time, in the units of `Bar.x` and `Bar.width`."""
+"""The width of the whole timeline, in the units of `Bar.x` and `Bar.width`."""
 LEAST_WIDTH = 1.0
-"""Shorter bars would be invisible."""
+"""The minimum width of a bar, which keeps short attempts visible."""
 LANE_HEIGHT = 12
 TICKS = 6
 STEPS_S = (
     *(0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 30),
     *(60, 120, 300, 600, 1200, 1800, 3600, 7200, 14400, 43200, 86400, 172800),
 )
-"""Round times between marks."""
+"""The candidate intervals between ticks on the time axis."""
 UNITS = ((86400, "d"), (3600, "h"), (60, "min"))
 
 
 class Bar(NamedTuple):
-    """One attempt. `kind` is "map" or "reduce", `state` as in `PastAttempt`, "running" if it has
-    not ended."""
+    """The bar of one attempt. `kind` is "map" or "reduce", and `state` is as in `PastAttempt`."""
 
     attempt: str
     kind: str
@@ -38,7 +37,7 @@ class Bar(NamedTuple):
 
 
 class Row(NamedTuple):
-    """The attempts of one worker; those at the same time are in different lanes."""
+    """The bars of one worker. Attempts that overlap in time are in different lanes."""
 
     worker: str
     lanes: int
@@ -50,7 +49,7 @@ class Row(NamedTuple):
 
 
 class Tick(NamedTuple):
-    """A mark of time: percent of the width, and the time since the start."""
+    """A tick on the time axis: its position in percent of the width, and its label."""
 
     percent: float
     text: str
@@ -62,11 +61,11 @@ class Timeline(NamedTuple):
     states: Sequence[str]
     """Which states the bars have, for the legend."""
     note: str = ""
-    """Says that the first tasks are left out."""
+    """A caption that is set if the earliest tasks are omitted."""
 
 
 def of_run(record: JobRecord, tasks: Sequence[PastTask]) -> Timeline:
-    """The time line of a job's latest run. It begins later if `tasks` has only the last ones."""
+    """Return the timeline of a job's latest run, cropped if `tasks` lacks the earliest tasks."""
     known = sum(step.map.tasks + step.reduce.tasks for step in record.told[: record.step - 1])
     known += record.map.done + record.reduce.done
     end = record.ended_at or time.time()
@@ -78,7 +77,7 @@ def of_run(record: JobRecord, tasks: Sequence[PastTask]) -> Timeline:
 
 
 def draw(tasks: Iterable[PastTask], steps: int, start: float, end: float) -> Timeline:
-    """The time line from `start` to `end`, in seconds since 1970, of a run with `steps` steps."""
+    """Lay out the attempts of a run with `steps` steps between two Unix timestamps."""
     by_worker: dict[str, list[tuple[str, str, PastAttempt]]] = {}
     for task in tasks:
         for attempt in filter(has_times, task.attempts):
@@ -96,7 +95,10 @@ def draw(tasks: Iterable[PastTask], steps: int, start: float, end: float) -> Tim
 
 
 def has_times(attempt: PastAttempt) -> bool:
-    """False if it ended under an earlier master: a new one knows the results, but not the times."""
+    """Return whether an attempt's times are known.
+
+    A new leader knows the results of attempts that ended before it took over, but not their times.
+    """
     return attempt.ended_at is not None or attempt.state == "running"
 
 
@@ -105,7 +107,7 @@ def _row(
 ) -> Row:
     bars = []
     free_at: list[tuple[float, int]] = []
-    """When each lane is free again."""
+    """A heap of (time at which the lane becomes free, lane)."""
     for name, kind, attempt in sorted(attempts, key=lambda one: one[2].started_at):
         began = attempt.started_at - start
         until = total_s if attempt.ended_at is None else attempt.ended_at - start
@@ -127,7 +129,7 @@ def _row(
 
 
 def ticks(total_s: float) -> list[Tick]:
-    """At most `TICKS` marks at round times.
+    """Return at most `TICKS` axis ticks at round times.
 
     >>> [(tick.percent, tick.text) for tick in ticks(8.0)]
     [(0.0, '0'), (25.0, '2 s'), (50.0, '4 s'), (75.0, '6 s')]

@@ -1,1 +1,1 @@
-"""Turns the state of jobs and servers into text, tables and pictures."""
+"""Formats the state of jobs and servers as text, tables and pictures. Start at show.py."""

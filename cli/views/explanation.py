@@ -1,4 +1,4 @@
-"""What `dynamo explain` shows: the replicas of one key side by side, as plain values or text."""
+"""Builds and formats the report of `dynamo explain`, which compares the replicas of a key."""
 
 import math
 import shlex
@@ -24,9 +24,10 @@ def explain(
     answers: Mapping[str, Siblings | DynamoError],
     hints: Mapping[str, Mapping[str, Siblings] | DynamoError],
 ) -> dict[str, Any]:
-    """Describe `key` and its replicas in plain values.
+    """Describe `key` and its replicas as a JSON-compatible dict.
 
-    `answers` has the order of the preference list; `hints` has the hints of each node, by owner.
+    `answers` holds each replica's copy, in preference list order. `hints` maps each node to
+    the hints that it stores, by intended owner.
     """
     table = ring.ring
     copies = {node: got for node, got in answers.items() if not isinstance(got, DynamoError)}
@@ -98,7 +99,7 @@ def _held(copy: Siblings) -> dict[str, Any]:
 
 
 def _reason(copy: Siblings, comparison: Comparison) -> str:
-    """How this copy differs from the merged value of all copies, in words."""
+    """Explain how one replica's copy differs from the merge of all copies."""
     if comparison.contradicts:
         return (
             f"has a different value than another replica for {_named(comparison.contradicts)}: "
@@ -122,13 +123,13 @@ def _reason(copy: Siblings, comparison: Comparison) -> str:
 
 
 def _named(versions: Sequence[Version]) -> str:
-    """The writes by their dots; the table has their sizes and times."""
+    """Return a phrase that identifies versions by their dots, such as "n1:3 and n2:1"."""
     names = (("the delete " if v.value is None else "") + _dot(v.dot) for v in versions)
     return " and ".join(names)
 
 
 def _dot(dot: Dot) -> str:
-    """The name of a write; a write without a context (a blind write) is named by its time."""
+    """Format a dot as "actor:counter", or as "blind:time" for a write without a context."""
     if dot.actor.startswith(BLIND):
         return f"blind:{clock_time(dot.counter):.6f}"
     return f"{dot.actor}:{dot.counter}"
@@ -138,7 +139,7 @@ def _dot(dot: Dot) -> str:
 
 
 def view(explained: Mapping[str, Any]) -> Iterator[str | show.Table]:
-    """The key's partition and replicas, a table of versions, and an explanation."""
+    """Yield the key's partition and replicas, a table of versions, and an explanation."""
     yield (
         f"{explained['key']!r} is in partition {explained['partition']} of "
         f"{explained['partitions']} (epoch {explained['epoch']}); its replicas are "
@@ -151,13 +152,13 @@ def view(explained: Mapping[str, Any]) -> Iterator[str | show.Table]:
 
 
 def lines(explained: Mapping[str, Any]) -> Iterator[str]:
-    """What the replicas have, why they differ, and what can be done about it."""
+    """Yield lines on what the replicas store, why they differ, and how they are repaired."""
     for lines_of in (context_lines, expiry_lines, reason_lines, hint_lines, verdict_lines):
         yield from lines_of(explained)
 
 
 def _rows(replica: Mapping[str, Any]) -> Iterator[Sequence[object]]:
-    """A row for each version; only the first row names the replica."""
+    """Yield a table row for each version. Only the first row names the replica."""
     names = replica["node"], replica["state"]
     if not replica["versions"]:
         unknown = replica["state"] in (SILENT, DAMAGED)
@@ -170,7 +171,7 @@ def _rows(replica: Mapping[str, Any]) -> Iterator[Sequence[object]]:
 
 
 def context_lines(explained: Mapping[str, Any]) -> Iterator[str]:
-    """Each distinct context, with the replicas that have it."""
+    """Yield a line for each distinct context, naming the replicas that store it."""
     holders: dict[str, list[str]] = {}
     for replica in explained["replicas"]:
         if replica["context"]:
@@ -181,7 +182,7 @@ def context_lines(explained: Mapping[str, Any]) -> Iterator[str]:
 
 
 def expiry_lines(explained: Mapping[str, Any]) -> Iterator[str]:
-    """The time to live of each current version that has one, by this machine's clock."""
+    """Yield the remaining lifetime of each expiring version, by this machine's clock."""
     for version in explained["merged"]["versions"]:
         if expires_at := version["expires_at"]:
             left_s = expires_at - time.time()
@@ -190,7 +191,7 @@ def expiry_lines(explained: Mapping[str, Any]) -> Iterator[str]:
 
 
 def reason_lines(explained: Mapping[str, Any]) -> Iterator[str]:
-    """Why replicas differ; replicas with the same reason share a line."""
+    """Yield the reasons why replicas differ. Replicas with the same reason share a line."""
     nodes: dict[tuple[str, str], list[str]] = {}
     for replica in explained["replicas"]:
         if replica["state"] != State.CURRENT or replica["contradicts"]:
@@ -200,7 +201,7 @@ def reason_lines(explained: Mapping[str, Any]) -> Iterator[str]:
 
 
 def hint_lines(explained: Mapping[str, Any]) -> Iterator[str]:
-    """The hints that other nodes hold for replicas that were down, or why there can be none."""
+    """Yield a line for each hint stored for the key, or explain why there can be no hints."""
     states = {replica["state"] for replica in explained["replicas"]}
     may_lack = states & {SILENT, State.BEHIND, State.EMPTY}
     if may_lack and not explained["hints"] and not explained["fallbacks"]:
@@ -216,7 +217,7 @@ def hint_lines(explained: Mapping[str, Any]) -> Iterator[str]:
 
 
 def verdict_lines(explained: Mapping[str, Any]) -> Iterator[str]:
-    """The merged value of all copies, and what can be done about differences."""
+    """Yield a summary of the merged value, and advice if the replicas differ."""
     states = {replica["state"] for replica in explained["replicas"]}
     outcome = _outcome(explained["merged"])
     if explained["agree"]:
@@ -227,7 +228,7 @@ def verdict_lines(explained: Mapping[str, Any]) -> Iterator[str]:
         yield f"merged value: {outcome}"
     if states & {State.BEHIND, State.EMPTY, State.CONCURRENT}:
         get = f", or immediately by `dynamo get {shlex.quote(explained['key'])}`"
-        asks_several = explained["read_quorum"] > 1  # a get from one replica repairs none
+        asks_several = explained["read_quorum"] > 1  # with R=1, a get does no read repair
         yield f"will be repaired by anti-entropy{get if asks_several else ''}"
     if SILENT in states:
         yield "`dynamo status` shows which nodes answer; `mapreduce up` starts those that are down"
@@ -236,7 +237,7 @@ def verdict_lines(explained: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _repair_outlook(key: str, replicas: Sequence[Mapping[str, Any]]) -> str:
-    """How a corrupt copy will be repaired, or what the user has to do."""
+    """Explain how a corrupt copy will be repaired, or what the user has to do."""
     if all(replica["state"] == DAMAGED for replica in replicas):
         return (
             "no intact copy is left to repair it from: restore a node's disk from a backup, or "

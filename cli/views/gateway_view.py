@@ -13,18 +13,22 @@ TIMEOUT_S = 2.0
 
 
 def rows(config: ClusterConfig) -> list[tuple[str, str, str, str, str, str]]:
-    """For `mapreduce status`."""
+    """Probe each S3 gateway and return its row for `mapreduce status`."""
     with ThreadPoolExecutor() as threads:
         states = list(threads.map(_state, config.gateways))
     return [("s3", one.name, one.address, *state) for one, state in zip(config.gateways, states)]
 
 
 def _state(gateway: GatewayConfig) -> tuple[str, str, str]:
-    """State, version and details. A gateway is up if it refuses a request without a signature."""
+    """Return a gateway's state, version and details.
+
+    A gateway is up if it answers an unsigned request with S3's AccessDenied error.
+    """
     host, port = addresses.split(gateway.address)
     connection = HTTPConnection(host, port, TIMEOUT_S)
     if gateway.certificate:
-        unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # the request has no secret
+        # The certificate need not be verified, because the probe sends no secret.
+        unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
         connection = HTTPSConnection(host, port, timeout=TIMEOUT_S, context=unverified)
     try:
@@ -40,7 +44,7 @@ def _state(gateway: GatewayConfig) -> tuple[str, str, str]:
 
 
 def settings(gateway: GatewayConfig, access_key: str, secret: str) -> dict[str, str]:
-    """The environment variables that most clients read."""
+    """Return the environment variables that point S3 clients at a gateway."""
     return {
         "AWS_ACCESS_KEY_ID": access_key,
         "AWS_SECRET_ACCESS_KEY": secret,

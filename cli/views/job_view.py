@@ -1,4 +1,4 @@
-"""A job's record as text: its row in the list of jobs, a few lines at its end, its details."""
+"""Formats a job's record: as a row of the job list, as a short summary, or in detail."""
 
 import re
 from collections import Counter
@@ -27,7 +27,7 @@ ENGINE_COUNTER = re.compile(
     r"|shuffle_bytes|named_output_records|output_bytes"
     r"|(map|reduce)_tasks_(beside_data|on_host|elsewhere)"
 )
-"""The counters that only the details of a job have."""
+"""Matches the engine's built-in counters, which the short summary omits."""
 CELLS: show.Cells = {
     "job": lambda record: record.name,
     "state": shown_state,
@@ -37,12 +37,11 @@ CELLS: show.Cells = {
     "time": lambda record: show.duration(seconds(record)),
     "output": lambda record: record.output,
 }
-"""What the list of jobs has of each."""
+"""The columns that the job list always shows."""
 
 
 def table(records: Sequence[JobRecord]) -> show.Table:
-    """A row for each job. The step of its tasks, its owner and its labels have a column if any job
-    has some."""
+    """Return the job list. The step, owner and labels columns are omitted when empty."""
 
     def used(optional: show.Cells) -> list[tuple[str, Any]]:
         return [(title, cell) for title, cell in optional.items() if any(map(cell, records))]
@@ -63,13 +62,16 @@ def labels(record: JobRecord) -> str:
 
 
 def owner(record: JobRecord) -> str:
-    """The person who created a job; "" if nobody had a key, or if it was the servers' own."""
+    """Return the user who created a job, or "" if no key or the servers' key was used."""
     return "" if record.owner == Role.SERVER else record.owner
 
 
 def at_the_end(record: JobRecord, with_details: bool = False) -> list[str]:
-    """For who has waited for a job. Of one that has succeeded: the time, the user's counters,
-    warnings and advice, and the output."""
+    """Return the summary that is printed when a job ends.
+
+    A successful job shows only its time, the user's counters, notes and output, unless
+    `with_details` is true. Any other job shows the full details.
+    """
     if with_details or record.state is not JobState.SUCCEEDED:
         return details(record)
     lines = [f"job {record.name}: {state_text(record)}"]
@@ -81,7 +83,7 @@ def at_the_end(record: JobRecord, with_details: bool = False) -> list[str]:
 
 
 def details(record: JobRecord) -> list[str]:
-    """All about a job: its stages, what they have used, its tasks, counters, notes and errors."""
+    """Return a job's full report: stages, resource usage, tasks, counters, notes and errors."""
     lines = [f"job {record.name}: {state_text(record)}"]
     lines += _titled("owner", filter(None, [owner(record)]))
     lines += _titled("labels", filter(None, [labels(record)]))
@@ -103,7 +105,7 @@ def details(record: JobRecord) -> list[str]:
 
 
 def keys(record: JobRecord) -> list[str]:
-    """Where a job of a cluster is in the store."""
+    """Return lines that list the store keys of a cluster job's code, state and data."""
     from mapreduce.engine.plan import store_keys  # slow to import
 
     named = {
@@ -135,7 +137,7 @@ def _findings(record: JobRecord, counters: Mapping[str, int], is_short: bool) ->
 
 
 def described_stages(record: JobRecord) -> Iterator[tuple[str, StageStatus, str]]:
-    """Each stage so far, with its name and in words."""
+    """Yield the name, status and progress text of each stage that the job has reached."""
     for name, stage in stages.so_far(record).items():
         counted = f"{stage.done:,} of {stage.total:,}"
         if name == stages.VERIFY:
@@ -147,7 +149,7 @@ def described_stages(record: JobRecord) -> Iterator[tuple[str, StageStatus, str]
 
 
 def usages(record: JobRecord) -> dict[str, Usage]:
-    """Stage -> what its finished tasks have used, where that is known."""
+    """Return the resource usage of each stage's finished tasks, for stages that report it."""
     used = {name: stage.usage for name, stage in stages.summaries(record).items()}
     return {name: usage for name, usage in used.items() if usage and usage.peak_memory_bytes}
 
@@ -157,7 +159,8 @@ def _titled(title: str, lines: Iterable[str]) -> list[str]:
 
 
 def _running(tasks: Sequence[TaskRecord]) -> list[str]:
-    """
+    """Return a line for each running attempt, up to `TASKS_SHOWN`.
+
     >>> task = TaskRecord(attempt="map-00003.1", worker="w1", seconds=12.3, progress=0.5)
     >>> _running([replace(task, status="page 7")])
     ['  running  map-00003.1 on w1 for 12.30 s, 50%: page 7']
@@ -183,12 +186,12 @@ def _counters(counters: Mapping[str, int]) -> list[str]:
 
 
 def skipped_count(record: JobRecord) -> int:
-    """The record lists only the first of them."""
+    """Return the number of skipped bad records. `record.skipped` may list only some of them."""
     return max(len(record.skipped), record.counters.get("skipped_records", 0))
 
 
 def skipped(record: JobRecord) -> list[str]:
-    """The first of the skipped records, and where the others are listed."""
+    """Return lines that show the first skipped records and say where to find the rest."""
     lines = [
         f"step {one.step}: " * (record.steps > 1)
         + f"{one.input or 'the key'} {one.position}: {one.error}"
@@ -214,7 +217,7 @@ def _shuffle(steps: Sequence[StepSummary], tells_compiled: bool) -> list[str]:
 
 
 def _uneven(steps: Sequence[StepSummary]) -> list[str]:
-    """Explains uneven partitions of a total order."""
+    """Return lines about frequent keys that overload one reducer of a totally ordered step."""
     lines = [
         f"about {heavy.share:.0%} of the pairs have the key {heavy.key}: "
         f"one of {step.reduce.tasks} reduce tasks gets them all"
@@ -226,7 +229,7 @@ def _uneven(steps: Sequence[StepSummary]) -> list[str]:
 
 
 def state_text(record: JobRecord) -> str:
-    """A job's state and how long its latest run took, such as "succeeded in 3.20 s"."""
+    """Return a job's state with its latest run's duration, such as "succeeded in 3.20 s"."""
     state = "writing its output" if record.committing else record.state.value
     state += ", paused," if record.paused else ""
     taken = seconds(record)
@@ -238,7 +241,8 @@ def state_text(record: JobRecord) -> str:
 
 
 def _tasks(stage: StageStatus) -> str:
-    """
+    """Summarize the progress of a stage's tasks in one line.
+
     >>> _tasks(StageStatus(done=3, total=4, lost_attempts=1, localities={"node": 2, "remote": 1}))
     '3 of 4 tasks; 2 node-local, 1 remote; 1 attempt lost and repeated'
     """
@@ -271,7 +275,7 @@ def _slow_task(task: TaskRecord) -> str:
 
 
 def _is_part_of(first_error: str, error: str) -> bool:
-    """True if the job's own error includes the error of the first failed attempt.
+    """Return whether the job's final error already includes that of the first failed attempt.
 
     >>> _is_part_of("map-00003 on w1: ValueError: x", "4 attempts; the last: ValueError: x")
     True
@@ -309,7 +313,10 @@ def _all_stages(record: JobRecord) -> Iterable[StageSummary]:
 def history(
     runs: Sequence[JobRecord], chosen: JobRecord, tasks: Iterable["PastTask"]
 ) -> Iterator[str | show.Table]:
-    """The runs of a job, and the attempts of the chosen one; "after" counts from its start."""
+    """Yield a table of a job's runs and a table of the attempts of the `chosen` run.
+
+    The "after" column is the time from the start of the run to the start of the attempt.
+    """
     yield show.table(RUN_CELLS, runs)
     yield f"\ntasks of {chosen.run}:"
     start = chosen.started_at or 0.0

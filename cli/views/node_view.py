@@ -21,9 +21,9 @@ Statuses = Mapping[str, dict[str, Any]]
 SKEW_S = 1.0
 """A node's clock that differs by more than this from this machine's gets a warning."""
 FEW_INODES = 10_000
-"""With fewer free inodes, a warning about space names them too."""
+"""A low-space warning also mentions inodes if fewer than this many are free."""
 UNCOMPARED_S = 3600.0
-"""Replicas that were not compared for longer get a warning, as from `ReplicasNotCompared`."""
+"""Warn after this long without anti-entropy, like the `ReplicasNotCompared` Prometheus alert."""
 
 CELLS: show.Cells = {
     "state": lambda status: _state(status),
@@ -36,23 +36,24 @@ CELLS: show.Cells = {
     ),
     "hints": lambda status: f"{sum(held['copies'] for held in status['hints'].values()):,}",
 }
-"""What the table has of a node that answers."""
+"""The columns of `dynamo status` that are computed from a node's status."""
 COLUMNS = ("node", "address", *CELLS)
 
 
 def answered(found: Mapping[str, Any]) -> Statuses:
-    """The nodes that answered; in `found` the others have an error text instead of a status."""
+    """Return the statuses of the nodes that answered, dropping the others' error strings."""
     return {name: status for name, status in found.items() if isinstance(status, dict)}
 
 
 def statuses(store: Store, config: ClusterConfig) -> dict[str, Any]:
-    """The status of each node of cluster.ini, or a text if it does not answer, by name."""
+    """Return each configured node's status by name, or an error string if it did not answer."""
     asked_at = time.time()
     told = store.status()  # type: ignore[attr-defined]
     answered_at = time.time()
     for address, status in answered(told).items():
         status["address"] = address
-        # The node read its clock between these two times, so a slow answer is no skew.
+        # The node read its clock between `asked_at` and `answered_at`. Only a reading outside
+        # that interval is skew, so a slow reply is not mistaken for a wrong clock.
         if clock := status.get("clock"):
             status["clock_skew_s"] = clock - min(max(clock, asked_at), answered_at)
     return {name: told[address] for name, address in config.node_addresses.items()}
@@ -63,7 +64,7 @@ def silent(found: Mapping[str, Any]) -> list[str]:
 
 
 def table(found: Mapping[str, Any], config: ClusterConfig) -> show.Table:
-    """A row for each node of cluster.ini; in `found` some have a text instead of a status."""
+    """Return the table of `dynamo status`, with a row for each node in cluster.ini."""
     return show.Table(COLUMNS, [_row(node, found[node.name]) for node in config.nodes])
 
 
@@ -86,8 +87,9 @@ def _row(node: NodeConfig, status: Any) -> tuple[Any, ...]:
 
 
 def memory(process: Mapping[str, Any]) -> str:
-    """Memory of a node without mapped files. Where its system does not report that, the peak memory
-    with them.
+    """Format a node's memory use, excluding memory-mapped files.
+
+    If the node does not report that figure, its peak memory is shown as an upper bound.
 
     >>> memory({"anonymous_bytes": 60 << 20, "peak_memory_bytes": 200 << 20})
     '60.0 MiB'
@@ -101,7 +103,8 @@ def memory(process: Mapping[str, Any]) -> str:
 
 
 def in_natural_order(name: str) -> tuple[str, int, str]:
-    """
+    """Return a sort key that compares the trailing digits of names as numbers.
+
     >>> sorted(["n10", "n2"], key=in_natural_order)
     ['n2', 'n10']
     """
@@ -110,7 +113,8 @@ def in_natural_order(name: str) -> tuple[str, int, str]:
 
 
 def rate(per_s: float, decimals: int = 1) -> str:
-    """
+    """Format a number for a table, with decimals only below 10, and "-" for zero.
+
     >>> rate(0), rate(0.25), rate(12345.6)
     ('-', '0.2', '12,346')
     """
@@ -137,7 +141,8 @@ def seen_as_down_by(name: str, statuses: Statuses) -> list[str]:
 
 
 def _hint_lines(name: str, hints: Mapping[str, Any]) -> Iterator[str]:
-    """
+    """Yield a line for each owner for which the node holds hints.
+
     >>> hints = {"n2": {"copies": 1200, "age_s": 75.0, "waits_for": "n2 to answer"}}
     >>> print(*_hint_lines("n1", hints))
     n1 holds 1,200 hints for n2, the oldest for 1 min 15 s; waiting for n2 to answer
@@ -155,7 +160,8 @@ def _corrupt_lines(name: str, corrupt_reads: int) -> Iterator[str]:
 
 
 def _damage_lines(name: str, damaged: Mapping[str, Any]) -> Iterator[str]:
-    """
+    """Yield lines about a node's corrupt copies and their repair.
+
     >>> waits_for = {"k": "no other copy"}
     >>> damaged = {"found": 7, "healed": 6, "waiting": 1, "waits_for": waits_for}
     >>> print(*_damage_lines("n1", damaged), sep="\\n")
@@ -166,7 +172,7 @@ def _damage_lines(name: str, damaged: Mapping[str, Any]) -> Iterator[str]:
         copies = show.number_of(damaged["found"], "corrupt copy", "corrupt copies")
         yield f"{name}: {copies} found since start, {damaged['healed']:,} repaired"
     for key, reason in damaged["waits_for"].items():
-        # Slow to import: not before it is needed.
+        # This module is slow to import, and rarely needed.
         from dynamo.protocol.repair.corruption_repair import NO_OTHER_COPY
 
         corrupt = f"{name}: its copy of {key!r} is corrupt"
@@ -180,7 +186,8 @@ def _damage_lines(name: str, damaged: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _comparison_lines(name: str, compared: Mapping[str, Any]) -> Iterator[str]:
-    """
+    """Yield lines about a node's bootstrapping and its stalled anti-entropy exchanges.
+
     >>> peers = {"n2": {"waits_for": "n2 has not answered for 7.5 s", "age_s": 75.0}}
     >>> compared = {"peers": peers, "filling": {"3": [], "5": ["n2"]}}
     >>> print(*_comparison_lines("n1", compared), sep="\\n")
@@ -193,7 +200,8 @@ def _comparison_lines(name: str, compared: Mapping[str, Any]) -> Iterator[str]:
     for peer, exchange in compared["peers"].items():
         reason = exchange["waits_for"]
         age_s = exchange["age_s"]
-        if reason and reason != f"{peer} to answer":  # a warning reports nodes that are down
+        # Peers that are simply down are skipped, because `warnings` already reports them.
+        if reason and reason != f"{peer} to answer":
             if age_s is None:
                 yield f"{name} has never finished anti-entropy with {peer}; {reason}"
             else:
@@ -202,7 +210,8 @@ def _comparison_lines(name: str, compared: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _transfer_lines(name: str, transfer: Mapping[str, Any]) -> Iterator[str]:
-    """
+    """Yield lines about data that a node must still hand off after a membership change.
+
     >>> transfer = {"stray_partitions": 1, "hints_without_owner": 0, "has_old_copies": True}
     >>> print(*_transfer_lines("n1", transfer))
     n1 has 1 partition left to hand off; see `dynamo transfers`
@@ -216,7 +225,8 @@ def _transfer_lines(name: str, transfer: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _dead_lines(name: str, dead: Mapping[str, Any]) -> Iterator[str]:
-    """
+    """Yield a line if a node is blocked from reaping tombstones and expired values.
+
     >>> dead = {"waiting": 1200, "waits_for": "n2 to answer", "reaped": 7}
     >>> print(*_dead_lines("n1", dead))
     n1 can't reap 1,200 tombstones and expired values yet; waiting for n2 to answer
@@ -229,7 +239,8 @@ def _dead_lines(name: str, dead: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _refusal_lines(name: str, refused: Mapping[str, int]) -> Iterator[str]:
-    """
+    """Yield a line that counts a node's failed and refused requests by reason, if any.
+
     >>> print(*_refusal_lines("n1", {"quorum": 3, "overloaded": 1200}))
     n1: requests failed or refused since start: 1,200 overloaded, 3 quorum
     """
@@ -239,7 +250,8 @@ def _refusal_lines(name: str, refused: Mapping[str, int]) -> Iterator[str]:
 
 
 def _ring_lines(name: str, ring: Mapping[str, Any]) -> Iterator[str]:
-    """
+    """Yield a line if the node is not a member of the ring.
+
     >>> print(*_ring_lines("n4", {"is_member": False}))
     n4 is not a member and forwards requests; `dynamo join n4` adds it
     """
@@ -265,11 +277,11 @@ SECTIONS: Mapping[str, Callable[[str, Any], Iterator[str]]] = {
     "dead": _dead_lines,
     "refused": _refusal_lines,
 }
-"""Section of a node's status -> the lines about it, given the node's name."""
+"""The formatter for each section of a status. It takes the node's name and the section."""
 
 
 def detail_lines(statuses: Statuses) -> Iterator[str]:
-    """Lines about all nodes, then those of each section, node by node."""
+    """Yield the lines below the status table: an overview, then each section for each node."""
     if statuses:
         views = (f"{name} {memory(status['process'])}" for name, status in statuses.items())
         yield f"memory, without mapped files: {', '.join(views)}"
@@ -284,7 +296,7 @@ def detail_lines(statuses: Statuses) -> Iterator[str]:
 
 
 def _engines(statuses: Statuses) -> Iterator[str]:
-    """The storage engines of the nodes; older nodes don't report theirs.
+    """Yield a line naming the nodes' storage engines. Older releases don't report theirs.
 
     >>> n1, n2 = ({"disk": {"engine": engine}} for engine in ("leveldb", "rocksdb"))
     >>> print(*_engines({"n1": n1, "n2": n2}))
@@ -300,7 +312,7 @@ def _engines(statuses: Statuses) -> Iterator[str]:
 
 
 def _compared(statuses: Statuses) -> Iterator[str]:
-    """The age of each node's last full anti-entropy: the oldest of its exchanges with other nodes.
+    """Yield a line saying how long ago each node completed anti-entropy with all its peers.
 
     >>> found = {"n1": {"anti_entropy": {"peers": {"n2": {"age_s": 75.0}, "n3": {"age_s": 3.0}}}}}
     >>> print(*_compared({**found, "n2": {"anti_entropy": {"peers": {"n1": {"age_s": None}}}}}))
@@ -320,7 +332,7 @@ def _compared(statuses: Statuses) -> Iterator[str]:
 
 
 def warnings(found: Mapping[str, Any]) -> Iterator[str]:
-    """What an operator should look at; `found` has a text for each node that did not answer."""
+    """Yield the warnings of `dynamo status`, given each node's status or error string."""
     statuses = answered(found)
     for name, status in found.items():
         if name not in statuses:
@@ -355,7 +367,8 @@ def warnings(found: Mapping[str, Any]) -> Iterator[str]:
 
 def _uncompared_lines(name: str, status: Mapping[str, Any]) -> Iterator[str]:
     for peer, exchange in status.get("anti_entropy", {}).get("peers", {}).items():
-        uncompared_s = exchange.get("uncompared_s", exchange["age_s"] or 0.0)  # 0.4.0 has only age
+        # Nodes of release 0.4.0 report only "age_s".
+        uncompared_s = exchange.get("uncompared_s", exchange["age_s"] or 0.0)
         if uncompared_s > UNCOMPARED_S:
             yield (
                 f"{name} has not compared its data with {peer} for {show.duration(uncompared_s)}, "
@@ -364,7 +377,7 @@ def _uncompared_lines(name: str, status: Mapping[str, Any]) -> Iterator[str]:
 
 
 def unknown_partitions(statuses: Statuses) -> dict[int, list[str]]:
-    """Each partition that some node calls unknown, with its owners that lack their data."""
+    """Map each partition that a node reports as unknown to the owners that lack its data."""
     return {
         int(partition): lacking
         for status in statuses.values()
@@ -373,7 +386,8 @@ def unknown_partitions(statuses: Statuses) -> dict[int, list[str]]:
 
 
 def describe_unknown(unknown: Mapping[int, list[str]], statuses: Statuses) -> str:
-    """
+    """Say how many partitions are unknown, and which nodes lack their data.
+
     >>> describe_unknown({3: ["n2"], 4: ["n1"]}, {"n1": {"ring": {"partitions": 64}}})
     '2 of 64 partitions are unknown, because data is missing on n1 and n2'
     """
@@ -387,7 +401,8 @@ def describe_unknown(unknown: Mapping[int, list[str]], statuses: Statuses) -> st
 
 
 def _space_lines(name: str, status: Mapping[str, Any]) -> Iterator[str]:
-    """
+    """Yield a warning if a node is read-only or short of disk space.
+
     >>> print(*_space_lines("n1", {"disk": {"space": "low", "free_bytes": 3 << 30}}))
     n1: its disk is nearly full, 3.0 GiB are free; delete files or keys, make room, or add a node
     """
@@ -406,7 +421,7 @@ def _space_lines(name: str, status: Mapping[str, Any]) -> Iterator[str]:
 
 
 def slow_disk(status: Mapping[str, Any]) -> str:
-    """What is wrong with a node whose commit is overdue; "" for others.
+    """Return a warning if a node's disk commit is overdue, or else "".
 
     >>> print(slow_disk({"overdue_s": 75.0}))
     its disk is slow or hangs, a commit has taken 1 min 15 s
@@ -418,7 +433,7 @@ def slow_disk(status: Mapping[str, Any]) -> str:
 
 
 def clock_skew(status: Mapping[str, Any]) -> str:
-    """How far a node's clock is from this machine's; "" if they agree.
+    """Describe how far a node's clock is from this machine's, or return "" within `SKEW_S`.
 
     >>> print(clock_skew({"clock_skew_s": -75.0}))
     its clock is 1 min 15 s behind this machine's
@@ -432,8 +447,10 @@ def clock_skew(status: Mapping[str, Any]) -> str:
 
 
 def _down_lines(statuses: Statuses) -> Iterator[str]:
-    """For each member that is seen as down: the nodes that see it so, and those that don't. If it
-    has answered this command, the network between them is at fault."""
+    """Yield a warning for each member that other nodes see as down.
+
+    If the member answered this command, it is running, so the warning blames the network.
+    """
     for member in sorted({member for status in statuses.values() for member in status["members"]}):
         sees = seen_as_down_by(member, statuses)
         others = [name for name in statuses if name not in (*sees, member)]
@@ -450,7 +467,7 @@ def _down_lines(statuses: Statuses) -> Iterator[str]:
 
 
 def _differing(what: str, section: str, unit: str, statuses: Statuses) -> Iterator[str]:
-    """One line if `unit` in `section` is not the same for all nodes."""
+    """Yield a warning if the nodes disagree on `status[section][field]`."""
     names: dict[object, list[str]] = {}
     for name, status in statuses.items():
         names.setdefault(status[section][unit], []).append(name)
@@ -460,7 +477,8 @@ def _differing(what: str, section: str, unit: str, statuses: Statuses) -> Iterat
 
 
 def _list(names: list[str], singular: str, plural: str) -> str:
-    """
+    """Join names and append the verb form that agrees with them.
+
     >>> _list(["n1"], "sees", "see"), _list(["n1", "n3"], "sees", "see")
     ('n1 sees', 'n1 and n3 see')
     """

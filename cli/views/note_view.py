@@ -1,4 +1,4 @@
-"""The notes of a job as pairs of a topic and a text."""
+"""Formats a job's notes (advice and warnings) as (topic, message) pairs."""
 
 from collections.abc import Iterator, Sequence
 from itertools import groupby
@@ -8,14 +8,13 @@ from mapreduce.features.report.record import JobRecord
 
 
 def each(record: JobRecord) -> Iterator[tuple[str, str]]:
-    """All notes, after their step if the job has several."""
+    """Yield every note, prefixed with its step number if the job has several steps."""
     for note in record.notes:
         yield note.topic, _about(record, [note.step], note.text)
 
 
 def joined(record: JobRecord) -> Iterator[tuple[str, str]]:
-    """Like `each`, with one note for steps that say the same, and one for those that were reused as
-    a whole."""
+    """Yield the notes, merging identical notes and those about fully reused steps."""
     reused = _reused_steps(record)
     if len(reused) > 1:
         stages = [one for step in reused for one in record.told[step - 1].stages.values()]
@@ -40,14 +39,15 @@ def _reused_steps(record: JobRecord) -> list[int]:
 
 
 def _about(record: JobRecord, steps: Sequence[int], text: str) -> str:
-    """Step 0 is the whole job."""
+    """Prefix a note with its steps, unless it concerns the whole job (step 0 or the only step)."""
     if record.steps == 1 or 0 in steps:
         return text
     return f"{'step' if len(set(steps)) == 1 else 'each of steps'} {_ranges(steps)}: {text}"
 
 
 def _ranges(numbers: Sequence[int]) -> str:
-    """
+    """Format numbers as a list of ranges.
+
     >>> _ranges([1, 2, 3, 5, 7, 8])
     '1-3, 5, 7-8'
     """

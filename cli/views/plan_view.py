@@ -30,7 +30,7 @@ SITE_CELLS: show.Cells = {
 def describe(
     plan: Plan, cluster: ClusterState, statuses: Answers, config: ClusterConfig
 ) -> dict[str, Any]:
-    """The plan and its effects, in plain values: what --json prints.
+    """Return the plan and its effects, as `dynamo plan --json` prints them.
 
     Raises ValueError if it can't be committed, with the reason.
     """
@@ -69,13 +69,16 @@ def describe(
 
 
 def _site(site: Site | None) -> dict[str, Any]:
-    """Where a node will be; None for one that will store nothing."""
+    """Return a node's host, zone and capacity, which are None if it will store nothing."""
     return {key: site and getattr(site, key) for key in Site._fields[1:]}
 
 
 def usable_space(ring: Ring, sites: Collection[Site]) -> dict[str, Any]:
-    """How much data fits, counted once, until the first node is full. `bytes` is None if the
-    capacities are only weights; `percent` is the part of all capacity that is then in use."""
+    """Estimate how much data, before replication, fits until the first node is full.
+
+    "bytes" is None if the capacities are relative weights rather than sizes. "percent" is
+    the share of the total capacity that is in use at that point.
+    """
     held = holders(ring)
     usable, node = min((s.capacity * len(ring.owners) / held[s.node], s.node) for s in sites)
     return {
@@ -88,8 +91,7 @@ def usable_space(ring: Ring, sites: Collection[Site]) -> dict[str, Any]:
 def _nodes(
     names: Collection[str], rings: list[Ring], found: list[moves.Move], sizes: list[int]
 ) -> dict[str, dict[str, Any]]:
-    """The partitions that each node owns and holds, in the present and the planned ring, and the
-    copies of partitions that it receives and sends."""
+    """Count each node's partitions before and after the change, and the copies that it moves."""
     owned = [Counter(ring.owners) for ring in rings]
     held = [holders(ring) for ring in rings]
     gets = Counter(taker for move in found for taker in move.takers)
@@ -111,10 +113,10 @@ def _nodes(
 
 
 def partition_sizes(statuses: Answers, ring: Ring) -> list[int]:
-    """Estimated bytes of one copy of each partition: the largest figure that a node reports.
+    """Estimate the size of each partition in bytes, as the maximum over its replicas.
 
-    A node's latest writes are in no partition's figure yet, so the rest of its disk usage is
-    divided among the partitions it holds.
+    A node's per-partition sizes omit its latest writes, so the rest of its disk usage is
+    divided evenly among its partitions.
     """
     held = holders(ring)
     sizes = [0] * len(ring.owners)
@@ -127,7 +129,8 @@ def partition_sizes(statuses: Answers, ring: Ring) -> list[int]:
 
 
 def headline(plan: Mapping[str, Any]) -> str:
-    """
+    """Summarize a plan in one line.
+
     >>> headline({"plan": "1.1-n1", "changes": ["join n4"], "copies": 48, "bytes": 12 << 20})
     'plan 1.1-n1: join n4; 48 partition copies move, about 12.0 MiB'
     """
@@ -165,12 +168,12 @@ def replicas_lines(plan: Mapping[str, Any]) -> Iterator[str]:
 
 
 def holders(ring: Ring) -> Counter[str]:
-    """Of how many partitions each node has a copy."""
+    """Count, for each node, the partitions of which it stores a replica."""
     return Counter(node for nodes in ring.preference_lists for node in nodes)
 
 
 def _is_telling(nodes: Collection[Mapping[str, Any]], key: str) -> bool:
-    """True if the nodes differ in this part of their sites."""
+    """Return whether the nodes differ in `key` (zone, host or capacity), so it needs a column."""
     return len({node[key] for node in nodes} - {None}) > 1
 
 
@@ -182,7 +185,8 @@ def _row(node: Mapping[str, Any], cells: show.Cells) -> tuple[object, ...]:
 
 
 def usable_line(usable: Mapping[str, Any]) -> str:
-    """
+    """Format the result of `usable_space`.
+
     >>> usable_line({"bytes": 1 << 30, "percent": 75.0, "first_full": "n2"})
     'usable space: 1.0 GiB of data, 75% of the capacity with its replicas; n2 is full first'
     """
@@ -206,8 +210,11 @@ def _quorum_warnings(present: Ring, target: Ring, r: int, w: int) -> Iterator[st
 
 
 def _stale_quorums(present: Ring, target: Ring, statuses: Answers, r: int, w: int) -> str:
-    """Why the nodes must restart before the replicas grow, or "": `r` and `w` of cluster.ini would
-    overlap, but the quorums with which they were started would not."""
+    """Return why nodes must restart before the number of replicas can grow, or "".
+
+    A restart is needed if `r` and `w` from cluster.ini satisfy R + W > N for the new N, but
+    the quorums that the running nodes were started with do not.
+    """
     if target.replicas <= present.replicas or r + w <= target.replicas:
         return ""
     running = {
@@ -224,7 +231,7 @@ def _stale_quorums(present: Ring, target: Ring, statuses: Answers, r: int, w: in
 
 
 def _down_warnings(after: RingState, statuses: Answers) -> Iterator[str]:
-    """Nodes that would delay the change, because every member has to confirm each phase."""
+    """Warn of unreachable members, which stall a change because all must confirm each phase."""
     answers = answered(statuses)
     for name in after.live:
         if name not in answers:

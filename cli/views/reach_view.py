@@ -13,7 +13,7 @@ ADVICE = "check the network and the firewalls"
 
 
 def of_node(name: str, statuses: Mapping[str, Mapping[str, Any]]) -> str:
-    """The nodes that the node `name` can't reach, or "". `statuses` are of those that answered.
+    """Return a message naming the running nodes that the node `name` can't reach, or "".
 
     >>> n1 = {"members": {"n2": False, "n3": False}}
     >>> print(of_node("n1", {"n1": n1, "n2": {"address": "10.0.0.6:7401"}}))
@@ -26,8 +26,9 @@ def of_node(name: str, statuses: Mapping[str, Mapping[str, Any]]) -> str:
 
 
 def of_master(name: str, infos: Iterable[Mapping[str, Any]]) -> str:
-    """The masters that get no messages from the master `name`, or "". `infos` are the answers to
-    the call `leader`. A master that has only just started is not judged.
+    """Return a message naming the masters that hear nothing from the master `name`, or "".
+
+    `infos` are the replies to the `leader` call. Masters that have just started are ignored.
 
     >>> m2 = {"master": "m2", "election": "10.0.0.6:7402", "unheard": ["m1"]}
     >>> print(of_master("m1", [{"master": "m1", "unheard": []}, m2]))
@@ -41,8 +42,10 @@ def of_master(name: str, infos: Iterable[Mapping[str, Any]]) -> str:
 
 
 def of_silent_worker(masters: Collection[str], *, runs: bool) -> str:
-    """Why the leader lacks a worker on a host that is up. Workers have no port, so only a command
-    on its host knows whether one `runs`.
+    """Explain why a worker on a reachable host is not registered with the leader.
+
+    `runs` is true if the worker's process is known to exist. Workers listen on no port, so
+    only a command on the same host can know that.
 
     >>> print(of_silent_worker(["10.0.0.5:7400"], runs=True))
     runs, but no master at 10.0.0.5:7400 takes its reports; its log says why

@@ -17,7 +17,7 @@ LEGEND_TOP = 60
 ROW_HEIGHT = 22
 ROWS_PER_COLUMN = 22
 LEAST_LETTERS = 7.0
-"""Smaller names would be unreadable and are left out."""
+"""The smallest readable font size. Owners' names are omitted if they need a smaller one."""
 
 PALETTE = (
     "#4e79a7",
@@ -33,11 +33,11 @@ PALETTE = (
 )
 """Tableau 10: ten colours that are easy to distinguish."""
 DARK = frozenset({"#4e79a7", "#59a14f", "#e15759", "#b07aa1", "#9c755f"})
-"""Colours with white text."""
+"""The palette colours that are dark enough to need white text."""
 
 
 def draw(ring: Mapping[str, Any]) -> str:
-    """The SVG text of a ring as `dynamo.cli.store.ring.describe` gives it."""
+    """Return an SVG image of a ring, given the result of `dynamo.cli.store.ring.describe`."""
     members = ring["members"]
     colours = {member["name"]: colour(place) for place, member in enumerate(members)}
     columns = math.ceil(len(members) / ROWS_PER_COLUMN)
@@ -58,7 +58,7 @@ def draw(ring: Mapping[str, Any]) -> str:
 
 
 def colour(place: int) -> str:
-    """The colour of the member at `place`: from the palette, then generated hues.
+    """Return the colour of the member with index `place`, generating hues beyond the palette.
 
     >>> colour(0), colour(10)
     ('#4e79a7', 'hsl(295, 55%, 62%)')
@@ -85,7 +85,7 @@ def _pieces(ring: Mapping[str, Any], colours: Mapping[str, str]) -> Iterator[str
 
 
 def _piece(partition: int, partitions: int) -> str:
-    """The outline of one partition's part of the ring."""
+    """Return the SVG path of one partition's segment of the ring."""
     if partitions == 1:  # an arc can't end where it begins
         return _circle(OUTER) + _circle(INNER, sweep=0)
     (x1, y1), (x2, y2) = (_point(partition + step, partitions, OUTER) for step in (0, 1))
@@ -107,7 +107,7 @@ def _point(partition: float, partitions: int, radius: float) -> tuple[float, flo
 
 
 def _letters(owners: Sequence[str]) -> float:
-    """The size of letters that fits the names along the radius, and into the inner arcs."""
+    """Return the largest font size, up to 14, at which every owner's name fits its segment."""
     along = (OUTER - INNER - 12) / (0.62 * max(map(len, owners)))
     across = 2 * math.pi * INNER / len(owners) * 0.8
     return min(14.0, along, across)
@@ -126,7 +126,7 @@ def _name_in_piece(owner: str, partition: int, partitions: int, letters: float, 
 
 
 def _marks(partitions: int) -> Iterator[str]:
-    """The number of the partition that begins at each eighth of the circle."""
+    """Yield a tick mark and a partition number for each eighth of the circle."""
     for mark in range(0, partitions, max(1, partitions // 8)):
         x, y = _point(mark, partitions, OUTER + 20)
         x1, y1 = _point(mark, partitions, OUTER + 2)

@@ -19,7 +19,7 @@ from mapreduce.engine.scheduling.resources import Resources
 from mapreduce.terminal import safe_text
 
 Row = tuple[str, str, str, str, str, str]
-"""The `SERVER_COLUMNS` without "pid"."""
+"""A server's row, with a cell for each of `SERVER_COLUMNS` except "pid"."""
 Infos = Mapping[str, Mapping[str, Any]]
 """The masters' answers to the call `leader`, by address."""
 SERVER_COLUMNS = ("kind", "name", "address", "pid", "state", "version", "details")
@@ -28,7 +28,7 @@ NO_LEADER = "not known while no master leads"
 
 
 def print_servers(config: ClusterConfig, as_json: bool) -> None:
-    """Print every server of cluster.ini; `CommandError` if one does not answer."""
+    """Print the state of all servers, then raise `CommandError` if any did not answer."""
     rows = _with_pids(config, [*_rows(config), *gateway_view.rows(config)])
     value = [dict(zip(SERVER_COLUMNS, row)) for row in rows]
     show.answer(as_json, value, [show.Table(SERVER_COLUMNS, rows)])
@@ -47,7 +47,7 @@ def print_servers(config: ClusterConfig, as_json: bool) -> None:
 
 
 def silent(config: ClusterConfig) -> list[str]:
-    """The nodes, masters and workers of cluster.ini that do not answer."""
+    """Return the nodes, masters and workers of cluster.ini that do not answer."""
     return [f"{kind} {name}" for kind, name, _, state, *_ in _rows(config) if state != "up"]
 
 
@@ -59,8 +59,7 @@ def _rows(config: ClusterConfig) -> list[Row]:
 
 
 def _with_pids(config: ClusterConfig, rows: list[Row]) -> list[tuple[str, ...]]:
-    """`rows` with the process ids of servers that `mapreduce up` started on this machine, and with
-    the dashboard if it is one of them."""
+    """Add the process ids of servers that `mapreduce up` started here, and a dashboard's row."""
     running = ClusterProcesses(config).running()
     pids = {(server.kind, server.name): str(process.pid) for server, process in running.items()}
     dashboards = [
@@ -123,7 +122,7 @@ def _master_and_worker_rows(config: ClusterConfig, hosts_up: Collection[str]) ->
 
 
 def _has_leader(infos: Infos) -> bool:
-    """True also if only a standby has answered, which forwards calls to its leader."""
+    """Return whether a master leads, even if only a standby that forwards to it answered."""
     answered = {info["master"] for info in infos.values()}
     return any(info["leads"] or info["leader"] not in ("", *answered) for info in infos.values())
 
@@ -131,7 +130,10 @@ def _has_leader(infos: Infos) -> bool:
 def _why_silent(
     config: ClusterConfig, worker: WorkerConfig, infos: Infos, hosts_up: Collection[str]
 ) -> str:
-    """Nothing if the masters or the worker's host are down: their rows say it."""
+    """Explain why a worker is not registered.
+
+    Returns "" if all masters or the worker's host are down, because other rows show that.
+    """
     if not _has_leader(infos):
         return NO_LEADER if infos else ""
     runs = any(s.label == f"worker-{worker.name}" for s in ClusterProcesses(config).running())
@@ -156,12 +158,12 @@ def _worker_details(worker: dict[str, Any] | None) -> str:
 
 
 def slots_in_use(worker: Mapping[str, Any]) -> int:
-    """A task with a request may take several."""
+    """Return a worker's occupied slots. A task that requests resources may occupy several."""
     return int(worker.get("claimed", {}).get("slots", worker["running"]))
 
 
 def resources(worker: Mapping[str, Any]) -> str:
-    """What a worker has, and how much of its memory and GPUs tasks have reserved.
+    """Describe a worker's resources, and how much memory and how many GPUs are reserved.
 
     >>> resources({"capacity": {"cpus": 8, "gpus": 2}, "claimed": {"slots": 4, "gpus": 1}})
     '8 CPUs, 2 GPUs (reserved: 1 GPU)'
@@ -183,7 +185,7 @@ def master_rows(config: ClusterConfig, infos: Infos) -> list[Row]:
 
 
 def _other_release(address: str, infos: Infos) -> str:
-    """Why the master at `address` refuses this client, or ignores other masters; or ""."""
+    """Describe a protocol mismatch of a master with this client or its peers, or return ""."""
     info = infos.get(address, {})
     if not info:
         return ""

@@ -1,7 +1,7 @@
-"""What commands show: sizes and times as text, tables, and whole views.
+"""Formats and prints the output of commands: sizes, times, tables and views.
 
-A view is what people get, and the same values as JSON are what programs get. With `--watch` both
-are repeated every second until Ctrl-C. Views show control characters as escapes.
+A *view* is the human-readable output of a command, as opposed to its --json output. With --watch,
+either is repeated every second until Ctrl-C. Views show control characters as escapes.
 """
 
 import contextlib
@@ -20,12 +20,12 @@ from mapreduce.durations import duration as duration
 from mapreduce.terminal import safe_name, safe_text
 
 INDENT = 4 * " "
-"""Before the cells that continue a row on a new line."""
+"""The indentation of a table row's continuation lines."""
 EVERY_S = 1.0
 
 Found = TypeVar("Found")
 Cells = Mapping[str, Callable[[Any], object]]
-"""Heading of a column -> the function that reads its cell from a record."""
+"""A table's columns: each heading, with the function that computes its cell from a record."""
 
 
 class Table(NamedTuple):
@@ -36,11 +36,12 @@ class Table(NamedTuple):
 
 
 View = Iterable[str | Table]
-"""What a command shows to people: lines and tables, from top to bottom."""
+"""A command's human-readable output: lines and tables, from top to bottom."""
 
 
 def size(count_bytes: float | None) -> str:
-    """
+    """Format a number of bytes, or return "-" for None.
+
     >>> size(812), size(16 << 20), size(None)
     ('812 B', '16.0 MiB', '-')
     """
@@ -48,7 +49,8 @@ def size(count_bytes: float | None) -> str:
 
 
 def number_of(count: int, noun: str, plural: str = "") -> str:
-    """
+    """Format a count with a singular or plural noun.
+
     >>> number_of(1, "file"), number_of(1200, "file"), number_of(2, "copy", "copies")
     ('1 file', '1,200 files', '2 copies')
     """
@@ -62,12 +64,12 @@ def moment(seconds_since_1970: float | None) -> str:
 
 
 def minute(seconds_since_1970: float | None) -> str:
-    """`moment` without the seconds, for narrow tables."""
+    """Format a timestamp as a local date and time without seconds, for narrow tables."""
     return moment(seconds_since_1970).rpartition(":")[0] or "-"
 
 
 def clock(seconds_since_1970: float) -> str:
-    """The time of day, to the millisecond."""
+    """Format a timestamp as the local time of day, to the millisecond."""
     whole = int(seconds_since_1970)
     thousandths = int((seconds_since_1970 - whole) * 1000)
     return time.strftime("%H:%M:%S", time.localtime(whole)) + f".{thousandths:03d}"
@@ -78,12 +80,12 @@ def row(cells: Cells, record: Any) -> tuple[Any, ...]:
 
 
 def table(cells: Cells, records: Iterable[Any]) -> Table:
-    """A row for each record."""
+    """Build a table with a row for each record."""
     return Table(tuple(cells), [row(cells, record) for record in records])
 
 
 def answer(as_json: bool, value: Any, view: View) -> None:
-    """Print `value` as JSON for programs, or `view` for people."""
+    """Print `value` as JSON if `as_json` is true, or else the human-readable `view`."""
     if as_json:
         click.echo(json.dumps(value, indent=2, default=str))
     else:
@@ -91,7 +93,7 @@ def answer(as_json: bool, value: Any, view: View) -> None:
 
 
 def echo(view: View) -> None:
-    """Print a view; on a terminal, tables in lines of its width."""
+    """Print a view. On a terminal, tables are wrapped to the terminal's width."""
     width = shutil.get_terminal_size().columns if sys.stdout.isatty() else None
     for part in view:
         if isinstance(part, str):
@@ -109,9 +111,11 @@ def watch(
     value: Callable[[Found], object] | None = None,
     is_last: Callable[[Found], bool] | None = None,
 ) -> None:
-    """Read again every second, until Ctrl-C or `is_last`. Draws each view in the place of the one
-    before, or with `value` prints lines of JSON. Ctrl-C is a success only without `is_last`: a
-    script that waits for the end must not go on."""
+    """Call `read` every second and display its result, until Ctrl-C or until `is_last` is true.
+
+    The view is redrawn in place. If `value` is given, lines of JSON are printed instead. With
+    `is_last`, Ctrl-C propagates, so that a script waiting for the end does not continue early.
+    """
     normal_ends = () if is_last else (KeyboardInterrupt,)
     with contextlib.suppress(*normal_ends), _screen(view, value) as update:
         while True:
@@ -129,7 +133,7 @@ def _screen(
     if value is not None:
         yield lambda found: click.echo(json.dumps(value(found)))
         return
-    from rich.console import Group  # slow to import: not before it is needed
+    from rich.console import Group  # slow to import
     from rich.live import Live
     from rich.text import Text
 
@@ -145,7 +149,7 @@ def _screen(
 def lines(
     columns: Sequence[str], rows: Iterable[Sequence[object]], width: int | None = None
 ) -> list[str]:
-    """The lines of a table. A cell that would exceed `width` begins a new line.
+    """Format a table as lines. A cell that would exceed `width` begins a new line.
 
     No cell is ever broken, so that addresses, paths and names can be copied.
 
@@ -166,7 +170,7 @@ def lines(
 
 
 def _row_lines(row: Sequence[str], widths: Sequence[int], most: float) -> Iterator[str]:
-    """`widths` are those of the columns, with the space after them."""
+    """Yield a row's lines, wrapped between cells. `widths` include the space between columns."""
     line = ""
     for cell, width in zip(row, widths):
         if line.strip() and len(line) + len(cell) > most:

@@ -1,4 +1,4 @@
-"""What a cluster can lose, and what would let it lose more: for status, plan and the dashboard."""
+"""Describes which failures a cluster survives, for `status`, `plan` and the dashboard."""
 
 from collections.abc import Iterable, Iterator
 from typing import Any
@@ -12,9 +12,9 @@ from dynamo.values.ring import Ring
 
 
 def describe(reply: GetRingReply, config: ClusterConfig, is_changing: bool) -> dict[str, Any]:
-    """The sentence and the warnings for the ring that reads use.
+    """Return a sentence on the current ring's fault tolerance, and warnings on how to improve it.
 
-    Hosts and zones are those of cluster.ini, which says where the nodes are now.
+    Hosts and zones come from cluster.ini, because it says where the nodes are now.
     """
     ring = reply.ring
     sites = layout.sites(config, {node: reply.addresses.get(node, node) for node in ring.members})

@@ -24,7 +24,7 @@ PHASES = {
 
 
 def describe(found: ClusterReport, statuses: Answers) -> dict[str, Any]:
-    """The change in progress and how far each node is, in plain values: what --json prints."""
+    """Return the progress of a membership change, as `dynamo transfers --json` prints it."""
     table = found.cluster.ring_state
     names = sorted({*table.members, *statuses}, key=in_natural_order)
     nodes = [_node(name, found, statuses) for name in names]
@@ -41,7 +41,7 @@ def describe(found: ClusterReport, statuses: Answers) -> dict[str, Any]:
 
 
 def with_rates(now: dict[str, Any], before: Mapping[str, Any], seconds: float) -> dict[str, Any]:
-    """`now` with how many keys each node has moved per second since `before`."""
+    """Add each node's transfer rate since the report `before` to `now`, and return `now`."""
     moved = {node["name"]: node["moved_keys"] for node in before["nodes"]}
     for node in now["nodes"]:
         keys = node["moved_keys"] - moved.get(node["name"], node["moved_keys"])
@@ -72,7 +72,8 @@ def rows(report: Mapping[str, Any]) -> Iterator[tuple[str, ...]]:
 
 
 def heading(report: Mapping[str, Any]) -> str:
-    """
+    """Return a line with the ring's epoch and the phase of the membership change.
+
     >>> heading({"epoch": 4, "phase": "filling", "change": "join n4"})
     'epoch 4, bootstrapping (join n4): new owners copy their partitions'
     """
@@ -83,8 +84,7 @@ def heading(report: Mapping[str, Any]) -> str:
 
 
 def _summary(report: Mapping[str, Any], busy: Sequence[str]) -> str:
-    """The state of the change in one line, and what to do about it. The nodes in `busy` have
-    something left to copy or hand off."""
+    """Summarize the change in one line. `busy` lists nodes with data left to copy or hand off."""
     nodes = report["nodes"]
     absent = [node["name"] for node in nodes if node["needed"] and not node["answers"]]
     if report["phase"] == Phase.STABLE and not report["change"]:
@@ -155,7 +155,7 @@ def _node(name: str, found: ClusterReport, statuses: Answers) -> dict[str, Any]:
 
 
 def _obstacle(name: str, status: Mapping[str, Any]) -> str:
-    """What keeps a node from bootstrapping until an operator acts; "" if nothing does."""
+    """Describe a problem that blocks a node's bootstrap until an operator acts, or return ""."""
     if status.get("read_only"):
         return f"{status['read_only']}. If its share can't fit, stop it and `dynamo remove {name}`"
     if unknown := unknown_partitions({name: dict(status)}):
@@ -174,14 +174,14 @@ def _state(name: str, table: RingState, answers: bool) -> str:
 
 
 def _gains(table: RingState, name: str) -> int:
-    """The number of partitions of which a node gets a new copy."""
+    """Return how many partitions a node must copy during the change."""
     return sum(name in move.takers for move in moves(table.writing[0], table.final))
 
 
 def _waits(
     name: str, found: ClusterReport, entropy: Mapping[str, Any], down_by: list[str]
 ) -> Iterator[str]:
-    """What a node is waiting for; `entropy` is empty if it has nothing to bootstrap."""
+    """Yield what a node waits for. `entropy` is its anti-entropy status while it bootstraps."""
     if name in found.unreachable and name in found.cluster.ring_state.live:
         yield f"an answer: {found.unreachable[name]}"
     elif down_by and name in found.cluster.ring_state.live:

@@ -1,4 +1,4 @@
-"""What attempts have used, and the profile of a job, as text."""
+"""Formats the resource usage of attempts, and the profile of a job."""
 
 from collections.abc import Sequence
 
@@ -10,11 +10,12 @@ from mapreduce.terminal import safe_name
 COLUMNS = "cpu", "memory", "records"
 LINES_SHOWN = 10
 LEAST_SHARE = 0.005
-"""Lines with less of the time are left out."""
+"""The profile omits source lines that took less than this fraction of the time."""
 
 
 def text(usage: Usage) -> str:
-    """
+    """Describe resource usage in one line.
+
     >>> text(Usage(cpu_seconds=1.5, peak_memory_bytes=80 << 20, records=1200))
     '1.50 s of processor time, peak memory 80.0 MiB, 1,200 records'
     """
@@ -24,7 +25,7 @@ def text(usage: Usage) -> str:
 
 
 def cells(usage: Usage | None) -> tuple[str, str, str]:
-    """For the `COLUMNS` of a table."""
+    """Return table cells for CPU time, peak memory and the number of records."""
     if not usage:
         return "-", "-", "-"
     cpu = show.duration(usage.cpu_seconds)
@@ -33,7 +34,7 @@ def cells(usage: Usage | None) -> tuple[str, str, str]:
 
 
 def profile_rows(lines: Sequence[HotLine]) -> list[tuple[HotLine, float]]:
-    """The user's hottest lines with their shares of all sampled time, then the engine's time."""
+    """Return the user's hottest lines, then the engine's entry, each with its share of the time."""
     total_s = sum(line.seconds for line in lines) or 1.0
     rows = [(line, line.seconds / total_s) for line in lines]
     own = [(line, share) for line, share in rows if line.file and share >= LEAST_SHARE]
@@ -41,7 +42,8 @@ def profile_rows(lines: Sequence[HotLine]) -> list[tuple[HotLine, float]]:
 
 
 def profile(lines: Sequence[HotLine]) -> list[str]:
-    """
+    """Format a job's profile for its summary.
+
     >>> line = HotLine(file="wc.py", line=7, function="map", source="f(x)", seconds=3)
     >>> print("\\n".join(profile([line, HotLine(seconds=1)])))
       profile  time in all tasks, by line
