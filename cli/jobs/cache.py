@@ -20,10 +20,10 @@ Listing = dict[str, Any]
 """A cache's size and age limits, and under "jobs" each job's entry count, size and last use."""
 
 _COLUMNS: show.Cells = {
-    "job": lambda one: one["job"],
-    "entries": lambda one: f"{one['entries']:,}",
-    "size": lambda one: show.size(one["size_bytes"]),
-    "last used": lambda one: "in use" if one.get("in_use") else show.minute(one["used_at"]),
+    "job": lambda usage: usage["job"],
+    "entries": lambda usage: f"{usage['entries']:,}",
+    "size": lambda usage: show.size(usage["size_bytes"]),
+    "last used": lambda usage: "in use" if usage.get("in_use") else show.minute(usage["used_at"]),
 }
 
 
@@ -35,7 +35,7 @@ _COLUMNS: show.Cells = {
 @click.option("--local", is_flag=True, help="Only the cache of runs on this machine.")
 @click.option("--cluster", is_flag=True, help="Only the cache of the cluster.")
 @click.option("--all-users", is_flag=True,
-              help="Clear other people's entries too; for administrators.")  # fmt: skip
+              help="Clear other users' entries too; for administrators.")  # fmt: skip
 @json_option
 @unread_config_option
 @click.pass_context
@@ -92,8 +92,8 @@ def _list(
             raise
         click.echo(f"the cluster's cache is not listed: {error}", err=True)
     for listing in listings.values():
-        listing["size_bytes"] = sum(one["size_bytes"] for one in listing["jobs"])
-        listing["jobs"] = [one for one in listing["jobs"] if _matches(one["job"], patterns)]
+        listing["size_bytes"] = sum(usage["size_bytes"] for usage in listing["jobs"])
+        listing["jobs"] = [usage for usage in listing["jobs"] if _matches(usage["job"], patterns)]
     return listings
 
 
@@ -102,7 +102,7 @@ def _local_listing(folder: CacheFolder) -> Listing:
         "path": str(folder.path),
         "limit_bytes": folder.limits.size_bytes,
         "limit_age_s": folder.limits.age_s,
-        "jobs": [one._asdict() for one in folder.usage()],
+        "jobs": [usage._asdict() for usage in folder.usage()],
     }
 
 
@@ -116,8 +116,8 @@ def _listed(listings: Mapping[str, Listing]) -> Iterator[str | show.Table]:
             f"{place} cache{where}: {show.size(listing['size_bytes'])} of "
             f"{show.size(listing['limit_bytes'])}, kept for {days} days after the last use"
         )
-        has_owners = any(one.get("owner") for one in listing["jobs"])
-        owner: show.Cells = {"owner": lambda one: one["owner"] or "-"} if has_owners else {}
+        has_owners = any(usage.get("owner") for usage in listing["jobs"])
+        owner: show.Cells = {"owner": lambda usage: usage["owner"] or "-"} if has_owners else {}
         if listing["jobs"]:
             yield show.table({**_COLUMNS, **owner}, listing["jobs"])
 
@@ -138,9 +138,9 @@ def _clear(
         except Unreachable as error:
             raise Unreachable(f"{error}; --local clears only the cache on this machine") from None
     if folder:
-        chosen = [one for one in folder.usage() if _matches(one.job, patterns)]
-        size_bytes = sum(folder.clear(one.job) for one in chosen)
-        entries = sum(one.entries for one in chosen)
+        chosen = [usage for usage in folder.usage() if _matches(usage.job, patterns)]
+        size_bytes = sum(folder.clear(usage.job) for usage in chosen)
+        entries = sum(usage.entries for usage in chosen)
         cleared["local"] = {"entries": entries, "size_bytes": size_bytes, "in_use": 0}
     return cleared
 

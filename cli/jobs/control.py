@@ -95,12 +95,12 @@ def jobs(
     """
     matches = job_filter.matcher(pattern, states, [_wanted_label(text) for text in labels])
     replies = {reply["name"]: reply for reply in reversed(open_master(config).jobs())}
-    found = list(filter(matches, map(of_reply, replies.values())))
+    matching = list(filter(matches, map(of_reply, replies.values())))
     hides = not (everything or as_json or labels) and pattern == "*"
-    listed = [record for record in found if not (hides and unnamed.is_hidden(record))]
+    listed = [record for record in matching if not (hides and unnamed.is_hidden(record))]
     shown = listed[:limit]
     show.answer(as_json, [replies[record.name] for record in shown], [job_view.table(shown)])
-    if hidden := len(found) - len(listed):
+    if hidden := len(matching) - len(listed):
         click.echo(f"and {show.number_of(hidden, 'finished action')}: see --all", err=True)
 
 
@@ -144,10 +144,10 @@ def logs(name: str, task: str | None, follow: bool, servers: bool, config: Clust
     last = None
     with open_store(config) as store:
         if follow:
-            found = tasklogs.follow(store, lambda: of_reply(master.job_status(name)), task)
+            entries = tasklogs.follow(store, lambda: of_reply(master.job_status(name)), task)
         else:
-            found = tasklogs.read(store, record.run or name, task)
-        for log in found:
+            entries = tasklogs.read(store, record.run or name, task)
+        for log in entries:
             if log[:2] != last:
                 last = log[:2]
                 step = f" of step {log.step}" if record.steps > 1 else ""
@@ -165,11 +165,11 @@ def _print_server_lines(name: str, task: str | None, config: ClusterConfig) -> N
     run = of_reply(open_master(config).job_status(name)).run
     names_it = re.compile(rf"\b{re.escape(task)}\b" if task else "").search
     with open_store(config) as store:
-        found = [line for line in serverlog.read(store, run) if names_it(line.text)]
-    width = max((len(line.server) for line in found), default=0)
-    for at, server, text in found:
+        entries = [line for line in serverlog.read(store, run) if names_it(line.text)]
+    width = max((len(line.server) for line in entries), default=0)
+    for at, server, text in entries:
         click.echo(f"{show.clock(at)}  {server:{width}}  {safe_text(text)}")
-    if not found:
+    if not entries:
         about = f" about {task}" if task else ""
         click.echo(f"no server logged anything{about} in the latest run of job {name}", err=True)
 
@@ -318,16 +318,16 @@ def rm(
 
 
 def _remove(master: Connection, names: Sequence[str], with_output: bool, yes: bool) -> None:
-    found = _matching(names, [record.name for record in map(of_reply, master.jobs())])
-    if not found:
+    matching = _matching(names, [record.name for record in map(of_reply, master.jobs())])
+    if not matching:
         click.echo("no job has a name like that", err=True)
         return
-    if not yes and (len(found) > 1 or list(names) != found):
-        click.echo("\n".join(found), err=True)
-        what = show.number_of(len(found), "job") + (" and their output" if with_output else "")
+    if not yes and (len(matching) > 1 or list(names) != matching):
+        click.echo("\n".join(matching), err=True)
+        what = show.number_of(len(matching), "job") + (" and their output" if with_output else "")
         click.confirm(f"remove {what}?", abort=True, err=True)
     refused = []
-    for name in found:
+    for name in matching:
         try:
             master.remove_job(name, with_output)
             click.echo(f"job {name} was removed")

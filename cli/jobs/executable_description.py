@@ -37,13 +37,13 @@ def is_source(first: str, options: Mapping[str, Any]) -> bool:
     programs = {name: options[name] for name in PROGRAMS if options.get(name)}
     if not programs:
         return True
-    commands = {name: given for name, given in programs.items() if not given.isidentifier()}
+    commands = {name: value for name, value in programs.items() if not value.isidentifier()}
     if not first.endswith(".py"):
         return False
     if commands:
-        [option, given] = next(iter(commands.items()))
+        [option, value] = next(iter(commands.items()))
         raise RequestError(
-            f"{first!r} is Python source, but --{option} {given!r} is not the name of a class in "
+            f"{first!r} is Python source, but --{option} {value!r} is not the name of a class in "
             "it; to run programs, leave out SOURCE; if this is an input file, write it as "
             f"'{first[:-2]}[p]y'"
         )
@@ -55,29 +55,29 @@ def check_for_source(options: Mapping[str, Any]) -> None:
     _refuse(options, LINES, "is for programs; leave out SOURCE")
 
 
-def executables(inputs: Sequence[str], output: str, given: Mapping[str, Any]) -> JobSpec:
+def executables(inputs: Sequence[str], output: str, options: Mapping[str, Any]) -> JobSpec:
     """Return the specification of a job that runs external programs, after checking them."""
     advice = "give a SOURCE that ends in .py, and the names of its classes"
-    _refuse(given, _FOR_CLASSES, f"is for classes: {advice}")
-    if params := given.get("params"):
+    _refuse(options, _FOR_CLASSES, f"is for classes: {advice}")
+    if params := options.get("params"):
         check_params(params)
     if not inputs:
         raise RequestError("the job has no input: name at least one")
-    input_format = given.get("input_format", "text")
+    input_format = options.get("input_format", "text")
     lines = LineOptions(
-        **{name: _separator(given[name]) for name in LINES if name in given},
+        **{name: _separator(options[name]) for name in LINES if name in options},
         reads_keys=input_format.partition(":")[0] in ("pairs", "pickle"),
         whole_files=input_format.partition(":")[0] == "whole",
     )
-    plain = {name: given[name] for name in names(StepOptions, is_code=False) if name in given}
+    plain = {name: options[name] for name in names(StepOptions, is_code=False) if name in options}
     step = StepSpec(
-        mapper=given.get("mapper", "cat"),
-        combiner=given.get("combiner"),
-        reduce_hints=StageHints(is_chosen=isinstance(given.get("reducers"), int)),
-        **plain | _reducing(given),
+        mapper=options.get("mapper", "cat"),
+        combiner=options.get("combiner"),
+        reduce_hints=StageHints(is_chosen=isinstance(options.get("reducers"), int)),
+        **plain | _reducing(options),
     )
     programs = streaming.step(lines, step)
-    streaming.check_output(programs, given.get("output_format", "text"))
+    streaming.check_output(programs, options.get("output_format", "text"))
     read = streaming.input_format(programs.mapper, input_format)
     return JobSpec(
         name="job",
@@ -102,21 +102,21 @@ def job_name(options: Mapping[str, Any]) -> str:
     return Path(Executable(command).words[0]).stem if command else "job"
 
 
-def _refuse(given: Mapping[str, Any], refused: Sequence[str], why: str) -> None:
-    if wrong := [name for name in refused if name in given]:
+def _refuse(options: Mapping[str, Any], refused: Sequence[str], why: str) -> None:
+    if wrong := [name for name in refused if name in options]:
         raise RequestError(f"{flag_of(wrong[0])} {why}")
 
 
-def _reducing(given: Mapping[str, Any]) -> dict[str, Any]:
+def _reducing(options: Mapping[str, Any]) -> dict[str, Any]:
     """Return the step's reducer settings. Without --reducer or --reducers the job is map-only."""
-    if "reducer" not in given and not given.get("reducers"):
+    if "reducer" not in options and not options.get("reducers"):
         return {"reducers": 0}
-    return {"reducer": given.get("reducer", "cat"), "reducers": given.get("reducers", 1)}
+    return {"reducer": options.get("reducer", "cat"), "reducers": options.get("reducers", 1)}
 
 
-def _separator(given: Any) -> Any:
+def _separator(value: Any) -> Any:
     """Accept \\t for a tab, which is hard to type on a command line."""
-    return given.replace("\\t", "\t") if isinstance(given, str) else given
+    return value.replace("\\t", "\t") if isinstance(value, str) else value
 
 
 # Hadoop Streaming --------------------------------------------------------------------------------

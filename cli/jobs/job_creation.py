@@ -50,7 +50,7 @@ class Arguments(msgspec.Struct, frozen=True):
 
 
 def described(
-    to: Connections,
+    cluster: Connections,
     name: str,
     source: Path | StoredSource | None,
     inputs: tuple[str, ...],
@@ -65,10 +65,12 @@ def described(
     relative input paths that the job file itself names.
     """
     own_inputs = options.get("own_inputs", ())
-    given = {*inputs, *(path for _, path in own_inputs)}
-    named, code = describe(name, source, inputs, output, to.store, local, **options)
-    of_file = (one.path for one in named.inputs if one.path not in given)
-    job = Submission(to, named, code, {*local, *filter(is_uploaded, of_file)}, replace=replace)
+    from_command = {*inputs, *(path for _, path in own_inputs)}
+    named, code = describe(name, source, inputs, output, cluster.store, local, **options)
+    from_file = (entry.path for entry in named.inputs if entry.path not in from_command)
+    job = Submission(
+        cluster, named, code, {*local, *filter(is_uploaded, from_file)}, replace=replace
+    )
     spec = job.spec
     # Record the uploaded copies instead of the local paths, so that --update reuses them.
     copies = {old.path: new.path for old, new in zip(named.inputs, spec.inputs, strict=True)}
@@ -129,13 +131,15 @@ def _upload_summary(uploaded: Sequence[input_copies.Copy], there: int) -> str:
 # Starting again ----------------------------------------------------------------------------------
 
 
-def unchanged(to: Connections, name: str, reuse_options: Sequence[str]) -> Start:
+def unchanged(cluster: Connections, name: str, reuse_options: Sequence[str]) -> Start:
     """Return a function that starts a job with its stored code, and warns of changed files."""
-    arguments = _arguments(to, name)
-    changed = [safe_name(path.name) for path in _changed_files(to, arguments)] if arguments else []
+    arguments = _arguments(cluster, name)
+    changed = (
+        [safe_name(path.name) for path in _changed_files(cluster, arguments)] if arguments else []
+    )
 
     def start(gives_up: outages.GivesUp) -> None:
-        to.master.run_job(name, reuse_options)
+        cluster.master.run_job(name, reuse_options)
         if changed:
             click.echo(
                 f"{', '.join(changed)} changed after job {name} was created; this run uses the old "
@@ -146,82 +150,87 @@ def unchanged(to: Connections, name: str, reuse_options: Sequence[str]) -> Start
     return start
 
 
-def _changed_files(to: Connections, given: Arguments) -> Iterator[Path]:
-    if given.source and given.stored_digest:
+def _changed_files(cluster: Connections, arguments: Arguments) -> Iterator[Path]:
+    if arguments.source and arguments.stored_digest:
         with contextlib.suppress(DynamoError):  # harmless: the job has its own copy of the source
-            if stored_source.read(to.store, Path(given.source)).digest != given.stored_digest:
-                yield Path(given.source)
-    for path, digest in given.digests.items():
+            if (
+                stored_source.read(cluster.store, Path(arguments.source)).digest
+                != arguments.stored_digest
+            ):
+                yield Path(arguments.source)
+    for path, digest in arguments.digests.items():
         if Path(path).is_file() and transfers.digest(Path(path)) != digest:
             yield Path(path)
 
 
-def check_local_source(to: Connections, name: str, what: str) -> None:
+def check_local_source(cluster: Connections, name: str, what: str) -> None:
     """Raise if the job's source came from the store. `what` names the refused action."""
-    given = _arguments(to, name)
-    if given and given.source and given.stored_digest:
-        raise stored_source.refusal(Path(given.source), what)
+    arguments = _arguments(cluster, name)
+    if arguments and arguments.source and arguments.stored_digest:
+        raise stored_source.refusal(Path(arguments.source), what)
 
 
-def updated(to: Connections, name: str, reuse_options: Sequence[str]) -> Start:
+def updated(cluster: Connections, name: str, reuse_options: Sequence[str]) -> Start:
     """Prepare a job from its current files, and return a function that recreates and starts it."""
-    job = described_again(to, name)
+    job = described_again(cluster, name)
     upload(job)
     return lambda gives_up: job.start(gives_up, reuse_options)
 
 
-def described_again(to: Connections, name: str) -> Submission:
+def described_again(cluster: Connections, name: str) -> Submission:
     """Rebuild a job's submission from its stored arguments and the current state of its files.
 
     The source is read from its original place, local or in the store. --reuse-despite-changes
     becomes plain --reuse, because the user approved only the earlier changes.
     """
-    to.master.job_status(name)  # raises if there is no such job
-    given = _arguments(to, name)
-    if given is None:
+    cluster.master.job_status(name)  # raises if there is no such job
+    arguments = _arguments(cluster, name)
+    if arguments is None:
         raise RequestError(
             f"job {name!r} was not created by a command, so its files are not known; "
             f"`mapreduce new_job {name} --replace` creates it again"
         )
-    if any(path.startswith(f"{uploads.FOLDER}/") for path in given.inputs):
+    if any(path.startswith(f"{uploads.FOLDER}/") for path in arguments.inputs):
         click.echo(
             f"job {name} keeps its local inputs as they were uploaded; "
             "`mapreduce submit --replace` takes the present ones",
             err=True,
         )
-    path = None if given.source is None else Path(given.source)
-    source = stored_source.take(to.store, path) if path and given.stored_digest else path
+    path = None if arguments.source is None else Path(arguments.source)
+    source = stored_source.take(cluster.store, path) if path and arguments.stored_digest else path
     # The stored `env` holds tokens in place of secret values, which the master keeps.
-    stored = _stored(to, name)
-    kept = [f"{secret}={stored.env[secret]}" for secret in given.secrets if stored]
-    options = {**given.options, "env": (*given.options.get("env", ()), *kept)}
+    stored = _stored(cluster, name)
+    kept = [f"{secret}={stored.env[secret]}" for secret in arguments.secrets if stored]
+    options = {**arguments.options, "env": (*arguments.options.get("env", ()), *kept)}
     if options.pop("reuse_despite_changes", False):
         options["reuse"] = True
     try:
-        with contextlib.chdir(given.folder):
-            return described(to, name, source, given.inputs, given.output, options, replace=True)
+        with contextlib.chdir(arguments.folder):
+            return described(
+                cluster, name, source, arguments.inputs, arguments.output, options, replace=True
+            )
     except FileNotFoundError:
         raise RequestError(
-            f"job {name!r} was created in the folder {given.folder}, which is not on this "
+            f"job {name!r} was created in the folder {arguments.folder}, which is not on this "
             "machine: run the command where it is, or create the job with --replace"
         ) from None
 
 
-def run_and_wait(to: Connections, name: str, details: bool, start: Start) -> None:
+def run_and_wait(cluster: Connections, name: str, details: bool, start: Start) -> None:
     """Start a job and wait for it. If it fails, say how to rerun it with corrected files."""
     try:
-        wait_and_tell(to, name, details, start)
+        wait_and_tell(cluster, name, details, start)
     except CommandError as error:
-        if advice := _how_to_update(to, name):
+        if advice := _how_to_update(cluster, name):
             raise CommandError(f"job {name} failed; {advice}") from error
         raise
 
 
-def _how_to_update(to: Connections, name: str) -> str:
+def _how_to_update(cluster: Connections, name: str) -> str:
     with contextlib.suppress(DynamoError):  # an error here must not hide the job's own failure
-        record = of_reply(to.master.job_status(name))
+        record = of_reply(cluster.master.job_status(name))
         command = f"mapreduce run_job {name} --wait --update"
-        if record.state != "failed" or not _arguments(to, name):
+        if record.state != "failed" or not _arguments(cluster, name):
             return ""
         if record.has_kept_work:
             return f"its finished work is kept: `{command} --reuse` continues with corrected files"
@@ -229,13 +238,13 @@ def _how_to_update(to: Connections, name: str) -> str:
     return ""
 
 
-def _arguments(to: Connections, name: str) -> Arguments | None:
+def _arguments(cluster: Connections, name: str) -> Arguments | None:
     """Return the arguments that created a job, or None if no command created it."""
-    spec = _stored(to, name)
+    spec = _stored(cluster, name)
     return msgspec.json.decode(spec.arguments, type=Arguments) if spec and spec.arguments else None
 
 
-def _stored(to: Connections, name: str) -> JobSpec | None:
-    record = records.read(to.store, name)
-    spec = to.store.get(store_keys.spec(name, record.revision if record else "")).value
+def _stored(cluster: Connections, name: str) -> JobSpec | None:
+    record = records.read(cluster.store, name)
+    spec = cluster.store.get(store_keys.spec(name, record.revision if record else "")).value
     return None if spec is None else msgspec.msgpack.decode(spec, type=JobSpec)

@@ -47,23 +47,23 @@ def describe(
     `options` are those of a `JobCommand`; the paths of side files and modules are still local.
     `store` is that of the cluster, if the job is for one, and `local` are the inputs to upload.
     """
-    given = in_bytes({key: value for key, value in options.items() if value not in (None, (), {})})
+    flags = in_bytes({key: value for key, value in options.items() if value not in (None, (), {})})
     if source is None:
-        spec = executable_description.executables(inputs, output, given)
-        return _changed(spec, name, given), b""
-    executable_description.check_for_source(given)
+        spec = executable_description.executables(inputs, output, flags)
+        return _changed(spec, name, flags), b""
+    executable_description.check_for_source(flags)
     if isinstance(source, StoredSource):
-        return _of_stored(name, source, inputs, output, given), source.code
+        return _of_stored(name, source, inputs, output, flags), source.code
     code, defined = _read(source)
-    if _is_complete(defined, given):
+    if _is_complete(defined, flags):
         code_spec = Code(filename=str(source), job=source_check.JOB)
-        env = variables.resolved(given.get("env", ()))
+        env = variables.resolved(flags.get("env", ()))
         with variables.applied(env), masked_output(env):
-            job = _complete_job(code, code_spec, given, env)
+            job = _complete_job(code, code_spec, flags, env)
             if loading.is_pipeline(job):
-                pipeline = _for_pipeline(given, output)
+                pipeline = _for_pipeline(flags, output)
                 # Make uploaded inputs relative, or they would be looked up in the store.
-                measured = [os.path.relpath(one) if one in local else one for one in inputs]
+                measured = [os.path.relpath(path) if path in local else path for path in inputs]
                 # Choose the small sides of joins once and record them, because files may grow.
                 if small_sides := job.small_sides(store, measured):
                     pipeline["small_sides"] = small_sides
@@ -73,10 +73,10 @@ def describe(
                     pipeline["_scan"] = scan
                 code_spec = msgspec.structs.replace(code_spec, pipeline=pipeline)
                 job = loading.compiled(job, code_spec)
-            spec = job.spec(code_spec, inputs, output, given.get("input_format"))
+            spec = job.spec(code_spec, inputs, output, flags.get("input_format"))
     else:
-        spec = _one_step(code, source, inputs, output, given)
-    spec = _changed(spec, name, given)
+        spec = _one_step(code, source, inputs, output, flags)
+    spec = _changed(spec, name, flags)
     spec = msgspec.structs.replace(spec, modules=modules.with_beside(spec.modules, code, source))
     source_check.check_classes(code, spec)
     return spec, code
@@ -103,19 +103,19 @@ def default_name(source: Path | None, options: Mapping[str, Any]) -> str:
     return re.sub(r"[^A-Za-z0-9._-]+", "-", stem).strip("-._")[:100] or "job"
 
 
-def _is_complete(defined: Collection[str], given: Mapping[str, Any]) -> bool:
+def _is_complete(defined: Collection[str], flags: Mapping[str, Any]) -> bool:
     """Return whether to run the `job` that a source file defines, rather than its classes."""
-    return source_check.JOB in defined and "mapper" not in given
+    return source_check.JOB in defined and "mapper" not in flags
 
 
 def _of_stored(
-    name: str, source: StoredSource, inputs: tuple[str, ...], output: str, given: dict[str, Any]
+    name: str, source: StoredSource, inputs: tuple[str, ...], output: str, flags: dict[str, Any]
 ) -> JobSpec:
     """Build the specification for a source file from the store, without running its code."""
     path, code = source
-    if _is_complete(source_check.names_in(code, str(path)), given):
+    if _is_complete(source_check.names_in(code, str(path)), flags):
         raise refusal(path, "a file that defines `job` runs on this machine, so it")
-    spec = _changed(_one_step(code, path, inputs, output, given), name, given)
+    spec = _changed(_one_step(code, path, inputs, output, flags), name, flags)
     # A job's owner trusts the job's pickles, but any user could have replaced this source.
     if isinstance(formats.writing(spec.output_format), WritePickle):
         raise refusal(path, "pickled output can run code where it is read, so it")
@@ -138,24 +138,24 @@ def _read(source: Path) -> tuple[bytes, list[str]]:
 
 
 def _complete_job(
-    source: bytes, code: Code, given: Mapping[str, Any], env: Mapping[str, str]
+    source: bytes, code: Code, flags: Mapping[str, Any], env: Mapping[str, str]
 ) -> Any:
     """Run a source file and return the `Job` or `Dataset` that it defines.
 
     If the file raises, the `SourceError` shows a traceback that begins in the user's code.
     """
-    if own := [option for option in ("own_inputs", *names(StepOptions)) if option in given]:
+    if own := [option for option in ("own_inputs", *names(StepOptions)) if option in flags]:
         raise RequestError(
             f"{code.filename} defines a complete job, which sets {flag_of(own[0])} itself: "
             "leave it out, or make `job` a function with parameters and use --set"
         )
     try:
         included = with_beside(
-            sidefiles.given(given.get("modules", ())), source, Path(code.filename)
+            sidefiles.given(flags.get("modules", ())), source, Path(code.filename)
         )
         with importable_here(included):
             return _with_requirements(
-                given, partial(_loaded_job, source, code, given.get("params", {}))
+                flags, partial(_loaded_job, source, code, flags.get("params", {}))
             )
     except DynamoError:
         raise
@@ -171,28 +171,28 @@ def _complete_job(
         raise SourceError(f"{code.filename} failed when it was run:\n{traceback}") from None
 
 
-def _for_pipeline(given: dict[str, Any], output: str) -> dict[str, Any]:
+def _for_pipeline(flags: dict[str, Any], output: str) -> dict[str, Any]:
     """Pop the options that affect how a `Dataset` compiles, and return them for `to_job`."""
     renamed = {"output_format": "format"}
-    chosen = [name for name in ("input_format", "output_format", "partition_by") if name in given]
-    return {"output": output} | {renamed.get(name, name): given.pop(name) for name in chosen}
+    chosen = [name for name in ("input_format", "output_format", "partition_by") if name in flags]
+    return {"output": output} | {renamed.get(name, name): flags.pop(name) for name in chosen}
 
 
 def _loaded_job(source: bytes, code: Code, params: Mapping[str, str]) -> Any:
     return loading.job_in(loading.load_source(source, code.filename, loading.MODULE), code, params)
 
 
-def _with_requirements(given: Mapping[str, Any], load: Callable[[], Any]) -> Any:
+def _with_requirements(flags: Mapping[str, Any], load: Callable[[], Any]) -> Any:
     """Call `load`. If an import fails, install the job's --requirements locally and retry."""
     try:
         return load()
     except ModuleNotFoundError:
-        if "requirements" not in given:
+        if "requirements" not in flags:
             raise
     from mapreduce.features.environments import installing  # imported late: rarely needed
 
-    text = requirements.read(given["requirements"])
-    env = variables.resolved(given.get("env", ()))
+    text = requirements.read(flags["requirements"])
+    env = variables.resolved(flags.get("env", ()))
     sent = {Path(path).name: path for path in requirements.sent_files(text)}
     needs = JobSpec(name="job", inputs=(), output="", env=env, requirements=text)
     with installing.activated(needs, sent.__getitem__):
@@ -200,18 +200,18 @@ def _with_requirements(given: Mapping[str, Any], load: Callable[[], Any]) -> Any
 
 
 def _one_step(
-    source: bytes, path: Path, inputs: tuple[str, ...], output: str, given: Mapping[str, Any]
+    source: bytes, path: Path, inputs: tuple[str, ...], output: str, flags: Mapping[str, Any]
 ) -> JobSpec:
     """Build a one-step job specification from the mapper and reducer classes in a file."""
-    own_inputs = given.get("own_inputs", ())
+    own_inputs = flags.get("own_inputs", ())
     mappers = tuple(dict.fromkeys(mapper for mapper, _ in own_inputs))
     code = Code(filename=str(path), mappers=mappers)
-    input_format = given.get("input_format", "text")
+    input_format = flags.get("input_format", "text")
     read = [InputSpec(path, input_format) for path in inputs]
     read += [
         InputSpec(path, input_format, 1 + mappers.index(mapper)) for mapper, path in own_inputs
     ]
-    options = {option: given[option] for option in names(StepOptions) if option in given}
+    options = {option: flags[option] for option in names(StepOptions) if option in flags}
     if mappers and not inputs:
         options.setdefault("mapper", mappers[0])
     hints = StageHints(is_chosen=isinstance(options.get("reducers"), int))
@@ -219,19 +219,19 @@ def _one_step(
     return JobSpec(name="job", inputs=tuple(read), output=output, code=code, steps=steps)
 
 
-def _changed(spec: JobSpec, name: str, given: dict[str, Any]) -> JobSpec:
+def _changed(spec: JobSpec, name: str, flags: dict[str, Any]) -> JobSpec:
     """Return `spec` with the name and the job-wide command-line options applied."""
-    changes = {option: given[option] for option in names(JobOptions) if option in given}
+    changes = {option: flags[option] for option in names(JobOptions) if option in flags}
     for option, value in changes.items():
         if isinstance(value, dict):  # merge with the job file's entries instead of replacing them
             changes[option] = getattr(spec, option) | value
     changes["name"] = name
-    changes["env"] = spec.env | variables.resolved(given.get("env", ()))
+    changes["env"] = spec.env | variables.resolved(flags.get("env", ()))
     masking.warn_of_short(changes["env"])
-    files = given.get("files", ())
-    if "requirements" in given:
-        changes["requirements"] = requirements.read(given["requirements"])
+    files = flags.get("files", ())
+    if "requirements" in flags:
+        changes["requirements"] = requirements.read(flags["requirements"])
         files = (*files, *requirements.sent_files(changes["requirements"]))
     changes["files"] = sidefiles.joined(spec.files, sidefiles.given(files))
-    changes["modules"] = sidefiles.joined(spec.modules, sidefiles.given(given.get("modules", ())))
+    changes["modules"] = sidefiles.joined(spec.modules, sidefiles.given(flags.get("modules", ())))
     return msgspec.structs.replace(spec, **changes)

@@ -36,7 +36,9 @@ class JobCommand(click.Command):
         self.params += _OPTIONS
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        rows: dict[str, list[tuple[str, str]]] = {one: [] for one in ("Options", *options.TOPICS)}
+        rows: dict[str, list[tuple[str, str]]] = {
+            title: [] for title in ("Options", *options.TOPICS)
+        }
         for parameter in self.get_params(ctx):
             if isinstance(parameter, click.Option) and (row := parameter.get_help_record(ctx)):
                 rows[getattr(parameter, "topic", "Options")].append(row)
@@ -46,16 +48,16 @@ class JobCommand(click.Command):
 
 
 def name_value_pairs(
-    ctx: click.Context, parameter: click.Parameter, given: tuple[str, ...]
+    ctx: click.Context, parameter: click.Parameter, values: tuple[str, ...]
 ) -> dict[str, str]:
     """Parse a repeated NAME=VALUE option into a dict."""
-    pairs = [text.partition("=") for text in given]
-    if wrong := [text for text, (name, equals, _) in zip(given, pairs) if not (name and equals)]:
+    pairs = [text.partition("=") for text in values]
+    if wrong := [text for text, (name, equals, _) in zip(values, pairs) if not (name and equals)]:
         raise click.BadParameter(f"{wrong[0]!r} is not of the form {parameter.metavar}")
     return {name: value for name, _, value in pairs}
 
 
-def in_bytes(given: Mapping[str, Any]) -> dict[str, Any]:
+def in_bytes(values: Mapping[str, Any]) -> dict[str, Any]:
     """Convert options named `*_mib` to the `*_bytes` options that a job takes.
 
     >>> in_bytes({"memory_mib": 2, "merged": True})
@@ -63,7 +65,7 @@ def in_bytes(given: Mapping[str, Any]) -> dict[str, Any]:
     """
     return {
         name.replace("_mib", "_bytes"): math.ceil(value * MIB) if name.endswith("_mib") else value
-        for name, value in given.items()
+        for name, value in values.items()
     }
 
 
@@ -83,10 +85,10 @@ dry_run_option = click.option(
 
 def reuse_flags(command: Command) -> Command:
     """Add --reuse and its related flags to a command that takes no other job options."""
-    for one in reversed(options.declared(JobOptions)):
-        if one.about.topic == options.REUSE:
-            flag = f"--{one.name.replace('_', '-')}"
-            command = click.option(flag, is_flag=True, help=one.about.help)(command)
+    for option in reversed(options.declared(JobOptions)):
+        if option.about.topic == options.REUSE:
+            flag = f"--{option.name.replace('_', '-')}"
+            command = click.option(flag, is_flag=True, help=option.about.help)(command)
     return command
 
 
@@ -124,8 +126,8 @@ def _unit(declared: Declared) -> int:
 class _Count(click.IntRange):
     """A click type for an integer in a range, or an optional keyword such as "auto"."""
 
-    def __init__(self, least: int, most: int | None, word: str) -> None:
-        super().__init__(least, most)
+    def __init__(self, minimum: int, maximum: int | None, word: str) -> None:
+        super().__init__(minimum, maximum)
         self._word = word
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
@@ -147,14 +149,14 @@ def _type(declared: Declared) -> Any:
         return memory_bytes
     if declared.about.range is None:
         return declared.kind
-    least, most = declared.about.range
+    minimum, maximum = declared.about.range
     if declared.name.endswith("split_bytes"):
-        return _SplitSize(0, min_open=least > 0)
+        return _SplitSize(0, min_open=minimum > 0)
     if declared.kind is float:
-        return click.FloatRange(least, most if most <= SHOWN_LIMIT else None)
-    least = -(-int(least) // _unit(declared))
-    most = int(most) // _unit(declared)
-    return _Count(least, most if most <= SHOWN_LIMIT else None, declared.about.word)
+        return click.FloatRange(minimum, maximum if maximum <= SHOWN_LIMIT else None)
+    minimum = -(-int(minimum) // _unit(declared))
+    maximum = int(maximum) // _unit(declared)
+    return _Count(minimum, maximum if maximum <= SHOWN_LIMIT else None, declared.about.word)
 
 
 def _metavar(declared: Declared) -> str | None:

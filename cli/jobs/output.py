@@ -32,7 +32,7 @@ from mapreduce.terminal import safe_name
 @click.option("-o", "--output", "to", type=click.Path(path_type=Path), metavar="FILE",
               help="Write to a local file; it appears only when complete.")  # fmt: skip
 @click.option("--trust", is_flag=True,
-              help="With --merged, load any objects from the pickles of another person's job. "
+              help="With --merged, load any objects from the pickles of another user's job. "
                    "They can run any code here.")  # fmt: skip
 @config_option
 def output(
@@ -99,14 +99,14 @@ def output(
 
 def _chosen(name: str, files: Mapping[str, int], named: str) -> dict[str, int]:
     """Return the sizes of the files of the output `named`, or of the main output, by name."""
-    of = outputs.named_output_of
-    if named and named not in map(of, files):
-        names = ", ".join(dict.fromkeys(filter(None, map(of, files)))) or "none"
+    output_of = outputs.named_output_of
+    if named and named not in map(output_of, files):
+        names = ", ".join(dict.fromkeys(filter(None, map(output_of, files)))) or "none"
         raise RequestError(f"job {name} has no output named {named!r}; named outputs: {names}")
     return {
         part: size
         for part, size in files.items()
-        if (of(part) == named if named else outputs.holds_output(part))
+        if (output_of(part) == named if named else outputs.holds_output(part))
     }
 
 
@@ -136,8 +136,8 @@ def check_mergeable(spec: JobSpec) -> None:
         raise RequestError(f"the output of job {spec.name}, {spec.output_format}, has no keys")
     if step.total_order or step.reducers == 1:
         return
-    own = "sort_key" if step.sort_key else "group_key" if step.group_key else ""
-    if own:
+    if step.sort_key or step.group_key:
+        own = "sort_key" if step.sort_key else "group_key"
         raise RequestError(
             f"the keys of job {spec.name} are sorted by its own {own}, {getattr(step, own)}, which "
             "does not run here: give the job total_order or one reducer to get one sorted output"
@@ -162,13 +162,13 @@ def _merged(
 
     step = spec.steps[-1]
     if step.total_order or step.reducers == 1:
-        found: Iterator[tuple[Any, Any]] = (p for part in parts for p in pairs(part, moved))
+        in_order: Iterator[tuple[Any, Any]] = (p for part in parts for p in pairs(part, moved))
     else:
         texts = spec.output_format.partition(":")[0] in merging.TEXTS
         with copy_bar("detecting the sort order", sum(parts.values())) as looked:
             way = merging.way_of(files(looked), step.descending, texts=texts)
-        found = merging.merged(files(moved), way, step.descending)
+        in_order = merging.merged(files(moved), way, step.descending)
     kept = ("key_fields=", "none=")
-    options = [one for one in spec.output_format.split(":") if one.startswith(kept)]
-    for block, _ in formats.encode(":".join(["text", *options]), found):
+    options = [option for option in spec.output_format.split(":") if option.startswith(kept)]
+    for block, _ in formats.encode(":".join(["text", *options]), in_order):
         yield block

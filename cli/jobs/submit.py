@@ -39,7 +39,7 @@ from mapreduce.runners.cluster.connections import Connections
 from mapreduce.terminal import safe_text
 
 trust_option = click.option(
-    "--trust", is_flag=True, help="Let another person's job run code and read files here."
+    "--trust", is_flag=True, help="Let another user's job run code and read files here."
 )
 
 
@@ -92,26 +92,30 @@ def new_job(
         raise RequestError(
             f"{source!r} is not a Python file; name the input of programs with --input"
         )
-    to = open_cluster(config)
-    found = stored_source.local_or_stored(to.store, path)
+    cluster = open_cluster(config)
+    resolved = stored_source.local_or_stored(cluster.store, path)
     try:
-        job = job_creation.described(to, name, found, inputs, output, options, replace=replace)
+        job = job_creation.described(
+            cluster, name, resolved, inputs, output, options, replace=replace
+        )
         job_creation.upload(job)
         job.create()
     except RequestError as error:
-        for given in (*inputs, *(own for _, own in options["own_inputs"])):
-            _suggest_upload(error, given)
+        for input_path in (*inputs, *(own for _, own in options["own_inputs"])):
+            _suggest_upload(error, input_path)
         raise
     click.echo(f"job {name} is ready; start it with `mapreduce run_job {name} --wait`")
 
 
-def _suggest_upload(error: RequestError, given: str) -> None:
+def _suggest_upload(error: RequestError, input_path: str) -> None:
     """Add a note to an error about an input, if that input is on this machine."""
-    is_named = any(repr(form) in str(error) for form in (given, given.rstrip("/")))
-    if is_named and any(glob.iglob(given)):  # noqa: PTH207
-        local = shlex.quote(given) if Path(given).exists() else given  # the shell expands a glob
+    is_named = any(repr(form) in str(error) for form in (input_path, input_path.rstrip("/")))
+    if is_named and any(glob.iglob(input_path)):  # noqa: PTH207
+        local = (
+            shlex.quote(input_path) if Path(input_path).exists() else input_path
+        )  # the shell expands a glob
         error.add_note(
-            f"{given} is on this machine: store it with `dynamo put -r {local} /NAME` and give "
+            f"{input_path} is on this machine: store it with `dynamo put -r {local} /NAME` and give "
             "--input /NAME, or use `mapreduce submit`, which uploads local inputs"
         )
 
@@ -155,26 +159,26 @@ def run_job(
       mapreduce run_job wc --wait --update
       mapreduce run_job wc --update --reuse --dry-run
     """
-    to = open_cluster(config)
+    cluster = open_cluster(config)
     if update and not trust:
-        record = of_reply(to.master.job_status(name))
+        record = of_reply(cluster.master.job_status(name))
         _check_own(record, "--update runs and sends the local files that it names")
     reuse_options = [option for option, is_given in reuse.items() if is_given]
     if dry_run:
-        job_creation.check_local_source(to, name, "--dry-run")
+        job_creation.check_local_source(cluster, name, "--dry-run")
     if dry_run and update:
-        job = job_creation.described_again(to, name)
+        job = job_creation.described_again(cluster, name)
         job.spec = records.with_reuse(job.spec, reuse_options)
         job_creation.upload(job)
         _print_preview(job.preview())
         return
     if dry_run:
-        _print_preview(to.master.preview_run(name, reuse_options))
+        _print_preview(cluster.master.preview_run(name, reuse_options))
         return
     prepare = job_creation.updated if update else job_creation.unchanged
-    start = prepare(to, name, reuse_options)
+    start = prepare(cluster, name, reuse_options)
     if wait:
-        job_creation.run_and_wait(to, name, details, start)
+        job_creation.run_and_wait(cluster, name, details, start)
         return
     start(outages.never)
     click.echo(f"job {name} is running; `mapreduce status {name}` shows its progress")
@@ -209,9 +213,9 @@ def replay(
     from mapreduce.runners.cluster.replay import replay as pairs_of
     from mapreduce.runners.cluster.replay import variables_here
 
-    to = open_cluster(config)
-    record = of_reply(to.master.job_status(name))
-    job_creation.check_local_source(to, name, "replay runs code on this machine, so it")
+    cluster = open_cluster(config)
+    record = of_reply(cluster.master.job_status(name))
+    job_creation.check_local_source(cluster, name, "replay runs code on this machine, so it")
     if not trust:
         _check_own(record, "replay runs its code in this process, with your key")
     task_name = parse_task(task)
@@ -221,18 +225,20 @@ def replay(
     env: dict[str, str] = {}
     try:
         with data_output() as output:
-            env = variables_here(records.read_spec(to.store, record.name)[0])
+            env = variables_here(records.read_spec(cluster.store, record.name)[0])
             # Secrets are masked only inside this block, so the debugger's output is not filtered.
             with (
                 masked_output(env),
-                contextlib.closing(pairs_of(to.store, record, task_name)) as pairs,
+                contextlib.closing(pairs_of(cluster.store, record, task_name)) as pairs,
             ):
                 for key, value in itertools.islice(pairs, limit):
                     click.echo(f"{_shown(key)}\t{_shown(value)}", output)
                     count += 1
     except DynamoError as error:
-        told = masking.masked_error(with_notes(str(error), error), env)
-        raise CommandError(told, exit_code=2 if isinstance(error, RequestError) else 1) from error
+        message = masking.masked_error(with_notes(str(error), error), env)
+        raise CommandError(
+            message, exit_code=2 if isinstance(error, RequestError) else 1
+        ) from error
     except Exception as error:
         here = error.__traceback__
         click.echo(safe_text(describe(error.with_traceback(here and here.tb_next), env)), err=True)
@@ -256,9 +262,9 @@ def _check_own(record: JobRecord, danger: str) -> None:
         )
 
 
-def _shown(given: Any) -> str:
+def _shown(value: Any) -> str:
     """Format a key or value for printing, decoding the bytes that external programs emit."""
-    return given.decode(errors="backslashreplace") if isinstance(given, bytes) else str(given)
+    return value.decode(errors="backslashreplace") if isinstance(value, bytes) else str(value)
 
 
 # mapreduce submit --------------------------------------------------------------------------------
@@ -337,13 +343,17 @@ def submit(
     name = name or default_name(source, options)
     if fetch:
         _check_fetch(output, fetch, replace)
-    to = open_cluster(config)
-    found = stored_source.local_or_stored(to.store, source)
-    if dry_run and isinstance(found, stored_source.StoredSource):
-        raise stored_source.refusal(found.path, "--dry-run")
-    given = words if source is None else words[1:]
-    local = local_inputs.among(to.store, [*given, *(path for _, path in options["own_inputs"])])
-    job = job_creation.described(to, name, found, given + stored, output, options, local, replace)
+    cluster = open_cluster(config)
+    resolved = stored_source.local_or_stored(cluster.store, source)
+    if dry_run and isinstance(resolved, stored_source.StoredSource):
+        raise stored_source.refusal(resolved.path, "--dry-run")
+    inputs = words if source is None else words[1:]
+    local = local_inputs.among(
+        cluster.store, [*inputs, *(path for _, path in options["own_inputs"])]
+    )
+    job = job_creation.described(
+        cluster, name, resolved, inputs + stored, output, options, local, replace
+    )
     # The master does not check a dry run. With local inputs, `upload` does this check.
     if not job.local.paths:
         job.check()
@@ -352,9 +362,9 @@ def submit(
         _print_preview(job.preview())
         return
     try:
-        job_creation.run_and_wait(to, name, details, job.start)
+        job_creation.run_and_wait(cluster, name, details, job.start)
         if fetch:
-            _fetch(to, name, fetch)
+            _fetch(cluster, name, fetch)
     except (Interrupted, CommandError, DynamoError, OSError) as error:
         if fetch and not isinstance(error, JobError):  # a job that was refused will have no output
             command = shlex.join(["dynamo", "get", "-r", output, "-o", str(fetch)])
@@ -375,13 +385,13 @@ def _check_fetch(output: str, target: Path, replace: bool) -> None:
         FolderOutput(target).check_absent()
 
 
-def _fetch(to: Connections, name: str, target: Path) -> None:
-    record = of_reply(to.master.job_status(name))
+def _fetch(cluster: Connections, name: str, target: Path) -> None:
+    record = of_reply(cluster.master.job_status(name))
     target.mkdir(parents=True, exist_ok=True)
     # Download into a temporary folder, so that a failed download leaves an older output intact.
     with tempfile.TemporaryDirectory(prefix="_", dir=target) as new:
-        downloads = file_transfer.plan_downloads(to.store, record.output, Path(new))
-        file_transfer.download(to.store, downloads)
+        downloads = file_transfer.plan_downloads(cluster.store, record.output, Path(new))
+        file_transfer.download(cluster.store, downloads)
         names = [download.target.relative_to(new) for download in downloads]
         with ending.held_back():
             local = FolderOutput(target)

@@ -49,12 +49,12 @@ def ring(svg: Path | None, as_json: bool, config: ClusterConfig) -> None:
       dynamo ring
       dynamo ring --svg ring.svg
     """
-    table = look(config)
+    report = look(config)
     if svg:
-        svg.write_text(draw(table), encoding="utf-8")
+        svg.write_text(draw(report), encoding="utf-8")
         click.echo(f"drew the ring into {svg}", err=True)
-    show.answer(as_json, table, () if svg else _view(table))
-    _warn_of_views(table["epoch"], table["views"])
+    show.answer(as_json, report, () if svg else _view(report))
+    _warn_of_views(report["epoch"], report["views"])
 
 
 @click.command(cls=DashedValues)
@@ -84,11 +84,11 @@ def explain(key: str, as_json: bool, config: ClusterConfig) -> None:
 def explain_key(config: ClusterConfig, key: str) -> tuple[dict[str, Any], list[dict[str, Any]]]:
     """Return a report on a key's replicas, and the ring epoch or error of each node."""
     check_key(key)
-    done, views = newest_ring(config)
-    found = copies_of(key, done)
-    silent = {node for node, got in found.items() if isinstance(got, Unreachable)}
-    others = {node: at for node, at in done.addresses.items() if node not in silent}
-    return explanation.explain(key, done, found, inspect.hints(key, others)), views
+    reply, views = newest_ring(config)
+    copies = copies_of(key, reply)
+    silent = {node for node, copy in copies.items() if isinstance(copy, Unreachable)}
+    others = {node: at for node, at in reply.addresses.items() if node not in silent}
+    return explanation.explain(key, reply, copies, inspect.hints(key, others)), views
 
 
 def copies_of(key: str, ring: GetRingReply) -> dict[str, Siblings | DynamoError]:
@@ -105,23 +105,23 @@ def look(config: ClusterConfig) -> dict[str, Any]:
     return {**describe(newest), **change, **tolerance, "views": views}
 
 
-def describe(done: GetRingReply) -> dict[str, Any]:
+def describe(reply: GetRingReply) -> dict[str, Any]:
     """Return the ring and each member's share of it as a JSON-compatible dict."""
-    owned = Counter(done.owners)
-    held = holders(done.ring)
-    members = sorted({*done.addresses, *done.owners}, key=in_natural_order)
+    owned = Counter(reply.owners)
+    held = holders(reply.ring)
+    members = sorted({*reply.addresses, *reply.owners}, key=in_natural_order)
     return {
-        "epoch": done.epoch,
-        "partitions": len(done.owners),
-        "replicas": done.n,
-        "read_quorum": done.r,
-        "write_quorum": done.w,
+        "epoch": reply.epoch,
+        "partitions": len(reply.owners),
+        "replicas": reply.n,
+        "read_quorum": reply.r,
+        "write_quorum": reply.w,
         "members": [
             {
                 "name": member,
-                "address": done.addresses.get(member),
+                "address": reply.addresses.get(member),
                 "owned": owned[member],
-                "share_percent": round(100 * owned[member] / len(done.owners), 2),
+                "share_percent": round(100 * owned[member] / len(reply.owners), 2),
                 "held": held[member],
             }
             for member in members
@@ -129,28 +129,28 @@ def describe(done: GetRingReply) -> dict[str, Any]:
         "balance": {
             "least": min(owned[member] for member in members),
             "most": max(owned[member] for member in members),
-            "even": round(len(done.owners) / len(members), 2),
+            "even": round(len(reply.owners) / len(members), 2),
         },
-        "owners": list(done.owners),
-        "preference_lists": [list(nodes) for nodes in done.ring.preference_lists],
+        "owners": list(reply.owners),
+        "preference_lists": [list(nodes) for nodes in reply.ring.preference_lists],
     }
 
 
 def describe_change(config: ClusterConfig) -> dict[str, Any]:
     """Describe the current and planned membership changes, and the nodes that are not members."""
-    found = admin.survey(config.node_addresses, cluster_name=config.required_name)
-    table = found.cluster.ring_state
+    survey = admin.survey(config.node_addresses, cluster_name=config.required_name)
+    state = survey.cluster.ring_state
     return {
-        "phase": str(table.phase),
-        "change": table.change,
-        "target": list(table.target),
-        "is_weighted": table.final.domains.matter or len({s.capacity for s in table.sites}) > 1,
-        "planned": [str(change) for change in table.staged],
-        "no_members": [name for name in config.node_addresses if name not in table.members],
+        "phase": str(state.phase),
+        "change": state.change,
+        "target": list(state.target),
+        "is_weighted": state.final.domains.matter or len({s.capacity for s in state.sites}) > 1,
+        "planned": [str(change) for change in state.staged],
+        "no_members": [name for name in config.node_addresses if name not in state.members],
     }
 
 
-def change_lines(table: dict[str, Any]) -> Iterator[str]:
+def change_lines(report: dict[str, Any]) -> Iterator[str]:
     """Yield lines about membership changes, and about nodes that are not members.
 
     >>> ring = {"phase": "filling", "change": "join n4", "planned": [], "no_members": ["n5"]}
@@ -158,11 +158,11 @@ def change_lines(table: dict[str, Any]) -> Iterator[str]:
     membership change in progress (join n4); see `dynamo transfers`
     n5 of cluster.ini is not a member; `dynamo join n5` adds it
     """
-    if table["change"]:
-        yield f"membership change in progress ({table['change']}); see `dynamo transfers`"
-    if table["planned"]:
-        yield f"planned: {', '.join(table['planned'])}; see `dynamo plan`"
-    for name in table["no_members"]:
+    if report["change"]:
+        yield f"membership change in progress ({report['change']}); see `dynamo transfers`"
+    if report["planned"]:
+        yield f"planned: {', '.join(report['planned'])}; see `dynamo plan`"
+    for name in report["no_members"]:
         yield f"{name} of cluster.ini is not a member; `dynamo join {name}` adds it"
 
 
@@ -181,40 +181,40 @@ def owner_lines(owners: Sequence[str]) -> Iterator[str]:
         yield f"{start:4}  {names}".rstrip()
 
 
-def balance_line(table: dict[str, Any]) -> str:
-    least, most, even = (table["balance"][name] for name in ("least", "most", "even"))
+def balance_line(report: dict[str, Any]) -> str:
+    least, most, even = (report["balance"][name] for name in ("least", "most", "even"))
     owned = f"{least}" if least == most else f"{least} to {most}"
-    if table.get("is_weighted") and most - least > 1:
+    if report.get("is_weighted") and most - least > 1:
         return f"shares follow capacities, hosts and zones: each member owns {owned} partitions"
     verdict = "balanced" if most - least <= 1 else "out of balance"
     return f"{verdict}: each member owns {owned} partitions, {even:g} would be even"
 
 
-def _view(table: dict[str, Any]) -> Iterator[str | show.Table]:
+def _view(report: dict[str, Any]) -> Iterator[str | show.Table]:
     yield (
-        f"{table['partitions']} partitions, epoch {table['epoch']}, N={table['replicas']} "
-        f"R={table['read_quorum']} W={table['write_quorum']}\n"
+        f"{report['partitions']} partitions, epoch {report['epoch']}, N={report['replicas']} "
+        f"R={report['read_quorum']} W={report['write_quorum']}\n"
     )
-    yield show.table(MEMBER_CELLS, table["members"])
-    yield f"\n{balance_line(table)}"
-    yield from change_lines(table)
+    yield show.table(MEMBER_CELLS, report["members"])
+    yield f"\n{balance_line(report)}"
+    yield from change_lines(report)
     yield "\nowners by partition:"
-    yield from owner_lines(table["owners"])
-    if table["target"] and table["target"] != table["owners"]:
+    yield from owner_lines(report["owners"])
+    if report["target"] and report["target"] != report["owners"]:
         yield "\nowners after the change:"
-        yield from owner_lines(table["target"])
+        yield from owner_lines(report["target"])
 
 
 def newest_ring(config: ClusterConfig) -> tuple[GetRingReply, list[dict[str, Any]]]:
     """Return the ring with the highest epoch, and each configured node's epoch or error."""
     check_listening(config)
-    found = inspect.rings(list(config.node_addresses.values()), cluster=config.required_name)
+    replies = inspect.rings(list(config.node_addresses.values()), cluster=config.required_name)
     views = []
     for name, address in config.node_addresses.items():
-        reply = found[address]
+        reply = replies[address]
         error = str(reply) if isinstance(reply, DynamoError) else None
         views.append({"node": name, "epoch": getattr(reply, "epoch", None), "error": error})
-    rings = [reply for reply in found.values() if not isinstance(reply, DynamoError)]
+    rings = [reply for reply in replies.values() if not isinstance(reply, DynamoError)]
     if not rings:
         reasons = "; ".join(f"{view['node']}: {view['error']}" for view in views)
         raise Unreachable(f"no node returned the ring ({reasons}); see `dynamo status`")

@@ -58,10 +58,10 @@ def page(store: Store, prefix: str, after: str = "") -> Page:
     An empty prefix lists the users' plain keys.
     """
     wanted = Listing(prefix, after, "/" * prefix.startswith("/"), PAGE_ENTRIES + 1, "none")
-    found = entries_of(store, wanted) if prefix else ((key, b"") for key in own_keys(store, after))
-    listed = list(itertools.islice(found, PAGE_ENTRIES + 1))
+    stream = entries_of(store, wanted) if prefix else ((key, b"") for key in own_keys(store, after))
+    listed = list(itertools.islice(stream, PAGE_ENTRIES + 1))
     shown = [name for name, _ in listed[:PAGE_ENTRIES]]
-    keys = (one for one in listed[:PAGE_ENTRIES] if not files.is_folder(one[0]))
+    keys = (pair for pair in listed[:PAGE_ENTRIES] if not files.is_folder(pair[0]))
     described = {entry["key"]: entry for entry in listing.entries(store, keys)}
     entries = []
     for name in shown:
@@ -87,8 +87,8 @@ def own_keys(store: Store, after: str = "") -> Iterator[str]:
     while skipped:
         skipped = False
         for key in store.list("", after=after):
-            if others := next((p for p in NOT_BROWSED if key.startswith(p)), ""):
-                after = f"{others}{chr(0x10FFFF)}"
+            if hidden_prefix := next((p for p in NOT_BROWSED if key.startswith(p)), ""):
+                after = f"{hidden_prefix}{chr(0x10FFFF)}"
                 skipped = True
                 break
             yield key

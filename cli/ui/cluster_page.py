@@ -146,10 +146,10 @@ def _span(periods: int) -> str:
     return f"{seconds:.0f} s" if seconds < 60 else f"{seconds / 60:.0f} min"
 
 
-def nodes(found: Mapping[str, Any], config: ClusterConfig) -> Table:
+def nodes(statuses: Mapping[str, Any], config: ClusterConfig) -> Table:
     """Return the node table of `dynamo status`, with an added "seen as down by" column."""
-    columns, rows = node_view.table(found, config)
-    answers = node_view.answered(found)
+    columns, rows = node_view.table(statuses, config)
+    answers = node_view.answered(statuses)
     rows = [(*row, ", ".join(node_view.seen_as_down_by(str(row[0]), answers))) for row in rows]
     return Table((*columns, "seen as down by"), rows)
 
@@ -159,9 +159,9 @@ def masters(infos: Mapping[str, Mapping[str, Any]], config: ClusterConfig) -> Ta
     return Table(("master", "address", "state", "version", "details"), [row[1:] for row in rows])
 
 
-def warnings(found: Mapping[str, Any], report: Mapping[str, Any] | None) -> list[str]:
+def warnings(statuses: Mapping[str, Any], report: Mapping[str, Any] | None) -> list[str]:
     """Return the warnings of `dynamo status` and `mapreduce scoreboard`."""
-    return [*node_view.warnings(found), *(scoreboard.concerns(report) if report else ())]
+    return [*node_view.warnings(statuses), *(scoreboard.concerns(report) if report else ())]
 
 
 def is_available(ring: Mapping[str, Any], silent: Sequence[str]) -> bool:
@@ -175,19 +175,19 @@ def is_available(ring: Mapping[str, Any], silent: Sequence[str]) -> bool:
     return all(len(set(nodes).difference(silent)) >= needed for nodes in ring["preference_lists"])
 
 
-def details(found: Mapping[str, Any], ring: Mapping[str, Any] | None) -> Iterable[str]:
+def details(statuses: Mapping[str, Any], ring: Mapping[str, Any] | None) -> Iterable[str]:
     """Return lines about membership changes, followed by the details of `dynamo status`."""
     changes = ring_commands.change_lines(dict(ring)) if ring else ()
-    return [*changes, *node_view.detail_lines(node_view.answered(found))]
+    return [*changes, *node_view.detail_lines(node_view.answered(statuses))]
 
 
-def summary(found: Mapping[str, Any], report: Mapping[str, Any] | None) -> str:
+def summary(statuses: Mapping[str, Any], report: Mapping[str, Any] | None) -> str:
     """Summarize how many nodes are up and how busy the workers are.
 
     >>> summary({"n1": {}, "n2": "no answer"}, {"workers": [{"running": 1, "slots": 4}]})
     '1 of 2 nodes up. 1 worker, 1 of 4 slots in use.'
     """
-    text = f"{len(node_view.answered(found))} of {show.number_of(len(found), 'node')} up."
+    text = f"{len(node_view.answered(statuses))} of {show.number_of(len(statuses), 'node')} up."
     if report is None:
         return text
     running, slots = (sum(w[key] for w in report["workers"]) for key in ("running", "slots"))

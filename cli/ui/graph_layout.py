@@ -103,7 +103,7 @@ def _tops(
 
     def pull(stop: Hashable) -> float:
         return statistics.fmean(
-            [top[one] + heights.get(one, 0) / 2 for one in followers[stop]] or [0]
+            [top[node] + heights.get(node, 0) / 2 for node in followers[stop]] or [0]
         )
 
     right_first = sorted(column, key=lambda stop: -column[stop])

@@ -100,21 +100,21 @@ class Pages:
         answer = self._ask.jobs()
         text = request.query_params.get("name", "")
         state = request.query_params.get("state", "")
-        found = [
+        matching = [
             record
             for record in answer.value or ()
             if text in record.name and state in ("", shown_state(record))
         ]
-        actions = 0 if text else sum(map(unnamed.is_hidden, found))
-        found = [record for record in found if text or not unnamed.is_hidden(record)]
-        jobs = [job_page.describe(record) for record in found[:JOBS_SHOWN]]
+        actions = 0 if text else sum(map(unnamed.is_hidden, matching))
+        matching = [record for record in matching if text or not unnamed.is_hidden(record)]
+        jobs = [job_page.describe(record) for record in matching[:JOBS_SHOWN]]
         return self._page(
             request,
             "jobs.html",
             answer=answer,
             jobs=jobs,
             owned=any(job["owner"] for job in jobs),
-            more=max(0, len(found) - JOBS_SHOWN),
+            more=max(0, len(matching) - JOBS_SHOWN),
             actions=actions,
             name=text,
             state=state,
@@ -164,7 +164,7 @@ class Pages:
             "runs.html",
             answer=answer,
             name=name,
-            runs=job_page.describe_runs(records, [found.value or () for found in tasks]),
+            runs=job_page.describe_runs(records, [past.value or () for past in tasks]),
             tasks=tasks,
             rows=job_page.compare_runs(records),
             more=max(0, len(answer.value or ()) - job_page.RUNS),
@@ -198,9 +198,9 @@ class Pages:
         nodes, board, leaders, ring, load, quotas = together(
             ask.nodes, ask.scoreboard, ask.leaders, ask.ring, ask.load, ask.quota_warnings
         )
-        found = nodes.value or {}
+        statuses = nodes.value or {}
         report = board.value
-        silent = node_view.silent(found)
+        silent = node_view.silent(statuses)
         chosen = request.query_params.get("node", "")
         return self._page(
             request,
@@ -208,9 +208,9 @@ class Pages:
             nodes=nodes,
             scoreboard=board,
             ring=ring,
-            summary=cluster_page.summary(found, report) if found else "",
-            warnings=[*cluster_page.warnings(found, report), *(quotas.value or ())],
-            details=cluster_page.details(found, ring.value),
+            summary=cluster_page.summary(statuses, report) if statuses else "",
+            warnings=[*cluster_page.warnings(statuses, report), *(quotas.value or ())],
+            details=cluster_page.details(statuses, ring.value),
             silent=silent,
             is_available=ring.value and cluster_page.is_available(ring.value, silent),
             silent_states=cluster_page.SILENT_STATES,
@@ -218,7 +218,7 @@ class Pages:
             chosen=chosen,
             load=load,
             tables=[
-                *([cluster_page.nodes(found, config)] if found else ()),
+                *([cluster_page.nodes(statuses, config)] if statuses else ()),
                 *([scoreboard.workers(report, config)] if report else ()),
                 *([cluster_page.masters(leaders.value or {}, config)] if config.masters else ()),
             ],

@@ -50,8 +50,8 @@ def preview(name: str, content: bytes, size_bytes: int) -> Preview:
         text = text[: text.rfind("\n") + 1] or text
     if name.endswith(".json") and is_whole:
         return Preview(text=_indented(text))
-    found = _csv(text) if name.endswith(".csv") else (x.split("\t") for x in text.splitlines())
-    rows = [list(map(_cut, row)) for row in itertools.islice(found, ROWS + 1) if row]
+    parsed = _csv(text) if name.endswith(".csv") else (x.split("\t") for x in text.splitlines())
+    rows = [list(map(_cut, row)) for row in itertools.islice(parsed, ROWS + 1) if row]
     if len({len(row) for row in rows}) == 1 and len(rows[0]) > 1:
         has_more = len(rows) > ROWS or not is_whole
         return Preview(rows=rows[:ROWS], note=f"The first {ROWS} lines." * has_more)
@@ -84,8 +84,8 @@ def _parquet(name: str, content: bytes) -> Preview:
     reader = BlocksReader(iter([content]))
     try:
         batches = formats.reading("parquet").read(whole_file(name), reader)
-        found = itertools.islice((row for batch in batches for _, row in batch.pairs), ROWS + 1)
-        rows: list[dict[str, Any]] = list(found)
+        parsed = itertools.islice((row for batch in batches for _, row in batch.pairs), ROWS + 1)
+        rows: list[dict[str, Any]] = list(parsed)
     except DynamoError as error:
         return Preview(note=str(error))
     columns = list(rows[0]) if rows else []

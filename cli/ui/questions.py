@@ -117,7 +117,8 @@ class Question(Generic[Value]):
     def ask_again(self) -> None:
         """Mark the cached answer as outdated, so that the next `answer` refreshes it."""
         with self._changed:
-            self._next_at, self._outdated_at = 0.0, time.monotonic()
+            self._next_at = 0.0
+            self._outdated_at = time.monotonic()
 
     def _answer(self) -> None:
         began_at = time.monotonic()
@@ -256,10 +257,10 @@ class Questions:
         """
 
         def ask() -> list[Log]:
-            found = logs.read_keys(self.store, record.run, log_keys(self.store, record, task))
-            return [log._replace(text=log_end(log.text)) for log in found if log.text]
+            stored = logs.read_keys(self.store, record.run, log_keys(self.store, record, task))
+            return [log._replace(text=log_end(log.text)) for log in stored if log.text]
 
-        running = tuple(one.attempt for one in record.tasks[:LOGS_LIMIT])
+        running = tuple(active.attempt for active in record.tasks[:LOGS_LIMIT])
         return self._answer(("logs", record.run, task, running), ask)
 
     # Data ----------------------------------------------------------------------------------------
@@ -295,8 +296,8 @@ class Questions:
     def load(self) -> Answer[cluster_page.Load]:
 
         def ask() -> cluster_page.Load:
-            found = self.store.last_hour()
-            by_name = {name: found[at] for name, at in self.config.node_addresses.items()}
+            loads = self.store.last_hour()
+            by_name = {name: loads[at] for name, at in self.config.node_addresses.items()}
             return cluster_page.load(by_name)
 
         return self._answer("load", ask, self._nodes_seldom_s)
@@ -321,8 +322,8 @@ def log_keys(store: Store, record: JobRecord, task: str) -> list[str]:
     """Return up to `LOGS_LIMIT` store keys of logs. Without `task`, running attempts come first."""
     current = store_keys.subjob(record.run, record.step - 1, record.sampling)
     running = (
-        store_keys.logs(f"{record.run}.{one.step}" if one.step else current) + one.attempt
-        for one in (() if task else record.tasks)
+        store_keys.logs(f"{record.run}.{active.step}" if active.step else current) + active.attempt
+        for active in (() if task else record.tasks)
     )
     first = itertools.islice(logs.current_keys(store, record, task), LOGS_LIMIT)
     return list(dict.fromkeys([*running, *first]))[:LOGS_LIMIT]
@@ -350,7 +351,7 @@ def latest(tasks: Iterable[PastTask]) -> list[PastTask]:
     """Return the `TASKS_LIMIT` tasks that ended last, ignoring tasks with unknown times."""
 
     def ended_at(task: PastTask) -> float:
-        known = (one for one in task.attempts if timeline.has_times(one))
-        return max((one.ended_at or math.inf for one in known), default=0.0)
+        known = (attempt for attempt in task.attempts if timeline.has_times(attempt))
+        return max((attempt.ended_at or math.inf for attempt in known), default=0.0)
 
     return [task for task in heapq.nlargest(TASKS_LIMIT, tasks, key=ended_at) if ended_at(task)]

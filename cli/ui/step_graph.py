@@ -51,9 +51,10 @@ def of_job(record: JobRecord, spec: JobSpec) -> Graph | None:
     reads: dict[Hashable, Sequence[Hashable]] = {}
     for index, step in enumerate(spec.steps):
         inputs = zip(plan.inputs(index, str), plan.input_steps(index))
-        paths = tuple(dict.fromkeys(one.path for one, writer in inputs if writer is None))
+        paths = tuple(dict.fromkeys(source.path for source, writer in inputs if writer is None))
         if paths:
-            boxes[paths], reads[paths] = _input(paths), ()
+            boxes[paths] = _input(paths)
+            reads[paths] = ()
         boxes[index] = _step(record, index + 1, step)
         reads[index] = (*plan.needs(index), *([paths] if paths else []))
     heights = {node: box.height for node, box in boxes.items()}
@@ -68,7 +69,7 @@ def _input(paths: Sequence[str]) -> Box:
 
 
 def _step(record: JobRecord, number: int, step: StepSpec) -> Box:
-    stages = [one for told in record.told[number - 1 : number] for one in (told.map, told.reduce)]
+    stages = [s for past in record.told[number - 1 : number] for s in (past.map, past.reduce)]
     done, total, underway = _tasks(record, number, sum(stage.tasks for stage in stages))
     reused = sum(stage.reused or 0 for stage in stages)
     state = "reused" if 0 < total == reused else _state(record, number, done, total)
@@ -83,12 +84,12 @@ def _step(record: JobRecord, number: int, step: StepSpec) -> Box:
     return Box(f"step {number}", state, text, _lines(names), details, round(percent, 1))
 
 
-def _tasks(record: JobRecord, number: int, told: int) -> tuple[int, int, float]:
+def _tasks(record: JobRecord, number: int, recorded_tasks: int) -> tuple[int, int, float]:
     """Return a step's finished tasks, total tasks, and the summed progress of running tasks."""
     begun: list[JobRecord | StepRecord] = [record, *record.parallel]
-    step = next((one for one in begun if one.step == number), None)
+    step = next((candidate for candidate in begun if candidate.step == number), None)
     if step is None:
-        return told, told, 0.0
+        return recorded_tasks, recorded_tasks, 0.0
     total = step.map.total + step.reduce.total
     if step.sampling:  # the counts are of sampling tasks; the step's real tasks have not begun
         return 0, total, 0.0

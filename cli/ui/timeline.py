@@ -71,7 +71,7 @@ def of_run(record: JobRecord, tasks: Sequence[PastTask]) -> Timeline:
     end = record.ended_at or time.time()
     if len(tasks) >= known:
         return draw(tasks, record.steps, record.started_at or 0.0, end)
-    start = min((one.started_at for task in tasks for one in task.attempts), default=end)
+    start = min((attempt.started_at for task in tasks for attempt in task.attempts), default=end)
     note = f"The last {len(tasks):,} of {known:,} tasks."
     return draw(tasks, record.steps, start, end)._replace(note=note)
 
@@ -108,7 +108,7 @@ def _row(
     bars = []
     free_at: list[tuple[float, int]] = []
     """A heap of (time at which the lane becomes free, lane)."""
-    for name, kind, attempt in sorted(attempts, key=lambda one: one[2].started_at):
+    for name, kind, attempt in sorted(attempts, key=lambda entry: entry[2].started_at):
         began = attempt.started_at - start
         until = total_s if attempt.ended_at is None else attempt.ended_at - start
         if free_at and free_at[0][0] <= began + 1e-3:

@@ -30,15 +30,15 @@ def explain(
     the hints that it stores, by intended owner.
     """
     table = ring.ring
-    copies = {node: got for node, got in answers.items() if not isinstance(got, DynamoError)}
+    copies = {node: copy for node, copy in answers.items() if not isinstance(copy, DynamoError)}
     compared = compare(copies)
     replicas = [
         {
             "node": node,
             "address": ring.addresses.get(node),
-            **(_failed(got) if isinstance(got, DynamoError) else _answered(got, compared[node])),
+            **(_failed(copy) if isinstance(copy, DynamoError) else _answered(copy, compared[node])),
         }
-        for node, got in answers.items()
+        for node, copy in answers.items()
     ]
     return {
         "key": key,
@@ -252,7 +252,7 @@ def _outcome(merged: Mapping[str, Any]) -> str:
         return "the key was never written"
     if not live:
         return "the key is deleted"
-    live = [one for one in live if (one["expires_at"] or math.inf) > time.time()]
+    live = [version for version in live if (version["expires_at"] or math.inf) > time.time()]
     if not live:
         return "the value has expired"
     sizes = " and ".join(show.size(version["size_bytes"]) for version in live)

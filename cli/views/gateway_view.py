@@ -16,7 +16,7 @@ def rows(config: ClusterConfig) -> list[tuple[str, str, str, str, str, str]]:
     """Probe each S3 gateway and return its row for `mapreduce status`."""
     with ThreadPoolExecutor() as threads:
         states = list(threads.map(_state, config.gateways))
-    return [("s3", one.name, one.address, *state) for one, state in zip(config.gateways, states)]
+    return [("s3", g.name, g.address, *state) for g, state in zip(config.gateways, states)]
 
 
 def _state(gateway: GatewayConfig) -> tuple[str, str, str]:
@@ -29,7 +29,8 @@ def _state(gateway: GatewayConfig) -> tuple[str, str, str]:
     if gateway.certificate:
         # The certificate need not be verified, because the probe sends no secret.
         unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+        unverified.check_hostname = False
+        unverified.verify_mode = ssl.CERT_NONE
         connection = HTTPSConnection(host, port, timeout=TIMEOUT_S, context=unverified)
     try:
         with closing(connection):

@@ -52,7 +52,7 @@ def table(records: Sequence[JobRecord]) -> show.Table:
 
 
 def _step(record: JobRecord) -> str:
-    beside = ", ".join(dict.fromkeys(str(one.step) for one in record.parallel))
+    beside = ", ".join(dict.fromkeys(str(other.step) for other in record.parallel))
     text = f"{record.step} of {record.steps}" + (f", beside {beside}" if beside else "")
     return text if record.steps > 1 and record.run else ""
 
@@ -193,9 +193,9 @@ def skipped_count(record: JobRecord) -> int:
 def skipped(record: JobRecord) -> list[str]:
     """Return lines that show the first skipped records and say where to find the rest."""
     lines = [
-        f"step {one.step}: " * (record.steps > 1)
-        + f"{one.input or 'the key'} {one.position}: {one.error}"
-        for one in record.skipped[:SKIPPED_SHOWN]
+        f"step {bad.step}: " * (record.steps > 1)
+        + f"{bad.input or 'the key'} {bad.position}: {bad.error}"
+        for bad in record.skipped[:SKIPPED_SHOWN]
     ]
     count = skipped_count(record)
     listed = len(record.skipped)

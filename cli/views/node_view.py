@@ -40,32 +40,32 @@ CELLS: show.Cells = {
 COLUMNS = ("node", "address", *CELLS)
 
 
-def answered(found: Mapping[str, Any]) -> Statuses:
+def answered(answers: Mapping[str, Any]) -> Statuses:
     """Return the statuses of the nodes that answered, dropping the others' error strings."""
-    return {name: status for name, status in found.items() if isinstance(status, dict)}
+    return {name: status for name, status in answers.items() if isinstance(status, dict)}
 
 
 def statuses(store: Store, config: ClusterConfig) -> dict[str, Any]:
     """Return each configured node's status by name, or an error string if it did not answer."""
     asked_at = time.time()
-    told = store.status()  # type: ignore[attr-defined]
+    by_address = store.status()  # type: ignore[attr-defined]
     answered_at = time.time()
-    for address, status in answered(told).items():
+    for address, status in answered(by_address).items():
         status["address"] = address
         # The node read its clock between `asked_at` and `answered_at`. Only a reading outside
         # that interval is skew, so a slow reply is not mistaken for a wrong clock.
         if clock := status.get("clock"):
             status["clock_skew_s"] = clock - min(max(clock, asked_at), answered_at)
-    return {name: told[address] for name, address in config.node_addresses.items()}
+    return {name: by_address[address] for name, address in config.node_addresses.items()}
 
 
-def silent(found: Mapping[str, Any]) -> list[str]:
-    return [name for name, status in found.items() if not isinstance(status, dict)]
+def silent(answers: Mapping[str, Any]) -> list[str]:
+    return [name for name, status in answers.items() if not isinstance(status, dict)]
 
 
-def table(found: Mapping[str, Any], config: ClusterConfig) -> show.Table:
+def table(answers: Mapping[str, Any], config: ClusterConfig) -> show.Table:
     """Return the table of `dynamo status`, with a row for each node in cluster.ini."""
-    return show.Table(COLUMNS, [_row(node, found[node.name]) for node in config.nodes])
+    return show.Table(COLUMNS, [_row(node, answers[node.name]) for node in config.nodes])
 
 
 def _state(status: Mapping[str, Any]) -> str:
@@ -134,7 +134,7 @@ def histogram_of(durations: Iterable[Mapping[str, Any]]) -> Histogram:
 
 
 def seen_as_down_by(name: str, statuses: Statuses) -> list[str]:
-    return [other for other, told in statuses.items() if not told["members"].get(name, True)]
+    return [other for other, status in statuses.items() if not status["members"].get(name, True)]
 
 
 # Lines below the table ---------------------------------------------------------------------------
@@ -331,10 +331,10 @@ def _compared(statuses: Statuses) -> Iterator[str]:
 # Warnings ----------------------------------------------------------------------------------------
 
 
-def warnings(found: Mapping[str, Any]) -> Iterator[str]:
+def warnings(answers: Mapping[str, Any]) -> Iterator[str]:
     """Yield the warnings of `dynamo status`, given each node's status or error string."""
-    statuses = answered(found)
-    for name, status in found.items():
+    statuses = answered(answers)
+    for name, status in answers.items():
         if name not in statuses:
             yield f"{name}: {status}"
     for name, status in statuses.items():
@@ -466,13 +466,13 @@ def _down_lines(statuses: Statuses) -> Iterator[str]:
             yield text + (f"; {_list(others, 'does', 'do')} not" if others else "")
 
 
-def _differing(what: str, section: str, unit: str, statuses: Statuses) -> Iterator[str]:
+def _differing(what: str, section: str, field: str, statuses: Statuses) -> Iterator[str]:
     """Yield a warning if the nodes disagree on `status[section][field]`."""
     names: dict[object, list[str]] = {}
     for name, status in statuses.items():
-        names.setdefault(status[section][unit], []).append(name)
+        names.setdefault(status[section][field], []).append(name)
     if len(names) > 1:
-        views = (f"{', '.join(group)} {unit} {value}" for value, group in names.items())
+        views = (f"{', '.join(group)} {field} {value}" for value, group in names.items())
         yield f"{what}: {'; '.join(views)}"
 
 

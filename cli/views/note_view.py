@@ -17,7 +17,7 @@ def joined(record: JobRecord) -> Iterator[tuple[str, str]]:
     """Yield the notes, merging identical notes and those about fully reused steps."""
     reused = _reused_steps(record)
     if len(reused) > 1:
-        stages = [one for step in reused for one in record.told[step - 1].stages.values()]
+        stages = [s for step in reused for s in record.told[step - 1].stages.values()]
         tasks = sum(stage.tasks for stage in stages)
         saved = show.duration(sum(stage.saved_seconds or 0.0 for stage in stages))
         text = f"all {tasks:,} tasks reused, which saved {saved} of work"
@@ -34,7 +34,7 @@ def _reused_steps(record: JobRecord) -> list[int]:
     return [
         number
         for number, step in enumerate(record.told, 1)
-        if step.map.tasks and all((one.reused or 0) == one.tasks for one in step.stages.values())
+        if step.map.tasks and all((s.reused or 0) == s.tasks for s in step.stages.values())
     ]
 
 

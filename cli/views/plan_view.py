@@ -38,9 +38,9 @@ def describe(
     after = planned.ring_state
     present = cluster.ring_state.final
     target = after.final
-    found = moves.moves(present, target)
+    transfers = moves.moves(present, target)
     names = {*cluster.ring_state.members, *after.members}
-    nodes = _nodes(names, [present, target], found, partition_sizes(statuses, present))
+    nodes = _nodes(names, [present, target], transfers, partition_sizes(statuses, present))
     addresses = {name: member.address for name, member in planned.members.items()}
     sites = sites_of(planned, target.members)
     site_by_name = {site.node: site for site in sites}
@@ -52,7 +52,7 @@ def describe(
             {"address": addresses.get(name, ""), **node, **_site(site_by_name.get(name))}
             for name, node in nodes.items()
         ],
-        "moves": [move.__dict__ for move in found],
+        "moves": [move.__dict__ for move in transfers],
         "copies": sum(node["gets"] for node in nodes.values()),
         "bytes": sum(node["gets_bytes"] for node in nodes.values()),
         "replicas": [present.n, target.n],
@@ -89,15 +89,15 @@ def usable_space(ring: Ring, sites: Collection[Site]) -> dict[str, Any]:
 
 
 def _nodes(
-    names: Collection[str], rings: list[Ring], found: list[moves.Move], sizes: list[int]
+    names: Collection[str], rings: list[Ring], transfers: list[moves.Move], sizes: list[int]
 ) -> dict[str, dict[str, Any]]:
     """Count each node's partitions before and after the change, and the copies that it moves."""
     owned = [Counter(ring.owners) for ring in rings]
     held = [holders(ring) for ring in rings]
-    gets = Counter(taker for move in found for taker in move.takers)
-    gives = Counter(giver for move in found for giver in move.givers)
+    gets = Counter(taker for move in transfers for taker in move.takers)
+    gives = Counter(giver for move in transfers for giver in move.givers)
     gets_bytes = Counter[str]()
-    for move in found:
+    for move in transfers:
         gets_bytes.update(dict.fromkeys(move.takers, sizes[move.partition]))
     return {
         name: {

@@ -21,7 +21,7 @@ def of_node(name: str, statuses: Mapping[str, Mapping[str, Any]]) -> str:
     """
     members = statuses[name].get("members", {})
     return _cannot_reach(
-        {other: told["address"] for other, told in statuses.items() if members.get(other) is False}
+        {other: peer["address"] for other, peer in statuses.items() if members.get(other) is False}
     )
 
 

@@ -71,7 +71,7 @@ def colour(place: int) -> str:
 
 def _pieces(ring: Mapping[str, Any], colours: Mapping[str, str]) -> Iterator[str]:
     owners: Sequence[str] = ring["owners"]
-    letters = _letters(owners)
+    font_size = _letters(owners)
     border = 1.0 if len(owners) <= 128 else 0.0  # a border would cover narrow segments
     for partition, owner in enumerate(owners):
         holders = ", ".join(ring["preference_lists"][partition])
@@ -80,8 +80,8 @@ def _pieces(ring: Mapping[str, Any], colours: Mapping[str, str]) -> Iterator[str
             f'stroke="white" stroke-width="{border}">'
             f"<title>partition {partition}: {escape(holders)}</title></path>"
         )
-        if letters >= LEAST_LETTERS:
-            yield _name_in_piece(owner, partition, len(owners), letters, colours[owner])
+        if font_size >= LEAST_LETTERS:
+            yield _name_in_piece(owner, partition, len(owners), font_size, colours[owner])
 
 
 def _piece(partition: int, partitions: int) -> str:
@@ -113,14 +113,14 @@ def _letters(owners: Sequence[str]) -> float:
     return min(14.0, along, across)
 
 
-def _name_in_piece(owner: str, partition: int, partitions: int, letters: float, fill: str) -> str:
+def _name_in_piece(owner: str, partition: int, partitions: int, font_size: float, fill: str) -> str:
     x, y = _point(partition + 0.5, partitions, (OUTER + INNER) / 2)
     turn = 360 * (partition + 0.5) / partitions - 90
     if turn > 90:  # names in the left half would be upside down
         turn -= 180
     return (
         f'<text transform="translate({x:.2f} {y:.2f}) rotate({turn:.2f})" text-anchor="middle" '
-        f'dy="0.35em" font-size="{letters:.1f}" fill="{"white" if fill in DARK else "#222"}" '
+        f'dy="0.35em" font-size="{font_size:.1f}" fill="{"white" if fill in DARK else "#222"}" '
         f'pointer-events="none">{escape(owner)}</text>'
     )
 

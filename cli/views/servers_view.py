@@ -53,9 +53,9 @@ def silent(config: ClusterConfig) -> list[str]:
 
 def _rows(config: ClusterConfig) -> list[Row]:
     with open_store(config, may_be_down=True) as store:
-        found = node_view.statuses(store, config)
-    hosts_up = {config.node(name).host for name in node_view.answered(found)}
-    return [*_node_rows(config, found), *_master_and_worker_rows(config, hosts_up)]
+        answers = node_view.statuses(store, config)
+    hosts_up = {config.node(name).host for name in node_view.answered(answers)}
+    return [*_node_rows(config, answers), *_master_and_worker_rows(config, hosts_up)]
 
 
 def _with_pids(config: ClusterConfig, rows: list[Row]) -> list[tuple[str, ...]]:
@@ -70,14 +70,14 @@ def _with_pids(config: ClusterConfig, rows: list[Row]) -> list[tuple[str, ...]]:
     return [*((*row[:3], pids.get(row[:2], ""), *row[3:]) for row in rows), *dashboards]
 
 
-def _node_rows(config: ClusterConfig, found: Mapping[str, Any]) -> list[Row]:
-    statuses = node_view.answered(found)
+def _node_rows(config: ClusterConfig, answers: Mapping[str, Any]) -> list[Row]:
+    statuses = node_view.answered(answers)
     rows = []
     for node in config.nodes:
         if status := statuses.get(node.name):
             cells = "up", status["process"]["version"], _node_details(node.name, statuses)
         else:
-            cells = "no answer", "", str(found[node.name])
+            cells = "no answer", "", str(answers[node.name])
         rows.append(("node", node.name, node.address, *cells))
     return rows
 
@@ -168,9 +168,9 @@ def resources(worker: Mapping[str, Any]) -> str:
     >>> resources({"capacity": {"cpus": 8, "gpus": 2}, "claimed": {"slots": 4, "gpus": 1}})
     '8 CPUs, 2 GPUs (reserved: 1 GPU)'
     """
-    has = msgspec.convert(worker.get("capacity", {}), Resources)
+    capacity = msgspec.convert(worker.get("capacity", {}), Resources)
     reserved = msgspec.convert(worker.get("claimed", {}), Resources)
-    return f"{has} (reserved: {reserved})" if reserved else str(has)
+    return f"{capacity} (reserved: {reserved})" if reserved else str(capacity)
 
 
 def master_rows(config: ClusterConfig, infos: Infos) -> list[Row]:
@@ -195,7 +195,7 @@ def _other_release(address: str, infos: Infos) -> str:
         return reason
     for name in release.SERVER_TO_MASTER:
         for other in infos.values():
-            own, number = (one.get("protocols", {}).get(name) for one in (info, other))
+            own, number = (master.get("protocols", {}).get(name) for master in (info, other))
             if own != number:
                 return (
                     f"ignores {other['master']}, whose {name} protocol is {number or 'older'}, "
@@ -212,5 +212,8 @@ def master_row(name: str, address: str, info: Mapping[str, Any] | None) -> Row:
         return (*up, f"leader, term {info['term']}")
     leader = info["leader"]
     trouble = info.get("trouble")
-    role = "elected" if leader == name else f"standby of {leader}" if leader else "standby"
+    if leader == name:
+        role = "elected"
+    else:
+        role = f"standby of {leader}" if leader else "standby"
     return (*up, f"{role}; {trouble}" if trouble else role)

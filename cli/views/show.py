@@ -119,9 +119,9 @@ def watch(
     normal_ends = () if is_last else (KeyboardInterrupt,)
     with contextlib.suppress(*normal_ends), _screen(view, value) as update:
         while True:
-            found = read()
-            update(found)
-            if is_last and is_last(found):
+            sample = read()
+            update(sample)
+            if is_last and is_last(sample):
                 return
             time.sleep(EVERY_S)
 
@@ -131,7 +131,7 @@ def _screen(
     view: Callable[[Found], View], value: Callable[[Found], object] | None
 ) -> Iterator[Callable[[Found], None]]:
     if value is not None:
-        yield lambda found: click.echo(json.dumps(value(found)))
+        yield lambda sample: click.echo(json.dumps(value(sample)))
         return
     from rich.console import Group  # slow to import
     from rich.live import Live
@@ -143,7 +143,7 @@ def _screen(
         return Text("\n".join(lines(*part, shutil.get_terminal_size().columns)), no_wrap=True)
 
     with Live(auto_refresh=False) as live:
-        yield lambda found: live.update(Group(*map(drawn, view(found))), refresh=True)
+        yield lambda sample: live.update(Group(*map(drawn, view(sample))), refresh=True)
 
 
 def lines(
@@ -162,18 +162,18 @@ def lines(
     new   -
     """
     table = [columns, *([_plain(cell) for cell in row] for row in rows)]
-    most = width or math.inf
+    max_width = width or math.inf
     widths = [max(map(len, column)) + 2 for column in zip(*table)]
-    if sum(widths) - 2 > most:
+    if sum(widths) - 2 > max_width:
         widths = [width - 1 for width in widths]
-    return [line for row in table for line in _row_lines(row, widths, most)]
+    return [line for row in table for line in _row_lines(row, widths, max_width)]
 
 
-def _row_lines(row: Sequence[str], widths: Sequence[int], most: float) -> Iterator[str]:
+def _row_lines(row: Sequence[str], widths: Sequence[int], max_width: float) -> Iterator[str]:
     """Yield a row's lines, wrapped between cells. `widths` include the space between columns."""
     line = ""
     for cell, width in zip(row, widths):
-        if line.strip() and len(line) + len(cell) > most:
+        if line.strip() and len(line) + len(cell) > max_width:
             yield line.rstrip()
             line = INDENT
         line += cell.ljust(width)

@@ -23,19 +23,19 @@ PHASES = {
 }
 
 
-def describe(found: ClusterReport, statuses: Answers) -> dict[str, Any]:
+def describe(survey: ClusterReport, statuses: Answers) -> dict[str, Any]:
     """Return the progress of a membership change, as `dynamo transfers --json` prints it."""
-    table = found.cluster.ring_state
-    names = sorted({*table.members, *statuses}, key=in_natural_order)
-    nodes = [_node(name, found, statuses) for name in names]
+    ring_state = survey.cluster.ring_state
+    names = sorted({*ring_state.members, *statuses}, key=in_natural_order)
+    nodes = [_node(name, survey, statuses) for name in names]
     busy = [node["name"] for node in nodes if node["filling"]["left"] or _leftovers(node)]
     description = {
-        "epoch": table.ring_version.epoch,
-        "phase": str(table.phase),
-        "change": table.change,
-        "planned": [str(change) for change in table.staged],
+        "epoch": ring_state.ring_version.epoch,
+        "phase": str(ring_state.phase),
+        "change": ring_state.change,
+        "planned": [str(change) for change in ring_state.staged],
         "nodes": nodes,
-        "done": table.phase == Phase.STABLE and not table.change and not busy,
+        "done": ring_state.phase == Phase.STABLE and not ring_state.change and not busy,
     }
     return {**description, "summary": _summary(description, busy)}
 
@@ -60,10 +60,11 @@ def rows(report: Mapping[str, Any]) -> Iterator[tuple[str, ...]]:
     for node in report["nodes"]:
         left = node["filling"]["left"]
         total = node["filling"]["total"]
+        unseen = "no" if node["member"] else ""
         yield (
             node["name"],
             node["state"],
-            "yes" if node["seen"] else "no" if node["member"] else "",
+            "yes" if node["seen"] else unseen,
             f"{left} of {total} partitions" if left else "",
             _leftovers(node),
             rate(node.get("keys_per_s", 0.0)),
@@ -121,36 +122,36 @@ def _when_stable(nodes: list[dict[str, Any]], busy: Sequence[str]) -> str:
     )
 
 
-def _node(name: str, found: ClusterReport, statuses: Answers) -> dict[str, Any]:
-    table = found.cluster.ring_state
+def _node(name: str, survey: ClusterReport, statuses: Answers) -> dict[str, Any]:
+    ring_state = survey.cluster.ring_state
     answers = answered(statuses)
     status: Mapping[str, Any] = answers.get(name, {})
-    seen = found.cluster.seen.get(name)
+    seen = survey.cluster.seen.get(name)
     down_by = seen_as_down_by(name, answers)
-    member = name in table.members
+    member = name in ring_state.members
     entropy = status.get("anti_entropy", {})
     transfer = status.get("transfer", {})
     filling = entropy.get("filling", {})
     return {
         "name": name,
-        "address": found.addresses.get(name, ""),
-        "state": _state(name, table, name in answers),
+        "address": survey.addresses.get(name, ""),
+        "state": _state(name, ring_state, name in answers),
         "member": member,
-        "needed": name in table.live,
+        "needed": name in ring_state.live,
         "answers": name in answers,
-        "leaving": name in table.leaving,
-        "seen": seen is not None and seen.ring_version == table.ring_version,
-        "ready": seen is not None and seen.ring_version == table.ring_version and seen.ready,
+        "leaving": name in ring_state.leaving,
+        "seen": seen is not None and seen.ring_version == ring_state.ring_version,
+        "ready": seen is not None and seen.ring_version == ring_state.ring_version and seen.ready,
         "down_s": max(
             (answers[other].get("down_s", {}).get(name, 0.0) for other in down_by), default=0.0
         ),
         "seen_as_down_by": down_by,
-        "filling": {"left": len(filling), "total": max(len(filling), _gains(table, name))},
+        "filling": {"left": len(filling), "total": max(len(filling), _gains(ring_state, name))},
         "stray_partitions": transfer.get("stray_partitions", 0),
         "hints_without_owner": transfer.get("hints_without_owner", 0),
         "moved_keys": entropy.get("repaired", 0) + transfer.get("dropped", 0),
         "obstacle": _obstacle(name, status) if filling else "",
-        "waits_for": list(_waits(name, found, entropy if filling else {}, down_by)),
+        "waits_for": list(_waits(name, survey, entropy if filling else {}, down_by)),
     }
 
 
@@ -163,28 +164,28 @@ def _obstacle(name: str, status: Mapping[str, Any]) -> str:
     return ""
 
 
-def _state(name: str, table: RingState, answers: bool) -> str:
-    if name in table.dead or name in table.removed:
+def _state(name: str, ring_state: RingState, answers: bool) -> str:
+    if name in ring_state.dead or name in ring_state.removed:
         return "removed"
     if not answers:
         return "no answer"
-    if name not in table.members:
+    if name not in ring_state.members:
         return "no member"
-    return "leaving" if name in table.leaving else "up"
+    return "leaving" if name in ring_state.leaving else "up"
 
 
-def _gains(table: RingState, name: str) -> int:
+def _gains(ring_state: RingState, name: str) -> int:
     """Return how many partitions a node must copy during the change."""
-    return sum(name in move.takers for move in moves(table.writing[0], table.final))
+    return sum(name in move.takers for move in moves(ring_state.writing[0], ring_state.final))
 
 
 def _waits(
-    name: str, found: ClusterReport, entropy: Mapping[str, Any], down_by: list[str]
+    name: str, survey: ClusterReport, entropy: Mapping[str, Any], down_by: list[str]
 ) -> Iterator[str]:
     """Yield what a node waits for. `entropy` is its anti-entropy status while it bootstraps."""
-    if name in found.unreachable and name in found.cluster.ring_state.live:
-        yield f"an answer: {found.unreachable[name]}"
-    elif down_by and name in found.cluster.ring_state.live:
+    if name in survey.unreachable and name in survey.cluster.ring_state.live:
+        yield f"an answer: {survey.unreachable[name]}"
+    elif down_by and name in survey.cluster.ring_state.live:
         yield f"{', '.join(down_by)} to reach it"
     for peer, exchange in entropy.get("peers", {}).items():
         if exchange.get("waits_for"):
