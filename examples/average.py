@@ -29,7 +29,7 @@ class Values(Mapper):
 
 
 def merge(one, other):
-    """(count, mean, M2) of two sets of values together."""
+    """Combine the (count, mean, M2) summaries of two sets of values."""
     n, mean, m2 = one
     other_n, other_mean, other_m2 = other
     total, distance = n + other_n, other_mean - mean

@@ -16,7 +16,7 @@ from mapreduce import Dataset, Job
 
 LEAST_WORDS = 5
 LEAST_LETTERS = 0.6
-"""The share of letters and spaces in prose is higher, and that in tables and code lower."""
+"""The minimum fraction of letters and spaces. Prose is above it; tables and code are below."""
 
 
 def parsed(line):
@@ -24,7 +24,7 @@ def parsed(line):
     try:
         document = json.loads(line)
         text = " ".join(unicodedata.normalize("NFKC", document["text"]).split())
-        text.encode()  # JSON may have half of a surrogate pair
+        text.encode()  # raises for a lone surrogate, which JSON allows but UTF-8 does not
         name = str(document["id"])
     except (ValueError, KeyError, TypeError):
         context.reject(line, "broken")

@@ -1,4 +1,4 @@
-"""Converts a folder of gzip files to xz with the programs themselves, and later only the new ones.
+"""Converts a folder of gzip files to xz with external programs; a rerun converts only changes.
 
     python examples/convert_folder.py logs/ packed/
     python examples/convert_folder.py logs/ /packed --cluster cluster.ini

@@ -1,4 +1,4 @@
-"""Loads files of sales into a table that grows by a day, and prints the totals of each day.
+"""Loads sales files into a table partitioned by day, and prints each day's totals.
 
     python examples/daily_sales.py sales/ 2024-05-01.csv 2024-05-02.csv
     python examples/daily_sales.py sales/ 2024-05-03.csv

@@ -1,4 +1,4 @@
-"""The demo: a key, a hint, a job and a killed job, on a cluster that it starts.
+"""Starts a temporary cluster and demonstrates a put, hinted handoff, a job and a killed job.
 
     python demo.py
 
@@ -29,7 +29,7 @@ from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.ports import free_ports
 
 DEADLINE_S = 180.0
-"""For each command and each condition; generous, as the machine may be busy."""
+"""The timeout of each command and each wait. It is generous because the machine may be busy."""
 POLL_S = 1.0
 REDUCERS = 2
 
@@ -47,7 +47,7 @@ class Shell:
         self._env["PATH"] = os.pathsep.join([sysconfig.get_path("scripts"), *os.get_exec_path()])
 
     def show(self, command: str, only: str = ".", limit: int | None = None) -> str:
-        """`run`, and print the command with its first `limit` lines that match `only`."""
+        """Print and run a command, showing the first `limit` output lines that match `only`."""
         print(f"$ {command}", flush=True)
         output = self.run(command)
         for line in [line for line in output.splitlines() if re.search(only, line)][:limit]:
@@ -55,8 +55,9 @@ class Shell:
         return output
 
     def run(self, command: str) -> str:
-        """The standard output of a command."""
-        with ending.held_back():  # the cluster can't be stopped while `mapreduce up` runs
+        """Run a command and return its standard output. Raises `Failed` if it fails."""
+        # Defer Ctrl-C, because the cluster can't be stopped while `mapreduce up` is running.
+        with ending.held_back():
             done = subprocess.run(
                 command, shell=True, cwd=self.folder, env=self._env, stdin=subprocess.DEVNULL,
                 capture_output=True, encoding="utf-8", timeout=DEADLINE_S, check=False,
@@ -70,7 +71,7 @@ class Shell:
 
 
 def main() -> int:
-    """Run the demo; 0 if all its claims are true, otherwise 1."""
+    """Run the demo. Return 0 if all its checks pass, and 1 otherwise."""
     try:
         with ending.by_signal(), temporary_shell() as shell:
             print("# Five store nodes, each with a worker beside it. Long outputs are shortened.")
@@ -93,7 +94,7 @@ def main() -> int:
 
 
 def put_and_get(shell: Shell) -> list[str]:
-    """Returns the preference list of the key."""
+    """Write a key, read it back, and return the nodes that store it."""
     print("\n# 1. A key is stored on the three nodes of its preference list.")
     shell.show("dynamo put colour green")
     value = shell.show("dynamo get colour")
@@ -164,8 +165,10 @@ def kill_a_job(shell: Shell) -> None:
 
 
 def start_held_job(shell: Shell, name: str, path: str) -> list[int]:
-    """Run a job until its reducers wait, as pieces exist only during a run. Returns their
-    process ids."""
+    """Start a job whose reducers block, and return their process ids once they do.
+
+    Blocking lets the demo show the job's intermediate data, which exists only during a run.
+    """
 
     def held() -> list[int]:
         status = shell.run(f"mapreduce status {name}")
@@ -188,7 +191,7 @@ def start_held_job(shell: Shell, name: str, path: str) -> list[int]:
 
 @contextlib.contextmanager
 def temporary_shell() -> Iterator[Shell]:
-    """A shell in a new folder. A cluster that it starts is stopped after the block."""
+    """Yield a shell in a temporary folder, and afterwards stop any cluster that it started."""
     with tempfile.TemporaryDirectory(prefix="dynamo-demo-") as folder:
         try:
             yield Shell(Path(folder))
@@ -199,8 +202,8 @@ def temporary_shell() -> Iterator[Shell]:
 
 
 def start_cluster(shell: Shell, nodes: int) -> str:
-    """Returns the link to the dashboard; "" if there is none."""
-    [port] = free_ports(1)  # first, so that `init` chooses others
+    """Start a cluster and return the link to its dashboard, or "" without the `ui` extra."""
+    [port] = free_ports(1)  # reserved first, so that `init` chooses other ports
     shell.show(f"mapreduce init --nodes {nodes}", limit=1)
     if ui_command.is_installed():
         path, setting = shell.folder / "cluster.ini", f"ui = 127.0.0.1:{port}"
@@ -214,7 +217,7 @@ def process_of(shell: Shell, name: str) -> processes.Process:
 
 
 def is_in_the_foreground() -> bool:
-    """False without a terminal, and after `make demo &`, which reading from it would stop."""
+    """Return whether the demo can read from a terminal. A background job would be suspended."""
     try:
         return os.tcgetpgrp(0) == os.getpgrp()
     except OSError:

@@ -29,7 +29,7 @@ class Reading(WritableComparable):
     celsius: DoubleWritable
 
     def compare_to(self, other):
-        """By city, then the warmest first."""
+        """Order readings by city, then by descending temperature."""
         if self.city != other.city:
             return -1 if self.city < other.city else 1
         return (self.celsius < other.celsius) - (other.celsius < self.celsius)

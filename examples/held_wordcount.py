@@ -25,7 +25,7 @@ class MyCombiner(Reducer):
 
 
 class MyReducer(MyCombiner):
-    def cleanup(self):  # after its last key
+    def cleanup(self):  # called after the reducer's last key
         while Path(self.context.params["hold"]).exists():
             self.context.status = f"held in process {os.getpid()}"
             time.sleep(0.1)

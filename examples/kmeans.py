@@ -1,4 +1,4 @@
-"""K-means: divides points into groups, each point in that with the nearest centre.
+"""K-means: groups points by assigning each to its nearest centre.
 
     mapreduce run examples/kmeans.py points.csv -o out/ --set start=start.csv --set rounds=10
 
@@ -28,7 +28,7 @@ def nearest(centres, point):
 
 
 def added(one, other):
-    """(number, sum) of two sets of points together."""
+    """Combine the (count, vector sum) summaries of two sets of points."""
     return one[0] + other[0], tuple(map(sum, zip(one[1], other[1])))
 
 

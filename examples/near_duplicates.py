@@ -35,7 +35,7 @@ def bands(line):
 
 
 def links(band, names):
-    """Links to the first name only: all pairs would be too many in a large group."""
+    """Link each name with the first only, because a large group would have too many pairs."""
     first, *others = sorted(names)
     return [link for other in others for link in ((first, other), (other, first))]
 

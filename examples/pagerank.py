@@ -12,9 +12,9 @@ Each round is a step, in which a page divides its rank among its targets. Its ne
 
 `lost` is the rank of pages without links, which is divided among all pages. Every reducer needs
 `lost` and `pages` before its first page. So each mapper sends its part of them to every partition,
-under a number as key: numbers sort before texts. (Order inversion: Lin & Dyer, "Data-Intensive Text
-Processing with MapReduce", 2010, section 3.3; PageRank: 5.3, and Page, Brin, Motwani & Winograd,
-1999.)
+under a numeric key, since numbers sort before strings. (Order inversion: Lin & Dyer,
+"Data-Intensive Text Processing with MapReduce", 2010, section 3.3; PageRank: 5.3, and Page, Brin,
+Motwani & Winograd, 1999.)
 
 A counter shows how far the ranks moved in each round, in millionths of their sum. When it is small,
 more rounds change little.

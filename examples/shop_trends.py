@@ -16,13 +16,13 @@ from mapreduce import Dataset
 
 
 def fit(shop, days):
-    """`days` is a DataFrame, so any model of scikit-learn or statsmodels could stand here."""
+    """Fit a line to one shop's DataFrame. A scikit-learn or statsmodels model would work too."""
     if len(days) < 2:
         return None
     numbers = [(day - days.day.iloc[-1]).days for day in days.day]
     trend, on_last_day = linear_regression(numbers, days.cents.tolist())
     row = {"shop": shop, "trend": round(trend), "forecast": round(on_last_day + trend)}
-    return pandas.DataFrame([row])  # unlike in a dict, a model's NaN would become None
+    return pandas.DataFrame([row])  # a NaN in a DataFrame becomes None; in a dict it would not
 
 
 sales = Dataset.read(types={"day": date, "cents": int})

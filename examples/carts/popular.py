@@ -1,4 +1,4 @@
-"""For each item, the three that are most often in a cart with it.
+"""Finds, for each item, the three items that most often share a cart with it.
 
     mapreduce submit examples/carts/popular.py scan:cart: -o keys:popular: --replace
 

@@ -1,1 +1,1 @@
-"""Embeddings of paragraphs with a model: see embed.py."""
+"""Computes paragraph embeddings and trains a classifier on them. Start with embed.py."""

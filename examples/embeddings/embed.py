@@ -25,7 +25,7 @@ MODEL = "Xenova/all-MiniLM-L6-v2"
 TOKENS = 256
 BATCH = 32
 SPLIT_BYTES = 32 << 10
-"""About a second of work. By default a small input would be one task, on one core."""
+"""The input per task: about a second of work. The default would run a small input on one core."""
 
 
 def paragraphs(file):
@@ -52,14 +52,14 @@ def loaded(model):
     tokenizer.truncation = Truncation(TOKENS)
     tokenizer.padding = Padding()  # to the longest text of a batch
     options = onnxruntime.SessionOptions()
-    # The task's share of the cores. ONNX Runtime would take them all, in each process.
+    # Use only this task's share of the cores. By default, every process would use them all.
     options.intra_op_num_threads = int(os.environ.get("OMP_NUM_THREADS", 0))
     session = onnxruntime.InferenceSession(file_of(model, "onnx/model.onnx"), options)
     return tokenizer.compile(), session
 
 
 def vectors(model, texts):
-    """A row for each text: the mean of the vectors of its tokens, scaled to the length 1."""
+    """Return a matrix with each string's embedding: its mean token vector, normalized."""
     tokenizer, session = loaded(model)
     encoded = tokenizer.encode_batch(texts)
     ids = numpy.array([one.ids for one in encoded])

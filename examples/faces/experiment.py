@@ -63,13 +63,13 @@ def arguments() -> argparse.Namespace:
 
 
 def measured(folder: Path, count: int, rounds: int) -> dict[str, list[float]]:
-    """The seconds of each round, by name."""
+    """Run the experiment, and return each configuration's time in every round, in seconds."""
     photos.write(folder, count)
     files, portrait = sorted(folder.glob("photo-*.jpg")), folder / "portrait.jpg"
     config = write_config(folder, nodes=3, workers=2, slots=2)
     with running(config), Cluster(config.path) as cluster:
         cluster.store.multi_put({file.name: file.read_bytes() for file in files})
-        on_the_cluster(cluster, portrait, max(MAPPERS))  # now OpenCV is loaded in all slots
+        on_the_cluster(cluster, portrait, max(MAPPERS))  # a warm-up that loads OpenCV everywhere
         runs = {SINGLE: partial(alone, files, portrait)}
         for mappers in MAPPERS:
             name = f"{mappers} mapper{'s' if mappers > 1 else ''}"
@@ -79,7 +79,7 @@ def measured(folder: Path, count: int, rounds: int) -> dict[str, list[float]]:
 
 
 def a_round(runs: Mapping[str, Callable[[], list[str]]], title: str) -> dict[str, float]:
-    """The seconds of each run. Raises `DynamoError` if their results differ."""
+    """Time each configuration once. Raises `DynamoError` if their results differ."""
     seconds, found = {}, {}
     for name, run in runs.items():
         began = time.perf_counter()
@@ -92,7 +92,7 @@ def a_round(runs: Mapping[str, Callable[[], list[str]]], title: str) -> dict[str
 
 
 def alone(files: Sequence[Path], portrait: Path) -> list[str]:
-    """The names of the photos that show the person, found by one process."""
+    """Find the photos that show the person in this process, without a cluster."""
     finder = recognize.FaceFinder()
     target = recognize.the_face(portrait.read_bytes(), portrait.name)
     return [
@@ -118,7 +118,7 @@ def running(config: ClusterConfig) -> Iterator[None]:
 
 
 def on_the_cluster(cluster: Cluster, portrait: Path, mappers: int) -> list[str]:
-    """The same, found by a job with `mappers` mappers over the photos in the store."""
+    """Find the photos that show the person with a job that runs `mappers` tasks at a time."""
     result = cluster.run(recognize.job(str(portrait), mappers=mappers), "keys:photo-")
     return [name for name, _ in result]
 
@@ -138,7 +138,7 @@ WIDTH, HEIGHT, BASE, BAR, GAP = 560, 320, 270, 70, 50
 
 
 def figure(medians: Mapping[str, float], title: str) -> str:
-    """The times as bars, with their ratio to the single process."""
+    """Return an SVG bar chart of the times, labelled with their ratio to the single process."""
     scale = (BASE - 60) / max(medians.values())
     drawn = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" '

@@ -19,16 +19,16 @@ import numpy as np
 
 ASTRONAUT = Path(__file__).with_name("astronaut.jpg")
 HEAD = np.s_[20:270, 100:350]
-"""Her head and shoulders in the picture."""
+"""The region of astronaut.jpg that shows the astronaut's head and shoulders."""
 ROCKET = np.s_[0:250, 350:475]
-"""A part of the picture without her."""
+"""A region of astronaut.jpg that contains no face."""
 WIDTH, HEIGHT = 900, 600
 PLACES = 3
-"""How many things a photo can show."""
+"""The number of side-by-side positions for subjects in a photo."""
 
 SHE, DRAWN, THING = "she", "drawn", "thing"
 SHOWN = ([SHE], [DRAWN, THING], [SHE, DRAWN], [THING], [DRAWN, DRAWN], [THING, SHE, DRAWN])
-"""What the photos show, in turn."""
+"""The combinations of subjects through which the photos cycle."""
 
 
 class Photo(NamedTuple):
@@ -56,7 +56,7 @@ def portrait() -> np.ndarray:
 
 
 def pictured(what: str, astronaut: np.ndarray, random: np.random.Generator) -> np.ndarray:
-    """A picture of her, of a drawn face or of a thing, in random light."""
+    """Return a picture of the astronaut, a drawn face or an object, with random lighting."""
     if what == SHE:
         picture = turned(astronaut[HEAD], random)
     elif what == DRAWN:
@@ -88,7 +88,7 @@ def paste(image: np.ndarray, picture: np.ndarray, place: int, random: np.random.
 
 
 def background(random: np.random.Generator) -> np.ndarray:
-    """A gradient with some shapes."""
+    """Return a random colour gradient with some ellipses on it."""
     one, other = random.uniform(40, 220, (2, 3))
     slope = np.linspace(0, 1, WIDTH)[None, :, None]
     image = np.repeat(one + slope * (other - one), HEIGHT, axis=0)
@@ -101,7 +101,7 @@ def background(random: np.random.Generator) -> np.ndarray:
 
 
 def drawn_face(random: np.random.Generator) -> np.ndarray:
-    """A drawn face, a little different each time."""
+    """Draw a cartoon face with random colours and proportions."""
     side, middle = 400, 200
     image = np.full((side, side, 3), random.uniform(60, 200, 3))
     skin = np.array([120, 160, 210]) * random.uniform(0.7, 1.1)
@@ -129,7 +129,7 @@ def clipped(image: np.ndarray) -> np.ndarray:
 
 
 def write(folder: Path, count: int, seed: int = 1) -> list[str]:
-    """Write the portrait, the photos and the answer; returns the answer."""
+    """Write the portrait, photos and answer.txt. Return the names of the astronaut's photos."""
     folder.mkdir(parents=True, exist_ok=True)
     cv2.imwrite(str(folder / "portrait.jpg"), portrait())
     answer = []

@@ -41,7 +41,7 @@ class FaceFinder:
         self.cascade = cv2.CascadeClassifier(CASCADE)
 
     def faces(self, image):
-        """The faces in an image, from left to right."""
+        """Return the faces in an image as cropped images, from left to right."""
         found = self.cascade.detectMultiScale(
             cv2.cvtColor(image, cv2.COLOR_BGR2GRAY),
             minNeighbors=NEIGHBOURS,
@@ -63,14 +63,16 @@ def png(image):
 
 
 def comparable(face):
-    """A face with normalized size, colour and light."""
+    """Return a face in greyscale, with normalized size and contrast."""
     grey = cv2.cvtColor(face, cv2.COLOR_BGR2GRAY)
     return cv2.equalizeHist(cv2.resize(grey, (SIDE, SIDE), interpolation=cv2.INTER_AREA))
 
 
 def similarity(portrait, face):
-    """From -1 to 1: the greatest correlation of the middle of the portrait with the face, at any
-    offset, also mirrored."""
+    """Return how similar two faces are, from -1 to 1.
+
+    This is the best correlation of the portrait's centre with the face, shifted or mirrored.
+    """
     middle = comparable(portrait)[MARGIN:-MARGIN, MARGIN:-MARGIN]
     both = (middle, cv2.flip(middle, 1))
     where = comparable(face)
@@ -112,7 +114,7 @@ class Recognized(PartitionReducer):
 
 
 def the_face(data, name):
-    """The only face of a portrait."""
+    """Return the face in a portrait. Raises `ValueError` unless there is exactly one."""
     image = decoded(data)
     faces = [] if image is None else FaceFinder().faces(image)
     if len(faces) != 1:
@@ -121,15 +123,18 @@ def the_face(data, name):
 
 
 def archived(name, data):
-    """A file as a member of a tar archive."""
+    """Encode a file as a tar archive member: header, data and padding."""
     member = tarfile.TarInfo(name)
     member.size = len(data)
     return member.tobuf() + data + bytes(-len(data) % tarfile.BLOCKSIZE)
 
 
 def job(portrait: str, threshold: float = THRESHOLD, mappers: int = 0, reducers: int = 1) -> Job:
-    """`threshold` is the minimum similarity, `mappers` the maximum number of running tasks; 0: no
-    limit."""
+    """Build the face recognition job.
+
+    `threshold` is the similarity that a match must exceed. `mappers` limits the number of
+    running tasks; 0 means no limit.
+    """
     return Job(
         "faces",
         mapper=Faces,
@@ -139,6 +144,6 @@ def job(portrait: str, threshold: float = THRESHOLD, mappers: int = 0, reducers:
         params={"portrait": portrait, "threshold": threshold},
         input_format="whole:bytes=yes",
         outputs={"pictures": "raw"},
-        split_bytes=1 << 20,  # a few photos take as long as a large text
+        split_bytes=1 << 20,  # small splits, because photos cost far more per byte than text
         max_running=mappers,
     )
