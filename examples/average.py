@@ -19,7 +19,8 @@ from mapreduce import Job, Mapper, Reducer
 
 class Values(Mapper):
     def setup(self):
-        self.key, self.value = self.context.params["key"], self.context.params["value"]
+        self.key = self.context.params["key"]
+        self.value = self.context.params["value"]
 
     def map(self, key, value):
         if value[self.value]:
@@ -32,7 +33,8 @@ def merge(one, other):
     """Combine the (count, mean, M2) summaries of two sets of values."""
     n, mean, m2 = one
     other_n, other_mean, other_m2 = other
-    total, distance = n + other_n, other_mean - mean
+    total = n + other_n
+    distance = other_mean - mean
     return (
         total,
         mean + distance * other_n / total,

@@ -36,7 +36,7 @@ def is_prose(document):
     text = document["text"]
     if document["words"] < LEAST_WORDS:
         return mapreduce.context().reject(document, "too short")
-    if sum(one.isalpha() or one == " " for one in text) < LEAST_LETTERS * len(text):
+    if sum(char.isalpha() or char == " " for char in text) < LEAST_LETTERS * len(text):
         return mapreduce.context().reject(document, "few letters")
     return True
 

@@ -28,17 +28,17 @@ def main() -> None:
     parser.add_argument("source", help="a folder")
     parser.add_argument("target", help="a folder; on a cluster, a path in its store")
     parser.add_argument("--cluster", help="the configuration of a cluster to run on")
-    given = parser.parse_args()
-    packed = Dataset.read(Path(given.source, "**/*.gz"), format="files").map(convert)
+    args = parser.parse_args()
+    packed = Dataset.read(Path(args.source, "**/*.gz"), format="files").map(convert)
     result = packed.write(
-        given.target,
+        args.target,
         format="files",
         overwrite=True,
         reuse=True,
         task_per_file=True,
         time_limit_s=600,
         skip_bad_records=1,
-        cluster=given.cluster,
+        cluster=args.cluster,
     )
     tasks = result.summary["steps"][0]["map"]
     print(f"{len(result)} files; {tasks['tasks'] - tasks.get('reused', 0)} new or changed inputs")

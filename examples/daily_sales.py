@@ -34,9 +34,9 @@ def main() -> None:
     parser.add_argument("table", help="a folder; on a cluster, a path in its store")
     parser.add_argument("files", nargs="+", help="CSV files")
     parser.add_argument("--cluster", help="the configuration of a cluster to run on")
-    given = parser.parse_args()
-    load(given.table, given.files, cluster=given.cluster)
-    totals(given.table).show(cluster=given.cluster)
+    args = parser.parse_args()
+    load(args.table, args.files, cluster=args.cluster)
+    totals(args.table).show(cluster=args.cluster)
 
 
 if __name__ == "__main__":

@@ -206,7 +206,8 @@ def start_cluster(shell: Shell, nodes: int) -> str:
     [port] = free_ports(1)  # reserved first, so that `init` chooses other ports
     shell.show(f"mapreduce init --nodes {nodes}", limit=1)
     if ui_command.is_installed():
-        path, setting = shell.folder / "cluster.ini", f"ui = 127.0.0.1:{port}"
+        path = shell.folder / "cluster.ini"
+        setting = f"ui = 127.0.0.1:{port}"
         path.write_text(path.read_text().replace("[cluster]\n", f"[cluster]\n{setting}\n"))
     return shell.show("mapreduce up", only="dashboard").partition("dashboard is at ")[2].strip()
 

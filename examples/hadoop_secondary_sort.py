@@ -75,6 +75,6 @@ def secondary_sort(**where):
 
 
 def job(reducers: int = 1):
-    made = secondary_sort()
-    made.set_num_reduce_tasks(reducers)
-    return made.to_job()
+    hadoop_job = secondary_sort()
+    hadoop_job.set_num_reduce_tasks(reducers)
+    return hadoop_job.to_job()

@@ -14,7 +14,8 @@ from mapreduce.hadoop import IntWritable, Job, Mapper, Reducer, Text
 
 class TokenizerMapper(Mapper):
     def setup(self, context):
-        self.word, self.one = Text(), IntWritable(1)
+        self.word = Text()
+        self.one = IntWritable(1)
 
     def map(self, key, value, context):
         for token in str(value).split():
@@ -42,10 +43,10 @@ def job():
 
 
 def main(source, output, cluster=None):
-    made = word_count(runner="cluster", cluster=cluster) if cluster else word_count()
-    made.add_input_path(source)
-    made.set_output_path(output)
-    return 0 if made.wait_for_completion(verbose=True) else 1
+    hadoop_job = word_count(runner="cluster", cluster=cluster) if cluster else word_count()
+    hadoop_job.add_input_path(source)
+    hadoop_job.set_output_path(output)
+    return 0 if hadoop_job.wait_for_completion(verbose=True) else 1
 
 
 if __name__ == "__main__":

@@ -18,7 +18,9 @@ MapReduce", 2010, section 3.5.1.)
 
 from mapreduce import Input, Job, Mapper, Reducer
 
-USER, ORDER = 0, 1  # in this order the reducer gets them
+# These tags sort a user's record before that user's orders.
+USER = 0
+ORDER = 1
 
 
 class Users(Mapper):
@@ -38,7 +40,8 @@ def user_of(key):
 
 class Joined(Reducer):
     def reduce(self, key, values):
-        users, orders = [], 0
+        users = []
+        orders = 0
         for value in values:
             if isinstance(value, tuple):
                 users.append(value)

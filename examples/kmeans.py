@@ -20,7 +20,9 @@ from pathlib import Path
 
 from mapreduce import Job, Mapper, Reducer, Step
 
-SUMS, POINT = 0, 1  # kinds of keys: sums are sorted before points
+# These tags in the keys sort the sums before the points.
+SUMS = 0
+POINT = 1
 
 
 def nearest(centres, point):
@@ -52,8 +54,8 @@ class Sums(Mapper):
         self.sums = {}
 
     def map(self, key, value):
-        mine = (1, value)
-        self.sums[key] = added(self.sums[key], mine) if key in self.sums else mine
+        subtotal = (1, value)
+        self.sums[key] = added(self.sums[key], subtotal) if key in self.sums else subtotal
         yield (POINT, key), value
 
     def cleanup(self):
@@ -68,7 +70,8 @@ def partitioner(key, partitions):
 
 class Assign(Reducer):
     def setup(self):
-        self.centres, self.changed = {}, 0
+        self.centres = {}
+        self.changed = 0
 
     def reduce(self, key, values):
         kind, group = key
@@ -76,9 +79,9 @@ class Assign(Reducer):
             self.centres = centres_of(values)
             return
         for point in values:
-            now = nearest(self.centres, point)
-            self.changed += now != group
-            yield now, point
+            new_group = nearest(self.centres, point)
+            self.changed += new_group != group
+            yield new_group, point
 
     def cleanup(self):
         number = self.context.step - 1
@@ -88,8 +91,8 @@ class Assign(Reducer):
 def centres_of(partial_sums):
     totals = {}
     for sums in partial_sums:
-        for group, mine in sums.items():
-            totals[group] = added(totals[group], mine) if group in totals else mine
+        for group, subtotal in sums.items():
+            totals[group] = added(totals[group], subtotal) if group in totals else subtotal
     return {group: mean(*total) for group, total in totals.items()}
 
 

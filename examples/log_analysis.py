@@ -27,17 +27,17 @@ request = re.compile(
 class Requests(Mapper):
     def map(self, key, value):
         try:
-            found = request(value).groupdict()
-            moment = datetime.strptime(found["time"], "%d/%b/%Y:%H:%M:%S %z")
+            fields = request(value).groupdict()
+            moment = datetime.strptime(fields["time"], "%d/%b/%Y:%H:%M:%S %z")
         except (AttributeError, ValueError):  # no match, or no such date
             self.context.emit(f"{self.context.input}:{key}", value, to="bad")
             return
-        status = int(found["status"])
+        status = int(fields["status"])
         self.context.count(f"status {status // 100}xx")
         if status >= 500:
-            self.context.emit(found["page"], found, to="failures")
-        size = 0 if found["bytes"] == "-" else int(found["bytes"])
-        yield (found["page"], f"{moment:%Y-%m-%dT%H}"), (1, int(status >= 400), size)
+            self.context.emit(fields["page"], fields, to="failures")
+        size = 0 if fields["bytes"] == "-" else int(fields["bytes"])
+        yield (fields["page"], f"{moment:%Y-%m-%dT%H}"), (1, int(status >= 400), size)
 
 
 def added(one, other):

@@ -15,7 +15,8 @@ import operator
 
 from mapreduce import Input, Job, Mapper, Reducer, Step
 
-A, B = "A", "B"
+A = "A"
+B = "B"
 
 
 class Columns(Mapper):

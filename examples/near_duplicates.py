@@ -21,7 +21,8 @@ import numpy as np
 
 from mapreduce import Dataset
 
-BANDS, ROWS = 16, 8
+BANDS = 16
+ROWS = 8
 FACTORS = np.random.RandomState(1).randint(1 << 63, size=(BANDS * ROWS, 1), dtype="u8") * 2 + 1
 
 
@@ -45,7 +46,8 @@ def groups(texts: Dataset, **how) -> Dataset:
     labels = edges.map(lambda edge: (edge[0], min(edge))).reduce_by_key("min")
     while True:
         offers = edges.join(labels).map(lambda pair: pair[1])
-        before, labels = labels, offers.union(labels).reduce_by_key("min").persist()
+        before = labels
+        labels = offers.union(labels).reduce_by_key("min").persist()
         if not labels.join(before).filter(lambda pair: pair[1][0] != pair[1][1]).count():
             return labels
 

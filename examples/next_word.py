@@ -41,7 +41,8 @@ class Likeliest(Reducer):
         self.top = int(self.context.params["top"])
 
     def reduce(self, key, values):
-        best, total = [], 0
+        best = []
+        total = 0
         for follower, count in values:
             total += count
             if len(best) < self.top:

@@ -38,7 +38,8 @@ class Page(Reducer):
 
 class Give(Mapper):
     def setup(self):
-        self.pages, self.lost = 0, 0.0
+        self.pages = 0
+        self.lost = 0.0
 
     def map(self, key, value):
         rank, targets = value
@@ -59,19 +60,20 @@ def partitioner(key, partitions):
 
 class Take(Reducer):
     def setup(self):
-        self.damping, self.moved = float(self.context.params["damping"]), 0.0
+        self.damping = float(self.context.params["damping"])
+        self.moved = 0.0
 
     def reduce(self, key, values):
         if isinstance(key, int):
             self.pages, self.lost = map(sum, zip(*values))
             return
-        given = 0.0
+        received = 0.0
         for value in values:
             if isinstance(value, tuple):
                 before, targets = value
             else:
-                given += value
-        rank = 1 - self.damping + self.damping * (given + self.lost / self.pages)
+                received += value
+        rank = 1 - self.damping + self.damping * (received + self.lost / self.pages)
         self.moved += abs(rank - before) / self.pages
         yield key, (rank, targets)
 

@@ -23,10 +23,10 @@ from mapreduce import Job, Mapper, Reducer, Step
 
 class Ends(Mapper):
     def map(self, key, value):
-        one, other = value
-        if one != other:
-            yield one, other
-            yield other, one
+        first, second = value
+        if first != second:
+            yield first, second
+            yield second, first
 
 
 class Degree(Reducer):

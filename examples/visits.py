@@ -21,8 +21,10 @@ def visits(user, times):
     for time in times:
         if time - last > GAP_S:
             yield user, (start, last - start, pages)
-            start, pages = time, 0
-        last, pages = time, pages + 1
+            start = time
+            pages = 0
+        last = time
+        pages += 1
     yield user, (start, last - start, pages)
 
 

@@ -27,7 +27,8 @@ app = FastAPI(lifespan=lifespan)
 
 async def merged_cart(user: str, *added: str) -> list[str]:
     """Add items to a cart and return it, merging concurrent writes so that no item is lost."""
-    store, key = app.state.store, f"cart:{user}"
+    store = app.state.store
+    key = f"cart:{user}"
     reading = await store.get_async(key)
     items = sorted(set(added).union(*map(json.loads, reading.values)))
     if added or len(reading.values) > 1:

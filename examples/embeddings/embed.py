@@ -62,10 +62,10 @@ def vectors(model, texts):
     """Return a matrix with each string's embedding: its mean token vector, normalized."""
     tokenizer, session = loaded(model)
     encoded = tokenizer.encode_batch(texts)
-    ids = numpy.array([one.ids for one in encoded])
-    mask = numpy.array([one.attention_mask for one in encoded])
-    given = {"input_ids": ids, "attention_mask": mask, "token_type_ids": numpy.zeros_like(ids)}
-    tokens = session.run(None, {one.name: given[one.name] for one in session.get_inputs()})[0]
+    ids = numpy.array([encoding.ids for encoding in encoded])
+    mask = numpy.array([encoding.attention_mask for encoding in encoded])
+    inputs = {"input_ids": ids, "attention_mask": mask, "token_type_ids": numpy.zeros_like(ids)}
+    tokens = session.run(None, {arg.name: inputs[arg.name] for arg in session.get_inputs()})[0]
     sums = (tokens * mask[:, :, None].astype("float32")).sum(axis=1)
     return sums / numpy.linalg.norm(sums, axis=1, keepdims=True)
 

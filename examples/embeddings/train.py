@@ -21,7 +21,8 @@ def trained(rows: Dataset, files: int, dimensions: int):
     weights = numpy.zeros((dimensions, files), "float32")
     for epoch in range(EPOCHS):
         for batch in rows.iter_batches(BATCH, format="numpy", shuffle_seed=epoch, runner="inline"):
-            vectors, labels = batch["vector"], batch["label"]
+            vectors = batch["vector"]
+            labels = batch["label"]
             odds = numpy.exp(vectors @ weights)
             errors = odds / odds.sum(axis=1, keepdims=True)
             errors[numpy.arange(len(labels)), labels] -= 1

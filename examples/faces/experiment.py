@@ -32,20 +32,20 @@ SINGLE = "single process"
 
 
 def main() -> int:
-    given = arguments()
+    args = arguments()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # clean up after SIGTERM too
     with tempfile.TemporaryDirectory(prefix="faces-") as folder:
         try:
-            seconds = measured(Path(folder), given.count, given.rounds)
+            seconds = measured(Path(folder), args.count, args.rounds)
         except KeyboardInterrupt:
             return failed("stopped by Ctrl-C")
         except (DynamoError, OSError) as error:
             return failed(str(error))
     medians = {name: statistics.median(times) for name, times in seconds.items()}
     print(table(medians))
-    if given.figure:
-        given.figure.write_text(figure(medians, f"{given.count} photos, {os.cpu_count()} cores"))
-        print(f"\ndrawn: {given.figure}")
+    if args.figure:
+        args.figure.write_text(figure(medians, f"{args.count} photos, {os.cpu_count()} cores"))
+        print(f"\ndrawn: {args.figure}")
     return 0
 
 
@@ -65,7 +65,8 @@ def arguments() -> argparse.Namespace:
 def measured(folder: Path, count: int, rounds: int) -> dict[str, list[float]]:
     """Run the experiment, and return each configuration's time in every round, in seconds."""
     photos.write(folder, count)
-    files, portrait = sorted(folder.glob("photo-*.jpg")), folder / "portrait.jpg"
+    files = sorted(folder.glob("photo-*.jpg"))
+    portrait = folder / "portrait.jpg"
     config = write_config(folder, nodes=3, workers=2, slots=2)
     with running(config), Cluster(config.path) as cluster:
         cluster.store.multi_put({file.name: file.read_bytes() for file in files})
@@ -75,18 +76,19 @@ def measured(folder: Path, count: int, rounds: int) -> dict[str, list[float]]:
             name = f"{mappers} mapper{'s' if mappers > 1 else ''}"
             runs[name] = partial(on_the_cluster, cluster, portrait, mappers)
         times = [a_round(runs, f"round {number}") for number in range(1, rounds + 1)]
-    return {name: [one[name] for one in times] for name in runs}
+    return {name: [seconds[name] for seconds in times] for name in runs}
 
 
 def a_round(runs: Mapping[str, Callable[[], list[str]]], title: str) -> dict[str, float]:
     """Time each configuration once. Raises `DynamoError` if their results differ."""
-    seconds, found = {}, {}
+    seconds = {}
+    results = {}
     for name, run in runs.items():
         began = time.perf_counter()
-        found[name] = run()
+        results[name] = run()
         seconds[name] = time.perf_counter() - began
-        if found[name] != found[SINGLE]:
-            raise DynamoError(f"{name} found {found[name]}, and {SINGLE} {found[SINGLE]}")
+        if results[name] != results[SINGLE]:
+            raise DynamoError(f"{name} found {results[name]}, and {SINGLE} {results[SINGLE]}")
     print(f"{title}:", ", ".join(f"{name} {took:.2f} s" for name, took in seconds.items()))
     return seconds
 
@@ -133,8 +135,12 @@ def table(medians: Mapping[str, float]) -> str:
     return "\n".join(lines)
 
 
-WIDTH, HEIGHT, BASE, BAR, GAP = 560, 320, 270, 70, 50
-"""Of the figure: its size, the base of the bars, their width and their distance."""
+# The figure's size, the y coordinate of the bars' baseline, and the bars' width and spacing.
+WIDTH = 560
+HEIGHT = 320
+BASE = 270
+BAR = 70
+GAP = 50
 
 
 def figure(medians: Mapping[str, float], title: str) -> str:
@@ -149,7 +155,8 @@ def figure(medians: Mapping[str, float], title: str) -> str:
     ]
     for number, (name, seconds) in enumerate(medians.items()):
         left = 60 + number * (BAR + GAP)
-        top, middle = BASE - seconds * scale, left + BAR // 2
+        top = BASE - seconds * scale
+        middle = left + BAR // 2
         colour = "#999999" if name == SINGLE else "#4477aa"
         drawn += [
             f'<rect x="{left}" y="{top:.1f}" width="{BAR}" height="{BASE - top:.1f}" '

@@ -22,11 +22,14 @@ HEAD = np.s_[20:270, 100:350]
 """The region of astronaut.jpg that shows the astronaut's head and shoulders."""
 ROCKET = np.s_[0:250, 350:475]
 """A region of astronaut.jpg that contains no face."""
-WIDTH, HEIGHT = 900, 600
+WIDTH = 900
+HEIGHT = 600
 PLACES = 3
 """The number of side-by-side positions for subjects in a photo."""
 
-SHE, DRAWN, THING = "she", "drawn", "thing"
+SHE = "she"
+DRAWN = "drawn"
+THING = "thing"
 SHOWN = ([SHE], [DRAWN, THING], [SHE, DRAWN], [THING], [DRAWN, DRAWN], [THING, SHE, DRAWN])
 """The combinations of subjects through which the photos cycle."""
 
@@ -89,9 +92,9 @@ def paste(image: np.ndarray, picture: np.ndarray, place: int, random: np.random.
 
 def background(random: np.random.Generator) -> np.ndarray:
     """Return a random colour gradient with some ellipses on it."""
-    one, other = random.uniform(40, 220, (2, 3))
+    left, right = random.uniform(40, 220, (2, 3))
     slope = np.linspace(0, 1, WIDTH)[None, :, None]
-    image = np.repeat(one + slope * (other - one), HEIGHT, axis=0)
+    image = np.repeat(left + slope * (right - left), HEIGHT, axis=0)
     for _ in range(12):
         middle = tuple(int(at) for at in random.integers((WIDTH, HEIGHT)))
         size = tuple(int(at) for at in random.integers(10, 90, 2))
@@ -102,7 +105,8 @@ def background(random: np.random.Generator) -> np.ndarray:
 
 def drawn_face(random: np.random.Generator) -> np.ndarray:
     """Draw a cartoon face with random colours and proportions."""
-    side, middle = 400, 200
+    side = 400
+    middle = 200
     image = np.full((side, side, 3), random.uniform(60, 200, 3))
     skin = np.array([120, 160, 210]) * random.uniform(0.7, 1.1)
     eyes, apart, mouth = random.integers((175, 48, 35), (190, 62, 55))
@@ -145,9 +149,9 @@ def main() -> None:
     parser.add_argument("folder", type=Path, help="Where to write them.")
     parser.add_argument("--count", type=int, default=24, help="How many photos (default: 24).")
     parser.add_argument("--seed", type=int, default=1, help="Other photos (default: 1).")
-    given = parser.parse_args()
-    answer = write(given.folder, given.count, given.seed)
-    print(f"{given.count} photos in {given.folder}; {len(answer)} of them show the astronaut")
+    args = parser.parse_args()
+    answer = write(args.folder, args.count, args.seed)
+    print(f"{args.count} photos in {args.folder}; {len(answer)} of them show the astronaut")
 
 
 if __name__ == "__main__":

@@ -29,8 +29,10 @@ LEAST_PIXELS = 40
 """The minimum size of a face."""
 NEIGHBOURS = 6
 """How many overlapping detections make a face."""
-SIDE, MARGIN = 64, 8
-"""The size at which faces are compared, and how far they may be shifted."""
+SIDE = 64
+"""The width and height in pixels to which faces are scaled for comparison."""
+MARGIN = 8
+"""How many pixels two faces may be shifted against each other."""
 THRESHOLD = 0.55
 """Faces with a greater similarity show the same person."""
 
@@ -42,12 +44,12 @@ class FaceFinder:
 
     def faces(self, image):
         """Return the faces in an image as cropped images, from left to right."""
-        found = self.cascade.detectMultiScale(
+        boxes = self.cascade.detectMultiScale(
             cv2.cvtColor(image, cv2.COLOR_BGR2GRAY),
             minNeighbors=NEIGHBOURS,
             minSize=(LEAST_PIXELS, LEAST_PIXELS),
         )
-        places = sorted(tuple(map(int, place)) for place in found)
+        places = sorted(tuple(map(int, place)) for place in boxes)
         return [
             image[top : top + height, left : left + width] for left, top, width, height in places
         ]
@@ -75,8 +77,8 @@ def similarity(portrait, face):
     """
     middle = comparable(portrait)[MARGIN:-MARGIN, MARGIN:-MARGIN]
     both = (middle, cv2.flip(middle, 1))
-    where = comparable(face)
-    return max(float(cv2.matchTemplate(where, one, cv2.TM_CCOEFF_NORMED).max()) for one in both)
+    image = comparable(face)
+    return max(float(cv2.matchTemplate(image, patch, cv2.TM_CCOEFF_NORMED).max()) for patch in both)
 
 
 class Faces(Mapper):
