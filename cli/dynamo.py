@@ -36,7 +36,7 @@ NAMED = 100
 @click.group(cls=CommandGroup, context_settings=CONTEXT_SETTINGS)
 @click.version_option(release.VERSION)
 def main() -> None:
-    """A replicated key-value store.
+    """Use and manage a replicated key-value store.
 
     A key that begins with / is a file of any size; any other key holds a value of up to 8 MiB.
     Every command reads the addresses of the nodes from cluster.ini. Start the nodes with `mapreduce

@@ -58,8 +58,10 @@ def run(
     dry_run: bool,
     **options: Any,
 ) -> None:
-    """Run the classes in the Python file SOURCE over local files, on this machine; or without
-    SOURCE the programs --mapper and --reducer, in any language.
+    """Run a job over local files, on this machine.
+
+    The job runs the Python file SOURCE or, without SOURCE, the programs --mapper and --reducer,
+    which can be in any language.
 
     INPUT is a file, a folder, a pattern such as 'books/*.txt', a URL, or - for standard input. The
     same SOURCE runs on a cluster unchanged: see `mapreduce new_job`.

@@ -48,8 +48,7 @@ class Sessions:
         self._link_token = secrets.token_urlsafe()
 
     def link(self, address: str, url: str = "") -> str:
-        """What to open in a browser, at the public `url` if there is one. If there is a login, it
-        works once."""
+        """Return the dashboard's link, with a single-use token if a login is required."""
         token = f"?{urlencode({'token': self._link_token})}" if self.has_login else ""
         return f"{url or f'http://{address}'}/{token}"
 
