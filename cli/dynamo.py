@@ -29,7 +29,7 @@ from dynamo.config import ClusterConfig
 from dynamo.errors import BatchFailed, CorruptData, RequestError
 from dynamo.store import Reading, Store
 
-NAMED = 100
+MAX_LISTED = 100
 """At most this many files that could not be stored are listed."""
 
 
@@ -348,7 +348,7 @@ def _put_files(config: ClusterConfig, sources: list[str], target: str, recursive
         try:
             transfers.upload(store, uploads)
         except BatchFailed as error:
-            for path in list(error.failed)[:NAMED]:
+            for path in list(error.failed)[:MAX_LISTED]:
                 click.echo(f"not stored: {path}", err=True)
             raise
     total = sum(upload.size_bytes for upload in uploads)

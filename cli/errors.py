@@ -20,7 +20,7 @@ class CommandError(click.ClickException):
         self.exit_code = exit_code  # type: ignore[misc]  # click reads it from the instance
 
 
-class Later(click.Command):
+class LazyCommand(click.Command):
     """A placeholder that lists a command in --help without importing the command's module.
 
     `path` locates the real command relative to `dynamo.cli`, as in "store.listing:ls".
@@ -53,8 +53,10 @@ class CommandGroup(click.Group):
         self._sections: dict[str, list[click.Command]] = {}
 
     def add_section(self, title: str, *commands: click.Command | tuple[str, str, str]) -> None:
-        """Add commands under a title in --help. A tuple holds the arguments for `Later`."""
-        self._sections[title] = [Later(*cmd) if isinstance(cmd, tuple) else cmd for cmd in commands]
+        """Add commands under a title in --help. A tuple holds the arguments for `LazyCommand`."""
+        self._sections[title] = [
+            LazyCommand(*cmd) if isinstance(cmd, tuple) else cmd for cmd in commands
+        ]
         for command in self._sections[title]:
             self.add_command(command)
 
@@ -69,7 +71,7 @@ class CommandGroup(click.Group):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         name, command, rest = super().resolve_command(ctx, args)
-        if isinstance(command, Later):
+        if isinstance(command, LazyCommand):
             command = command.load()
         return name, command, rest
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from dynamo import ending, release
 from dynamo.cli import version
 from dynamo.cli.cluster import ssh
-from dynamo.cli.cluster.ssh import Ended
+from dynamo.cli.cluster.ssh import CommandResult
 from dynamo.cli.errors import CommandError
 from dynamo.cli.views import servers_view
 from dynamo.config import ClusterConfig, HostConfig
@@ -107,13 +107,13 @@ def _place(path: Path, copy: bool) -> str:
     return PLACE.format(file=shlex.quote(path.name), copy="yes" if copy else "no")
 
 
-def _unusable(host: HostConfig, folder: str, ended: Ended) -> CommandError:
+def _unusable(host: HostConfig, folder: str, ended: CommandResult) -> CommandError:
     return CommandError(
         f"host {host.name}: the folder {folder} can't be used: {_last_error(ended)}"
     )
 
 
-def _last_error(ended: Ended) -> str:
+def _last_error(ended: CommandResult) -> str:
     return " ".join(ended.errors[-1:]) or "no error message"
 
 
@@ -175,7 +175,7 @@ def command(
     *arguments: str,
     say: Say = lambda line: None,
     note: Callable[[str], None] = lambda line: None,
-) -> Ended:
+) -> CommandResult:
     """Run `mapreduce VERB --host NAME` on a host, and print its output."""
     words = [verb, "--host", host.name, *arguments, "--config", config.path.name]
     if verb == "up":
@@ -189,7 +189,7 @@ def command(
     return ssh.run(host, script, None, echo)
 
 
-def _checked(host: HostConfig, verb: str, ended: Ended) -> None:
+def _checked(host: HostConfig, verb: str, ended: CommandResult) -> None:
     if ended.status:
         message = "\n".join(ended.errors).removeprefix("Error: ") or "no error message"
         raise CommandError(

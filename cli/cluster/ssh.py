@@ -31,7 +31,7 @@ BEGINNING = "--- mapreduce begins here ---"
 OnLine = Callable[[str], None]
 
 
-class Ended(NamedTuple):
+class CommandResult(NamedTuple):
     """Exit status and output of a command that has ended."""
 
     status: int
@@ -41,7 +41,7 @@ class Ended(NamedTuple):
 
 def run(
     host: HostConfig, script: str, stdin: bytes | None = b"", on_line: OnLine | None = None
-) -> Ended:
+) -> CommandResult:
     """Run an sh script on a host.
 
     If `stdin` is None, the script's input stays open until the script or ssh ends, so that
@@ -102,7 +102,7 @@ def hang_up() -> None:
 
 def _communicate(
     process: subprocess.Popen[bytes], stdin: bytes | None, on_line: OnLine | None
-) -> Ended:
+) -> CommandResult:
     assert process.stdin and process.stdout and process.stderr
     errors: list[str] = []
     reading = threading.Thread(target=_read, args=(process.stderr, errors.append), daemon=True)
@@ -121,10 +121,10 @@ def _communicate(
 
     _read(process.stdout, take)
     reading.join()
-    return Ended(process.wait(), _of_script(lines), _of_script(errors))
+    return CommandResult(process.wait(), _script_output(lines), _script_output(errors))
 
 
-def _of_script(lines: list[str]) -> list[str]:
+def _script_output(lines: list[str]) -> list[str]:
     """Return the lines after the `BEGINNING` marker, or all lines if the script never started."""
     return lines[lines.index(BEGINNING) + 1 :] if BEGINNING in lines else lines
 

@@ -50,10 +50,10 @@ def describe(
     flags = in_bytes({key: value for key, value in options.items() if value not in (None, (), {})})
     if source is None:
         spec = executable_description.executables(inputs, output, flags)
-        return _changed(spec, name, flags), b""
+        return _with_job_options(spec, name, flags), b""
     executable_description.check_for_source(flags)
     if isinstance(source, StoredSource):
-        return _of_stored(name, source, inputs, output, flags), source.code
+        return _stored_source_spec(name, source, inputs, output, flags), source.code
     code, defined = _read(source)
     if _is_complete(defined, flags):
         code_spec = Code(filename=str(source), job=source_check.JOB)
@@ -76,7 +76,7 @@ def describe(
             spec = job.spec(code_spec, inputs, output, flags.get("input_format"))
     else:
         spec = _one_step(code, source, inputs, output, flags)
-    spec = _changed(spec, name, flags)
+    spec = _with_job_options(spec, name, flags)
     spec = msgspec.structs.replace(spec, modules=modules.with_beside(spec.modules, code, source))
     source_check.check_classes(code, spec)
     return spec, code
@@ -108,14 +108,14 @@ def _is_complete(defined: Collection[str], flags: Mapping[str, Any]) -> bool:
     return source_check.JOB in defined and "mapper" not in flags
 
 
-def _of_stored(
+def _stored_source_spec(
     name: str, source: StoredSource, inputs: tuple[str, ...], output: str, flags: dict[str, Any]
 ) -> JobSpec:
     """Build the specification for a source file from the store, without running its code."""
     path, code = source
     if _is_complete(source_check.names_in(code, str(path)), flags):
         raise refusal(path, "a file that defines `job` runs on this machine, so it")
-    spec = _changed(_one_step(code, path, inputs, output, flags), name, flags)
+    spec = _with_job_options(_one_step(code, path, inputs, output, flags), name, flags)
     # A job's owner trusts the job's pickles, but any user could have replaced this source.
     if isinstance(formats.writing(spec.output_format), WritePickle):
         raise refusal(path, "pickled output can run code where it is read, so it")
@@ -219,7 +219,7 @@ def _one_step(
     return JobSpec(name="job", inputs=tuple(read), output=output, code=code, steps=steps)
 
 
-def _changed(spec: JobSpec, name: str, flags: dict[str, Any]) -> JobSpec:
+def _with_job_options(spec: JobSpec, name: str, flags: dict[str, Any]) -> JobSpec:
     """Return `spec` with the name and the job-wide command-line options applied."""
     changes = {option: flags[option] for option in names(JobOptions) if option in flags}
     for option, value in changes.items():

@@ -172,7 +172,7 @@ def _default_text(declared: Declared) -> str:
     return f"{declared.default / _unit(declared):g}"
 
 
-_OF_FILES = (
+_RESOLVED_OPTIONS = (
     JobOption("--input-format", topic=options.FILES, metavar="FORMAT",
               help="text, pairs, tsv, csv, jsonlines, json, whole, files, pickle, parquet, "
                    "fixed:size=N; with options as in text:errors=replace: "
@@ -194,7 +194,7 @@ _OF_FILES = (
 
 _OPTIONS = (
     *map(_option, options.declared(StepOptions)),
-    *_OF_FILES,
+    *_RESOLVED_OPTIONS,
     *map(_option, options.declared(JobOptions)),
     *map(_option, options.declared(LineOptions)),
 )

@@ -111,12 +111,11 @@ def _suggest_upload(error: RequestError, input_path: str) -> None:
     """Add a note to an error about an input, if that input is on this machine."""
     is_named = any(repr(form) in str(error) for form in (input_path, input_path.rstrip("/")))
     if is_named and any(glob.iglob(input_path)):  # noqa: PTH207
-        local = (
-            shlex.quote(input_path) if Path(input_path).exists() else input_path
-        )  # the shell expands a glob
+        # A glob is left unquoted, so that the shell expands it.
+        local = shlex.quote(input_path) if Path(input_path).exists() else input_path
         error.add_note(
-            f"{input_path} is on this machine: store it with `dynamo put -r {local} /NAME` and give "
-            "--input /NAME, or use `mapreduce submit`, which uploads local inputs"
+            f"{input_path} is on this machine: store it with `dynamo put -r {local} /NAME` and "
+            "give --input /NAME, or use `mapreduce submit`, which uploads local inputs"
         )
 
 

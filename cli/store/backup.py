@@ -23,7 +23,7 @@ from mapreduce.data import remote
 from mapreduce.runners.bars import copy_bar
 from mapreduce.terminal import safe_text
 
-NAMED = 100
+MAX_LISTED = 100
 """The maximum number of damaged files, and of lost entries, listed without --json."""
 CELLS: show.Cells = {
     "backup": lambda entry: entry["backup"],
@@ -148,10 +148,10 @@ def warn_of_earlier_cluster(folder: Folder) -> None:
     _, others = upkeep.by_cluster(upkeep.readable(folder))
     if others:
         remedy = f"`dynamo restore --at {others[0].number}` restores the last of them"
-        warn(f"{_of_earlier_cluster(others)}; {remedy}")
+        warn(f"{_other_cluster_warning(others)}; {remedy}")
 
 
-def _of_earlier_cluster(backups: Sequence[Backup]) -> str:
+def _other_cluster_warning(backups: Sequence[Backup]) -> str:
     numbers = ", ".join(str(backup.number) for backup in reversed(backups))
     return f"the latest backup is of another cluster, or of other disks, than these: {numbers}"
 
@@ -169,8 +169,8 @@ def damage_lines(damage: Damage) -> list[str]:
     """Return lines that list a backup's damaged files and the data lost with them."""
     report = damage_described(damage)
     ranges = [
-        f"{show.number_of(span['keys'], 'key or file', 'keys and files')} from {span['first']!r} to "
-        f"{span['last']!r}"
+        f"{show.number_of(span['keys'], 'key or file', 'keys and files')} from {span['first']!r} "
+        f"to {span['last']!r}"
         for span in report["lost_ranges"]
     ]
     return [
@@ -180,8 +180,8 @@ def damage_lines(damage: Damage) -> list[str]:
 
 
 def _first(lines: list[str]) -> list[str]:
-    rest = f"  and {len(lines) - NAMED:,} more, which --json lists"
-    return lines[:NAMED] + [rest] * (len(lines) > NAMED)
+    rest = f"  and {len(lines) - MAX_LISTED:,} more, which --json lists"
+    return lines[:MAX_LISTED] + [rest] * (len(lines) > MAX_LISTED)
 
 
 def survey(config: ClusterConfig) -> tuple[ClusterState, Client]:
@@ -224,7 +224,7 @@ def _back_up(
 def _surplus(folder: Folder, keep: int) -> list[int]:
     own, others = upkeep.by_cluster(upkeep.readable(folder))
     if others:
-        warn(f"{_of_earlier_cluster(others)}: --keep leaves them, --drop NUMBER drops one")
+        warn(f"{_other_cluster_warning(others)}: --keep leaves them, --drop NUMBER drops one")
     surplus = upkeep.surplus(own, keep)
     needed = upkeep.last_whole(folder, own)
     for path, number in needed.items():

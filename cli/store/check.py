@@ -17,7 +17,7 @@ from dynamo.files.catalog.damage import Problem, Problems
 from dynamo.store import Store
 from mapreduce.runners.bars import copy_bar
 
-NAMED = 100
+MAX_LISTED = 100
 """The maximum number of damaged files, and of corrupt keys, listed without --json."""
 KINDS = {
     "of_files": "of files",
@@ -130,10 +130,12 @@ def _described(damaged: Damaged, corrupt: Collection[str]) -> dict[str, object]:
 
 def _view(damaged: Damaged, corrupt: Collection[str]) -> show.View:
     if damaged:
-        rows = [(*_missing_and_corrupt(damaged[path]), path) for path in sorted(damaged)[:NAMED]]
+        rows = [
+            (*_missing_and_corrupt(damaged[path]), path) for path in sorted(damaged)[:MAX_LISTED]
+        ]
         yield from ("", show.Table(("missing", "corrupt", "file"), rows))
     if corrupt:
-        named = [(key,) for key in sorted(corrupt)[:NAMED]]
+        named = [(key,) for key in sorted(corrupt)[:MAX_LISTED]]
         yield from ("", show.Table(("key without an intact copy",), named))
 
 

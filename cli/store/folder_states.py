@@ -91,7 +91,7 @@ def restoration(
         return Restoration([], [], sorted(versions), []) if has_version else None
     first_at, last_at = periods[version - 1]
     candidates = free + [stay for stay in stays if not stay.kept]
-    state, removed = outputs.of_one_run(_state(candidates, first_at, last_at))
+    state, removed = outputs.restrict_to_one_run(_state(candidates, first_at, last_at))
     restored = _without_clashes(stay.kept for stay in state if stay.kept)
     successors = {record.path: tables.successors(record) for _, record in restored}
     removed = removed.union(*set(successors.values()))
@@ -209,7 +209,7 @@ class _Outputs:
         has_other_run = run is not None and bool(self._present_runs[folder] - {run, None})
         return has_other_run or self._changed_at[folder] >= stay.ended_at
 
-    def of_one_run(self, state: list[_Stay]) -> tuple[list[_Stay], set[str]]:
+    def restrict_to_one_run(self, state: list[_Stay]) -> tuple[list[_Stay], set[str]]:
         """Restrict each job output in `state` to the run that wrote its `_SUCCESS`.
 
         Returns the remaining files, and the existing paths to delete from restored outputs.

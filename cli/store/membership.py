@@ -120,7 +120,7 @@ def plan(clear: bool, as_json: bool, config: ClusterConfig) -> None:
       dynamo plan
       dynamo plan --clear
     """
-    survey = _look(config)
+    survey = _survey(config)
     ring_state = survey.cluster.ring_state
     if clear:
         admin.clear(survey)
@@ -166,7 +166,7 @@ def commit(plan: str | None, timeout_s: float, config: ClusterConfig) -> None:
       dynamo commit
       dynamo commit 1.2-n1
     """
-    survey = _look(config)
+    survey = _survey(config)
     ring_state = survey.cluster.ring_state
     wanted = plan_of(survey.cluster, config)
     if not wanted.changes:
@@ -202,7 +202,7 @@ def transfers(watch: bool, as_json: bool, config: ClusterConfig) -> None:
       dynamo transfers
       dynamo transfers --watch
     """
-    reports = _looks(config)
+    reports = _progress_reports(config)
     if watch:
         value = dict if as_json else None
         show.watch(lambda: next(reports), transfers_view.view, value, lambda report: report["done"])
@@ -217,13 +217,13 @@ def transfers(watch: bool, as_json: bool, config: ClusterConfig) -> None:
 # Planning ----------------------------------------------------------------------------------------
 
 
-def _look(config: ClusterConfig, without: str = "") -> ClusterReport:
+def _survey(config: ClusterConfig, without: str = "") -> ClusterReport:
     check_listening(config)
     return admin.survey(config.node_addresses, without=[without], cluster_name=config.required_name)
 
 
 def _stage(config: ClusterConfig, change: Change) -> None:
-    survey = _look(config, without=change.joins)
+    survey = _survey(config, without=change.joins)
     if change.joins:
         _check_joins(survey, change.joins, config)
     if change.kind is ChangeKind.REMOVE and change.node in survey.by_node:
@@ -254,8 +254,8 @@ def _check_joins(survey: ClusterReport, name: str, config: ClusterConfig) -> Non
     if len(own.owners) != len(ring_state.owners):
         raise RequestError(
             f"{name} is configured for {len(own.owners)} partitions, and the cluster has "
-            f"{len(ring_state.owners)}, which can't be changed: write partitions = {len(ring_state.owners)} "
-            f"in its cluster.ini; {as_new_node}"
+            f"{len(ring_state.owners)}, which can't be changed: write partitions = "
+            f"{len(ring_state.owners)} in its cluster.ini; {as_new_node}"
         )
     if own.ring_version.epoch > 0 and own.cluster_id != ring_state.cluster_id:
         raise RequestError(
@@ -298,7 +298,7 @@ def _wait_until_seen(config: ClusterConfig, rank: RingVersion, timeout_s: float)
     """Wait until all live members know a ring version; return those that don't, and why."""
     deadline = time.monotonic() + timeout_s
     while True:
-        survey = _look(config)
+        survey = _survey(config)
         versions = {
             name: cluster.ring_state.ring_version for name, cluster in survey.by_node.items()
         }
@@ -314,12 +314,12 @@ def _wait_until_seen(config: ClusterConfig, rank: RingVersion, timeout_s: float)
 # Following ---------------------------------------------------------------------------------------
 
 
-def _looks(config: ClusterConfig) -> Iterator[dict[str, Any]]:
+def _progress_reports(config: ClusterConfig) -> Iterator[dict[str, Any]]:
     """Yield progress reports of the membership change forever. All but the first have rates."""
     before: dict[str, Any] | None = None
     looked_at = 0.0
     while True:
-        survey = _look(config)
+        survey = _survey(config)
         now = time.monotonic()
         report = transfers_view.describe(survey, admin.statuses(survey.addresses))
         if before:

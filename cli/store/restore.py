@@ -30,7 +30,7 @@ from mapreduce.cluster import restored_jobs
 from mapreduce.runners.bars import copy_bar
 from mapreduce.runners.cluster import transfers
 
-NAMED = 5
+MAX_LISTED = 5
 """At most this many keys are named in an error."""
 
 
@@ -188,7 +188,7 @@ class _Survey:
         self._found[found] += 1
         if self._unmatched:
             self._unmatched = {p for p in self._unmatched if not key.startswith(p)}
-        if found is Found.OTHER and len(self._differing) < NAMED:
+        if found is Found.OTHER and len(self._differing) < MAX_LISTED:
             self._differing.append(key)
         if found is Found.OTHER and key.startswith("/") and key.endswith(SUCCESS):
             folder = key.removesuffix(SUCCESS) + "/"
@@ -213,7 +213,7 @@ class _Survey:
             f"{counts['new']:,} of its keys and files are not in the cluster, {counts['same']:,} "
             f"are the same there, {counts['differing']:,} differ"
         )
-        more = ", ..." * (counts["differing"] > NAMED)
+        more = ", ..." * (counts["differing"] > MAX_LISTED)
         return text + f" ({', '.join(map(repr, self._differing))}{more})" * bool(self._differing)
 
     def check(self, backup: Backup, plan: Plan, *, may_differ: bool) -> None:

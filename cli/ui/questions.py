@@ -36,7 +36,7 @@ from mapreduce.runners.cluster.logs import Log
 EVERY_S = 1.0
 SHARE = 0.2
 """A slow query is repeated less often, so that it runs for at most this fraction of the time."""
-LONGEST_S = 30.0
+MAX_INTERVAL_S = 30.0
 """The cap on the refresh interval that `SHARE` imposes on a slow query."""
 FIRST_WAIT_S = 0.1
 """How long a page waits for an answer if there is none, or only one older than `OLD_S`."""
@@ -44,7 +44,7 @@ NEXT_WAIT_S = 0.01
 """How long a page waits for a refresh when a recent answer is already cached."""
 OLD_S = 60.0
 
-REMEMBERED = 200
+MAX_CACHED = 200
 """How many queries are cached. The least recently used is evicted first."""
 TASKS_LIMIT = 1000
 """The timeline of a past run shows at most this many tasks, those that ended last."""
@@ -55,7 +55,8 @@ LOG_CHARACTERS = 20_000
 SELDOM_S = 10.0
 """The refresh interval for data that rarely changes."""
 
-JOB_S, TASK_S = 40e-6, 12e-6
+JOB_S = 40e-6
+TASK_S = 12e-6
 """The estimated time that the master spends per job, and per task, when listing them."""
 NODES_PER_S = 10
 """The maximum rate of node status queries, since each costs the dashboard about 1 ms."""
@@ -128,7 +129,7 @@ class Question(Generic[Value]):
             value = self._ask()
             answer = Answer(value)
             pause_s = self._every_s(value) if callable(self._every_s) else self._every_s
-            pause_s = max(pause_s, min(LONGEST_S, (time.monotonic() - began_at) / SHARE))
+            pause_s = max(pause_s, min(MAX_INTERVAL_S, (time.monotonic() - began_at) / SHARE))
         except DynamoError as failed:
             answer = Answer(last, str(failed), is_missing=isinstance(failed, JobError))
         except Exception as failed:  # the page shows the error, and a retry may succeed
@@ -176,7 +177,7 @@ class Questions:
         with self._lock:
             question = self._questions.setdefault(name, Question(ask, every_s))
             self._questions.move_to_end(name)
-            if len(self._questions) > REMEMBERED:
+            if len(self._questions) > MAX_CACHED:
                 self._questions.popitem(last=False)
         return question.answer()
 

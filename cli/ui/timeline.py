@@ -12,7 +12,7 @@ from mapreduce.features.report.record import JobRecord
 
 WIDTH = 1000.0
 """The width of the whole timeline, in the units of `Bar.x` and `Bar.width`."""
-LEAST_WIDTH = 1.0
+MIN_WIDTH = 1.0
 """The minimum width of a bar, which keeps short attempts visible."""
 LANE_HEIGHT = 12
 TICKS = 6
@@ -117,8 +117,8 @@ def _row(
             lane = len(free_at)
         heapq.heappush(free_at, (until, lane))
         state = "running" if attempt.ended_at is None else attempt.state
-        x = min(WIDTH - LEAST_WIDTH, max(0.0, WIDTH * began / total_s))
-        width = min(WIDTH - x, max(LEAST_WIDTH, WIDTH * (until - began) / total_s))
+        x = min(WIDTH - MIN_WIDTH, max(0.0, WIDTH * began / total_s))
+        width = min(WIDTH - x, max(MIN_WIDTH, WIDTH * (until - began) / total_s))
         taken = show.duration(max(0.0, until - began))
         text = f"{name} on {worker}: {state}, {taken}" + ", a backup" * attempt.backup
         if attempt.usage:

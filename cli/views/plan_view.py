@@ -142,7 +142,7 @@ def headline(plan: Mapping[str, Any]) -> str:
 
 def view(plan: Mapping[str, Any]) -> Iterator[str | show.Table]:
     yield f"{headline(plan)}\n"
-    cells = {key: cell for key, cell in SITE_CELLS.items() if _is_telling(plan["nodes"], key)}
+    cells = {key: cell for key, cell in SITE_CELLS.items() if _varies(plan["nodes"], key)}
     columns = ("node", "address", *cells, "owned", "held", "receives", "sends", "data received")
     yield show.Table(columns, [_row(node, cells) for node in plan["nodes"]])
     yield ""
@@ -172,7 +172,7 @@ def holders(ring: Ring) -> Counter[str]:
     return Counter(node for nodes in ring.preference_lists for node in nodes)
 
 
-def _is_telling(nodes: Collection[Mapping[str, Any]], key: str) -> bool:
+def _varies(nodes: Collection[Mapping[str, Any]], key: str) -> bool:
     """Return whether the nodes differ in `key` (zone, host or capacity), so it needs a column."""
     return len({node[key] for node in nodes} - {None}) > 1
 

@@ -12,11 +12,11 @@ from dynamo.values.wording import listed
 ADVICE = "check the network and the firewalls"
 
 
-def of_node(name: str, statuses: Mapping[str, Mapping[str, Any]]) -> str:
+def node_problem(name: str, statuses: Mapping[str, Mapping[str, Any]]) -> str:
     """Return a message naming the running nodes that the node `name` can't reach, or "".
 
     >>> n1 = {"members": {"n2": False, "n3": False}}
-    >>> print(of_node("n1", {"n1": n1, "n2": {"address": "10.0.0.6:7401"}}))
+    >>> print(node_problem("n1", {"n1": n1, "n2": {"address": "10.0.0.6:7401"}}))
     can't reach n2 at 10.0.0.6:7401
     """
     members = statuses[name].get("members", {})
@@ -25,15 +25,15 @@ def of_node(name: str, statuses: Mapping[str, Mapping[str, Any]]) -> str:
     )
 
 
-def of_master(name: str, infos: Iterable[Mapping[str, Any]]) -> str:
+def master_problem(name: str, infos: Iterable[Mapping[str, Any]]) -> str:
     """Return a message naming the masters that hear nothing from the master `name`, or "".
 
     `infos` are the replies to the `leader` call. Masters that have just started are ignored.
 
     >>> m2 = {"master": "m2", "election": "10.0.0.6:7402", "unheard": ["m1"]}
-    >>> print(of_master("m1", [{"master": "m1", "unheard": []}, m2]))
+    >>> print(master_problem("m1", [{"master": "m1", "unheard": []}, m2]))
     can't reach m2 at 10.0.0.6:7402 for the election
-    >>> of_master("m1", [{"master": "m1", "unheard": None}, m2])
+    >>> master_problem("m1", [{"master": "m1", "unheard": None}, m2])
     ''
     """
     settled = {info["master"]: info for info in infos if info.get("unheard") is not None}
@@ -41,13 +41,13 @@ def of_master(name: str, infos: Iterable[Mapping[str, Any]]) -> str:
     return f"{_cannot_reach(missed)} for the election" if missed and name in settled else ""
 
 
-def of_silent_worker(masters: Collection[str], *, runs: bool) -> str:
+def worker_problem(masters: Collection[str], *, runs: bool) -> str:
     """Explain why a worker on a reachable host is not registered with the leader.
 
     `runs` is true if the worker's process is known to exist. Workers listen on no port, so
     only a command on the same host can know that.
 
-    >>> print(of_silent_worker(["10.0.0.5:7400"], runs=True))
+    >>> print(worker_problem(["10.0.0.5:7400"], runs=True))
     runs, but no master at 10.0.0.5:7400 takes its reports; its log says why
     """
     places = ", ".join(masters)

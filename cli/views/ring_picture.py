@@ -10,13 +10,14 @@ from html import escape
 from typing import Any
 
 CENTRE = 300
-OUTER, INNER = 250, 150
-"""Radii of the ring, in SVG user units (about a pixel)."""
+OUTER = 250
+INNER = 150
+"""The outer and inner radius of the ring, in SVG user units (about a pixel)."""
 LEGEND_LEFT = 620
 LEGEND_TOP = 60
 ROW_HEIGHT = 22
 ROWS_PER_COLUMN = 22
-LEAST_LETTERS = 7.0
+MIN_FONT_SIZE = 7.0
 """The smallest readable font size. Owners' names are omitted if they need a smaller one."""
 
 PALETTE = (
@@ -48,8 +49,8 @@ def draw(ring: Mapping[str, Any]) -> str:
         f'width="{width}" height="{2 * CENTRE}" font-family="sans-serif" font-size="14">',
         f"<title>A ring of {ring['partitions']} partitions and {len(members)} members</title>",
         '<rect width="100%" height="100%" fill="white"/>',
-        *_pieces(ring, colours),
-        *_marks(ring["partitions"]),
+        *_segments(ring, colours),
+        *_ticks(ring["partitions"]),
         *_middle(ring),
         *_legend(members, colours, column_width),
         "</svg>",
@@ -69,22 +70,22 @@ def colour(place: int) -> str:
     return f"hsl({place * golden_angle % 360:.0f}, 55%, {(62, 74, 50)[place // 10 % 3 - 1]}%)"
 
 
-def _pieces(ring: Mapping[str, Any], colours: Mapping[str, str]) -> Iterator[str]:
+def _segments(ring: Mapping[str, Any], colours: Mapping[str, str]) -> Iterator[str]:
     owners: Sequence[str] = ring["owners"]
-    font_size = _letters(owners)
+    font_size = _font_size(owners)
     border = 1.0 if len(owners) <= 128 else 0.0  # a border would cover narrow segments
     for partition, owner in enumerate(owners):
         holders = ", ".join(ring["preference_lists"][partition])
         yield (
-            f'<path d="{_piece(partition, len(owners))}" fill="{colours[owner]}" '
+            f'<path d="{_segment_path(partition, len(owners))}" fill="{colours[owner]}" '
             f'stroke="white" stroke-width="{border}">'
             f"<title>partition {partition}: {escape(holders)}</title></path>"
         )
-        if font_size >= LEAST_LETTERS:
-            yield _name_in_piece(owner, partition, len(owners), font_size, colours[owner])
+        if font_size >= MIN_FONT_SIZE:
+            yield _segment_label(owner, partition, len(owners), font_size, colours[owner])
 
 
-def _piece(partition: int, partitions: int) -> str:
+def _segment_path(partition: int, partitions: int) -> str:
     """Return the SVG path of one partition's segment of the ring."""
     if partitions == 1:  # an arc can't end where it begins
         return _circle(OUTER) + _circle(INNER, sweep=0)
@@ -106,14 +107,14 @@ def _point(partition: float, partitions: int, radius: float) -> tuple[float, flo
     return CENTRE + radius * math.sin(angle), CENTRE - radius * math.cos(angle)
 
 
-def _letters(owners: Sequence[str]) -> float:
+def _font_size(owners: Sequence[str]) -> float:
     """Return the largest font size, up to 14, at which every owner's name fits its segment."""
     along = (OUTER - INNER - 12) / (0.62 * max(map(len, owners)))
     across = 2 * math.pi * INNER / len(owners) * 0.8
     return min(14.0, along, across)
 
 
-def _name_in_piece(owner: str, partition: int, partitions: int, font_size: float, fill: str) -> str:
+def _segment_label(owner: str, partition: int, partitions: int, font_size: float, fill: str) -> str:
     x, y = _point(partition + 0.5, partitions, (OUTER + INNER) / 2)
     turn = 360 * (partition + 0.5) / partitions - 90
     if turn > 90:  # names in the left half would be upside down
@@ -125,7 +126,7 @@ def _name_in_piece(owner: str, partition: int, partitions: int, font_size: float
     )
 
 
-def _marks(partitions: int) -> Iterator[str]:
+def _ticks(partitions: int) -> Iterator[str]:
     """Yield a tick mark and a partition number for each eighth of the circle."""
     for mark in range(0, partitions, max(1, partitions // 8)):
         x, y = _point(mark, partitions, OUTER + 20)

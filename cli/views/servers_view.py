@@ -86,7 +86,7 @@ def _node_details(name: str, statuses: node_view.Statuses) -> str:
     status = statuses[name]
     unknown = status.get("anti_entropy", {}).get("unknown")
     problems = (
-        reach_view.of_node(name, statuses),
+        reach_view.node_problem(name, statuses),
         *status.get("incompatible", {}).values(),
         node_view.slow_disk(status),
         node_view.clock_skew(status),
@@ -139,7 +139,7 @@ def _why_silent(
     runs = any(s.label == f"worker-{worker.name}" for s in ClusterProcesses(config).running())
     if not runs and worker.host not in hosts_up:
         return ""
-    return reach_view.of_silent_worker(config.master_addresses.values(), runs=runs)
+    return reach_view.worker_problem(config.master_addresses.values(), runs=runs)
 
 
 def _place(worker: dict[str, Any]) -> str:
@@ -177,7 +177,7 @@ def master_rows(config: ClusterConfig, infos: Infos) -> list[Row]:
     rows = []
     for master in config.masters:
         row = master_row(master.name, master.address, infos.get(master.address))
-        problem = _other_release(master.address, infos) or reach_view.of_master(
+        problem = _other_release(master.address, infos) or reach_view.master_problem(
             master.name, infos.values()
         )
         rows.append((*row[:-1], f"{row[-1]}; {problem}") if problem else row)

@@ -23,7 +23,7 @@ INDENT = 4 * " "
 """The indentation of a table row's continuation lines."""
 EVERY_S = 1.0
 
-Found = TypeVar("Found")
+Sample = TypeVar("Sample")
 Cells = Mapping[str, Callable[[Any], object]]
 """A table's columns: each heading, with the function that computes its cell from a record."""
 
@@ -106,10 +106,10 @@ def echo(view: View) -> None:
 
 
 def watch(
-    read: Callable[[], Found],
-    view: Callable[[Found], View],
-    value: Callable[[Found], object] | None = None,
-    is_last: Callable[[Found], bool] | None = None,
+    read: Callable[[], Sample],
+    view: Callable[[Sample], View],
+    value: Callable[[Sample], object] | None = None,
+    is_last: Callable[[Sample], bool] | None = None,
 ) -> None:
     """Call `read` every second and display its result, until Ctrl-C or until `is_last` is true.
 
@@ -128,8 +128,8 @@ def watch(
 
 @contextlib.contextmanager
 def _screen(
-    view: Callable[[Found], View], value: Callable[[Found], object] | None
-) -> Iterator[Callable[[Found], None]]:
+    view: Callable[[Sample], View], value: Callable[[Sample], object] | None
+) -> Iterator[Callable[[Sample], None]]:
     if value is not None:
         yield lambda sample: click.echo(json.dumps(value(sample)))
         return

@@ -9,7 +9,7 @@ from mapreduce.terminal import safe_name
 
 COLUMNS = "cpu", "memory", "records"
 LINES_SHOWN = 10
-LEAST_SHARE = 0.005
+MIN_SHARE = 0.005
 """The profile omits source lines that took less than this fraction of the time."""
 
 
@@ -37,7 +37,7 @@ def profile_rows(lines: Sequence[HotLine]) -> list[tuple[HotLine, float]]:
     """Return the user's hottest lines, then the engine's entry, each with its share of the time."""
     total_s = sum(line.seconds for line in lines) or 1.0
     rows = [(line, line.seconds / total_s) for line in lines]
-    own = [(line, share) for line, share in rows if line.file and share >= LEAST_SHARE]
+    own = [(line, share) for line, share in rows if line.file and share >= MIN_SHARE]
     return own[:LINES_SHOWN] + [(line, share) for line, share in rows if not line.file]
 
 

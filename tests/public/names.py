@@ -29,7 +29,7 @@ from typing import Any, NamedTuple
 
 import click
 
-from dynamo.cli.errors import Later
+from dynamo.cli.errors import LazyCommand
 from dynamo.config import KEYS
 
 RECORD = Path(__file__).with_name("recorded.txt")
@@ -152,7 +152,7 @@ def _of_modules() -> Iterator[Name]:
 
 
 def _of_command(path: str, command: click.Command) -> Iterator[Name]:
-    command = command.load() if isinstance(command, Later) else command
+    command = command.load() if isinstance(command, LazyCommand) else command
     yield Name(path)
     for option in command.params:
         if isinstance(option, click.Option):

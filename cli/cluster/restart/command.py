@@ -120,7 +120,8 @@ def restart(
             drain_s=drain_s,
             say=say,
         )
-        progress = _Progress(" --ssh" if over_ssh else f" --host {host}" if host else "")
+        host_option = f" --host {host}" if host else ""
+        progress = _Progress(" --ssh" if over_ssh else host_option)
         try:
             _run(rolling, progress, check, allow_pause, say)
         except (CommandError, DynamoError) as error:
@@ -175,7 +176,7 @@ class _Progress:
             }
             for index, step in enumerate(self.steps)
         ]
-        versions = {host: one.version for host, one in rolling.installed.items()}
+        versions = {host: inventory.version for host, inventory in rolling.installed.items()}
         return {
             "installed": versions,
             "steps": steps,

@@ -13,7 +13,7 @@ import msgspec
 from dynamo import release
 from dynamo.cli.cluster import remote_hosts
 from dynamo.cli.cluster.restart import packages
-from dynamo.cli.cluster.ssh import Ended
+from dynamo.cli.cluster.ssh import CommandResult
 from dynamo.cli.errors import CommandError
 from dynamo.config import ClusterConfig
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server, servers
@@ -79,7 +79,7 @@ class Host:
             raise CommandError(f"host {self._host.name}: {message}")
         return ended.lines
 
-    def _run_here(self, *options: str) -> Ended:
+    def _run_here(self, *options: str) -> CommandResult:
         command = [sys.executable, "-P", "-m", "mapreduce", "restart", *options]
         command += ["--host", self._host.name, "--config", str(self._config.path)]
         pipe = subprocess.PIPE
@@ -92,4 +92,4 @@ class Host:
             start_new_session=True,
         ) as process:
             output, errors = process.communicate()
-        return Ended(process.returncode, output.splitlines(), errors.splitlines())
+        return CommandResult(process.returncode, output.splitlines(), errors.splitlines())

@@ -25,7 +25,8 @@ class Patience:
         """Record the current size of each named repair backlog."""
         for name, left in backlogs.items():
             if left < self._smallest.setdefault(name, left):
-                self._smallest[name], self._progress_at = left, now
+                self._smallest[name] = left
+                self._progress_at = now
 
     def exhausted(self, now: float) -> str:
         """Describe the limit that the wait has reached, or return "" if it may continue."""

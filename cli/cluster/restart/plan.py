@@ -97,7 +97,7 @@ def joint_step(servers: Collection[Server]) -> Step:
     return Step(together, "jobs pause, and new ones are refused", is_joint=True)
 
 
-def of_store(servers: Collection[Server]) -> list[Server]:
+def store_servers(servers: Collection[Server]) -> list[Server]:
     return [server for server in servers if server.kind in STORE_KINDS]
 
 

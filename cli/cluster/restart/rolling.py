@@ -122,7 +122,7 @@ class RollingRestart:
         ours = [server for server in self._servers if server.host in self._hosts]
         if not self.changes:
             return plan.steps(ours, quorums, observed.leader)
-        steps = plan.steps(plan.of_store(ours), quorums, observed.leader)
+        steps = plan.steps(plan.store_servers(ours), quorums, observed.leader)
         steps = [step for step in steps if self._outdated(step, observed)]
         joint = plan.joint_step(self._servers)
         if self._hosts.keys() >= {*joint.hosts}:
@@ -239,7 +239,7 @@ class RollingRestart:
         When protocols change, masters and workers are excluded: after an interrupted upgrade
         they refuse each other until the joint step is repeated.
         """
-        return plan.of_store(self._servers) if self.changes else self._servers
+        return plan.store_servers(self._servers) if self.changes else self._servers
 
     def _await_health(self, failure: str) -> Health:
         return self._await(lambda observed: observed.problems(self._needed()), failure)
