@@ -20,7 +20,7 @@ from dynamo.backup.inspection import sections_in
 from dynamo.files import index
 from dynamo.files.catalog import damage
 from dynamo.files.chunks import expected_of
-from dynamo.files.manifest import Manifest, digest_of, of_extents, restored
+from dynamo.files.manifest import Manifest, decompress_chunk, digest_of, of_extents
 from dynamo.store import Reading, Store
 
 
@@ -74,10 +74,11 @@ class Comparison:
         """
         readings = self._store.multi_get([entry.key for entry in entries])
         return Compared(
-            {entry.key: self._found(entry, readings[entry.key]) for entry in entries}, readings
+            {entry.key: self._compare_entry(entry, readings[entry.key]) for entry in entries},
+            readings,
         )
 
-    def _found(self, entry: SavedKey, reading: Reading) -> Found:
+    def _compare_entry(self, entry: SavedKey, reading: Reading) -> Found:
         if not reading.values:
             return Found.NOTHING
         if manifest := entry.manifest:
@@ -141,7 +142,7 @@ class Comparison:
         extents = map(self._folder.extent, map(format.extent_name, objects))
         stored = chain(entry.chunks, chain.from_iterable(extents))
         return b"".join(
-            digest_of(restored(chunk.stored or next(stored), chunk.size_bytes))
+            digest_of(decompress_chunk(chunk.stored or next(stored), chunk.size_bytes))
             for extent in flat.extents
             for chunk in extent.chunks
         )

@@ -36,7 +36,7 @@ SEGMENT_BYTES = 2 << 20
 """The average size of a segment that is filled by values and small files."""
 SEGMENT_EXTENT_BYTES = 64 << 20
 """The average total size of the files in a segment that lists large files."""
-LONGEST_SEGMENT = 8
+MAX_SEGMENT_LENGTH = 8
 """The size at which a segment is always cut, as a multiple of the average size."""
 
 
@@ -132,7 +132,7 @@ def in_segments(entries: Iterable[SavedKey]) -> Iterator[list[SavedKey]]:
         share = _share(entry)
         length += share
         is_boundary = zlib.crc32(entry.key.encode()) * _MIX % 2**32 < share * 2**32
-        if is_boundary or length > LONGEST_SEGMENT:
+        if is_boundary or length > MAX_SEGMENT_LENGTH:
             yield segment
             segment = []
             length = 0.0

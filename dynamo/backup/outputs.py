@@ -50,11 +50,11 @@ def incomplete(
             )
             outputs.append(Incomplete(path, keys, (), warning))
         elif keys or f"{path}/{SUCCESS}" in after.values:  # otherwise the output was deleted
-            outputs.append(_of_two_runs(path, keys))
+            outputs.append(_mixed_output(path, keys))
     return outputs
 
 
-def _of_two_runs(path: str, keys: Collection[str]) -> Incomplete:
+def _mixed_output(path: str, keys: Collection[str]) -> Incomplete:
     marker = f"{path}/{PUBLISHING}"
     success = f"{path}/{SUCCESS}"
     entry = SavedKey(marker, (Value(msgspec.msgpack.encode(of_small_file(b""))),))

@@ -281,7 +281,7 @@ class Restore:
         now = time.time()
         return [
             entry
-            for entry in (_as_of(saved, now) for saved in entries)
+            for entry in (_without_expired(saved, now) for saved in entries)
             if entry.values and entry.key.startswith(self._prefixes)
             if entry.key not in self._left_out and not entry.key.startswith(self._whole)
         ]
@@ -340,7 +340,7 @@ def _link_to(source: str, reading: Reading, copy: SavedKey) -> moves.Link:
     return moves.Link(source, reading, linked)
 
 
-def _as_of(entry: SavedKey, now: float) -> SavedKey:
+def _without_expired(entry: SavedKey, now: float) -> SavedKey:
     """Return `entry` without the values that have expired by `now`."""
     live: list[Value] = [value for value in entry.values if not 0 < value.expires_at <= now]
     if len(live) == len(entry.values):

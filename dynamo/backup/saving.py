@@ -39,7 +39,7 @@ from dynamo.values import versions
 FILES = "/"
 JOBS = "job:"
 SUCCESS = f"/{publishing.SUCCESS}"
-_MARKS = (publishing.SUCCESS, publishing.PUBLISHING)
+_MARKERS = (publishing.SUCCESS, publishing.PUBLISHING)
 FILE_PASSES = 3
 REREADS = 20
 """The maximum number of attempts to save a segment whose files keep being replaced."""
@@ -127,11 +127,11 @@ class _Saver:
         self._reading, self._segments, self._extents = pipelines
         self._progress = progress
         self._present = {*folder.names(SEGMENTS), *folder.names(EXTENTS)}
-        self._doubted = set(self._present) if repair else set()
+        self._unverified = set(self._present) if repair else set()
         """The existing backup files that must be verified before they are reused."""
         self.written: dict[str, int] = {}
         """The size of each segment and extent file that this backup has written, by name."""
-        self._saved_marks: dict[str, bytes] = {}
+        self._saved_markers: dict[str, bytes] = {}
         """The manifest of each `_SUCCESS` and `_PUBLISHING` file saved in the current pass."""
 
     # Which keys ----------------------------------------------------------------------------------
@@ -143,25 +143,25 @@ class _Saver:
 
     def files(self) -> tuple[list[Segment], list[outputs.Incomplete]]:
         """Save all files, and return their segments and the job outputs that are inconsistent."""
-        after = self._marks()
+        after = self._read_markers()
         for _ in range(FILE_PASSES):
             before = after
-            self._saved_marks = {}
+            self._saved_markers = {}
             segments = self._save_twice(FILES, lambda key: True)
-            after = self._marks()
+            after = self._read_markers()
             # A commit that was rolled back leaves `_SUCCESS` unchanged. Detect it by a saved
             # marker that no longer matches the store.
-            stale = (key for key, _ in self._saved_marks.items() - after.values.items())
-            changed = after.changed_since(before) | publishing.marked(stale, *_MARKS)
+            stale = (key for key, _ in self._saved_markers.items() - after.values.items())
+            changed = after.changed_since(before) | publishing.marked(stale, *_MARKERS)
             if not changed and before.unfinished == after.unfinished:
                 break
         incomplete = outputs.incomplete(self._folder, segments, before, after, changed)
         added = (entry for output in incomplete for entry in output.added)
         return segments + [self._write_segment([entry])[0] for entry in added], incomplete
 
-    def _marks(self) -> publishing.Marks:
+    def _read_markers(self) -> publishing.Marks:
         """Read all `_SUCCESS` and `_PUBLISHING` files, waiting briefly for commits in progress."""
-        folders = publishing.marked(self._list(FILES), *_MARKS)
+        folders = publishing.marked(self._list(FILES), *_MARKERS)
         markers = publishing.Marks(self._store, folders, self._r)
         if markers.unfinished:
             publishing.await_commits(self._store, markers)
@@ -242,8 +242,8 @@ class _Saver:
             name, lambda: all(map(inspection.has_intact_chunks, self._folder.segment(name)))
         ):
             self._add(name, format.encode_segment(self._with_chunks(entries, manifests)))
-        markers = (entry for entry in manifests if entry.key.endswith(_MARKS))
-        self._saved_marks.update({entry.key: entry.values[0].data for entry in markers})
+        markers = (entry for entry in manifests if entry.key.endswith(_MARKERS))
+        self._saved_markers.update({entry.key: entry.values[0].data for entry in markers})
         size_bytes = sum(manifest.size_bytes for manifest in manifests.values())
         plain = [entry for entry in entries if entry not in manifests] if manifests else entries
         size_bytes += sum([len(value.data) for entry in plain for value in entry.values])
@@ -296,18 +296,18 @@ class _Saver:
 
     def _has(self, name: str, is_intact: Callable[[], object]) -> bool:
         """Return whether the backup file `name` exists and, when repairing, is also intact."""
-        if name in self._doubted:
+        if name in self._unverified:
             with suppress(Damaged):
                 if is_intact():
-                    self._doubted.discard(name)
-        return name in self._present and name not in self._doubted
+                    self._unverified.discard(name)
+        return name in self._present and name not in self._unverified
 
     def _add(self, name: str, contents: bytes) -> None:
-        if name in self._doubted:  # some file systems refuse to rename onto a file
+        if name in self._unverified:  # some file systems refuse to rename onto a file
             self._folder.delete([name])
         self._folder.add_object(name, contents)
         self._present.add(name)
-        self._doubted.discard(name)
+        self._unverified.discard(name)
         self.written[name] = len(contents)
 
 

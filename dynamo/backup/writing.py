@@ -20,7 +20,7 @@ from dynamo.backup.pipeline import Pipeline, Progress
 from dynamo.errors import BatchFailed, RequestError
 from dynamo.files import index
 from dynamo.files.catalog import calls, keys, leases, naming
-from dynamo.files.manifest import Extent, Manifest, chunk_key, shortened
+from dynamo.files.manifest import Extent, Manifest, chunk_key, compress_chunk
 from dynamo.store import Reading, Store
 from dynamo.values.versions import NOTHING_SEEN
 
@@ -86,7 +86,7 @@ class Writer:
 
         def keep(section: bytes) -> str:
             route = next(routes)
-            self._store.put(chunk_key(route, 0), shortened(section))
+            self._store.put(chunk_key(route, 0), compress_chunk(section))
             return route
 
         def pairs() -> Iterator[tuple[Extent, Extent]]:

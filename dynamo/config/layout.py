@@ -18,7 +18,7 @@ from dynamo.cpus import usable_cpus
 
 LIMITS = ("cpu_share", "memory_mb", "disk_mb", "open_files", "processes")
 """The worker settings that only a sandbox can enforce."""
-LEAST_MB = {"memory_mb": 128, "disk_mb": 1}
+MIN_MB_PER_SLOT = {"memory_mb": 128, "disk_mb": 1}
 """The minimum limits per slot, in MiB. Python and this package alone use half of that memory."""
 
 
@@ -126,7 +126,7 @@ def _limits(section: Section, slots: int) -> LimitsConfig:
         raise section.error("memory", "memory_mb says how much tasks have; leave one of them out")
     if mode == "bwrap" and section.get("gpus"):
         raise section.error("gpus", "tasks in a sandbox see no devices; use sandbox = limits")
-    for key, min_mb in LEAST_MB.items():
+    for key, min_mb in MIN_MB_PER_SLOT.items():
         if key in limits and limits[key] < min_mb * slots:
             raise section.error(
                 key, f"its {slots} slots need at least {min_mb} MiB each; give it fewer slots"

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from dynamo.crc import crc32
 from dynamo.errors import CorruptData
-from dynamo.files.manifest import Chunk, Manifest, digest_of, restored
+from dynamo.files.manifest import Chunk, Manifest, decompress_chunk, digest_of
 from dynamo.store import Reading, Store
 
 
@@ -55,7 +55,7 @@ def checked(key: str, chunk: Chunk, reading: Reading, digest: bytes | None = Non
             f"chunk {key} is missing on {', '.join(reading.nodes)}: the file was replaced or "
             "deleted while it was read, or its replicas are lost; read it again"
         )
-    data = restored(data, chunk.size_bytes)
+    data = decompress_chunk(data, chunk.size_bytes)
     is_intact = crc32(data) == chunk.crc32 if digest is None else digest_of(data) == digest
     if not is_intact:
         raise CorruptData(f"chunk {key} from {', '.join(reading.nodes)} fails its checksum")

@@ -8,7 +8,7 @@ import msgspec
 
 import dynamo.files.index as index
 from dynamo.files.catalog import keys, leases, naming
-from dynamo.files.manifest import Extent, Manifest, chunk_key, of_extents, shortened
+from dynamo.files.manifest import Extent, Manifest, chunk_key, compress_chunk, of_extents
 from dynamo.files.ranges import extents_between
 from dynamo.store import Store
 
@@ -31,7 +31,7 @@ def concatenated(store: Store, manifests: Iterable[Manifest]) -> Iterator[Manife
         if not (number := next(numbers)):
             leases.take(store, lease)
         route = f"{keys.upload_name(lease)}:{number:05d}"
-        waiting[chunk_key(route, 0)] = shortened(section)
+        waiting[chunk_key(route, 0)] = compress_chunk(section)
         if len(waiting) == index.SECTIONS_AT_ONCE:
             store.multi_put(waiting)
             waiting.clear()

@@ -33,7 +33,7 @@ SMALL_BYTES = 4096
 The limit is low because all manifests of a folder may be read together.
 """
 DIGEST_BYTES = 32
-DEEPEST = 16
+MAX_DEPTH = 16
 """The maximum depth of a file's index, so that a forged manifest can't cause deep recursion."""
 SEALED = "sha256-"
 """The prefix of `Manifest.version` for exactly those files whose chunks have SHA-256 digests."""
@@ -110,7 +110,7 @@ class Manifest(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True)
     """Internal: the file's ETag if an S3 client wrote it, and otherwise ""."""
     headers: Headers = ()
     """Internal: the HTTP headers that an S3 client stored with the file."""
-    depth: Annotated[int, msgspec.Meta(ge=0, le=DEEPEST)] = 0
+    depth: Annotated[int, msgspec.Meta(ge=0, le=MAX_DEPTH)] = 0
     """Internal: the number of index levels below this manifest.
 
     If it is not 0, the extents refer to index sections instead of file contents.
@@ -191,7 +191,7 @@ def of_small_file(data: bytes, writer: str = "") -> Manifest:
     >>> manifest.size_bytes, manifest.chunk_keys
     (4, [])
     """
-    return of_one_chunk(data, shortened(data), writer=writer)
+    return of_one_chunk(data, compress_chunk(data), writer=writer)
 
 
 def of_one_chunk(data: bytes, stored: bytes = b"", upload: str = "", writer: str = "") -> Manifest:
@@ -205,13 +205,13 @@ def of_one_chunk(data: bytes, stored: bytes = b"", upload: str = "", writer: str
     return of_extents([extent], digest_of(data), writer) if data else of_extents([], b"", writer)
 
 
-def shortened(data: bytes) -> bytes:
+def compress_chunk(data: bytes) -> bytes:
     """Compress a chunk with LZ4, or return it unchanged if that saves less than an eighth."""
     compressed: bytes = lz4.block.compress(data, store_size=False)
     return compressed if len(compressed) <= len(data) * 7 // 8 else data
 
 
-def restored(stored: bytes, size_bytes: int) -> bytes:
+def decompress_chunk(stored: bytes, size_bytes: int) -> bytes:
     """Decompress a stored chunk if it is shorter than its original `size_bytes`.
 
     A chunk that can't be decompressed is returned unchanged, and then fails its checksum.

@@ -33,7 +33,7 @@ def read_range(store: Store, manifest: Manifest, start: int, stop: int) -> Itera
     """Yield a file's bytes from `start` up to `stop`, in blocks of at most one chunk."""
     wanted = chunks_between(store, manifest, start, stop)
     windows = iter(lambda: list(itertools.islice(wanted, WINDOW_CHUNKS)), [])
-    for window, readings in _ahead(partial(_read_window, store, window) for window in windows):
+    for window, readings in _prefetched(partial(_read_window, store, window) for window in windows):
         for offset, (key, chunk, digest) in window:
             data = checked(key, chunk, readings[key], digest)
             yield data[max(start - offset, 0) : stop - offset]
@@ -86,7 +86,7 @@ def _section(reference: "weakref.ref[Store]", wanted: Expected, depth: int) -> M
     return section_in(read_chunks(store, {wanted.key: wanted.chunk})[wanted.key], wanted, depth)
 
 
-def _ahead(reads: Iterable[Callable[[], Result]]) -> Iterator[Result]:
+def _prefetched(reads: Iterable[Callable[[], Result]]) -> Iterator[Result]:
     """Yield the results of the functions `reads` in order, prefetching them in threads."""
     reads = iter(reads)
     first = list(itertools.islice(reads, 2))

@@ -22,7 +22,7 @@ from dynamo.store import Store
 log = logging.getLogger("dynamo.files")
 
 BUFFER_BYTES = 128 << 10
-MOST_CHUNKS_AHEAD = 1024
+MAX_CHUNKS_AHEAD = 1024
 """The maximum number of chunks in a read-ahead range. Only a few are in memory at a time."""
 
 
@@ -106,7 +106,7 @@ class _ChunkReader(io.RawIOBase):
         following = chunks_between(self._store, self._manifest, self._position, self._size)
         ends = (offset + entry.chunk.size_bytes for offset, entry in following)
         stop = max(islice(ends, self._chunks_ahead), default=self._position)
-        self._chunks_ahead = min(2 * self._chunks_ahead, MOST_CHUNKS_AHEAD)
+        self._chunks_ahead = min(2 * self._chunks_ahead, MAX_CHUNKS_AHEAD)
         self._blocks = files.read_range(self._store, self._manifest, self._position, stop)
         return self._blocks
 

@@ -25,9 +25,9 @@ from dynamo.files.manifest import (
     Headers,
     Manifest,
     chunk_key,
+    compress_chunk,
     digest_of,
     of_small_file,
-    shortened,
 )
 from dynamo.files.ranges import WINDOW_CHUNKS, WINDOWS
 from dynamo.files.reading import Progress
@@ -100,7 +100,7 @@ class Writer(AbstractContextManager["Writer"]):
         self._when_dropped = weakref.finalize(self, leases.abandon, [self._lease])
         self._buffer = bytearray()
         self._window: dict[str, bytes] = {}
-        self._under_way: deque[tuple[Future[int], dict[str, bytes]]] = deque()
+        self._in_flight: deque[tuple[Future[int], dict[str, bytes]]] = deque()
         self._threads = ThreadPoolExecutor(WINDOWS, thread_name_prefix="upload")
         me = weakref.proxy(self)  # avoid a cycle, so that a dropped writer is finalized at once
         self._index = index.Builder(lambda section: me._keep_section(section))
@@ -127,7 +127,7 @@ class Writer(AbstractContextManager["Writer"]):
         while len(self._buffer) >= kept_bytes:
             self._cut(self._buffer.rfind(b"\n") + 1 or len(self._buffer))
         self._send()
-        while self._under_way:
+        while self._in_flight:
             self._await_oldest()
         self._threads.shutdown()
         self._threads = ThreadPoolExecutor(WINDOWS, thread_name_prefix="upload")
@@ -201,11 +201,11 @@ class Writer(AbstractContextManager["Writer"]):
         if self._open.chunks:
             self._index.add(self._open, bytes(self._digests))
         manifest = self._index.finish(self._store.person)
-        if self._window and not self._under_way:
+        if self._window and not self._in_flight:
             self._note(self._store_window(self._window))  # a single call needs no thread
             self._window = {}
         self._send()
-        while self._under_way:
+        while self._in_flight:
             self._await_oldest()
         self.manifest = msgspec.structs.replace(manifest, modified_at=time.time())
 
@@ -217,8 +217,8 @@ class Writer(AbstractContextManager["Writer"]):
         """Delete what has been uploaded so far; nothing can be written after it."""
         self._window.clear()
         # Wait for the puts in flight, so that no chunk is written after its delete.
-        wait([stored for stored, _ in self._under_way])
-        self._under_way.clear()
+        wait([stored for stored, _ in self._in_flight])
+        self._in_flight.clear()
         self._threads.shutdown()
         counts = self._chunk_counts
         try:
@@ -254,21 +254,21 @@ class Writer(AbstractContextManager["Writer"]):
         if self._window:
             window = self._window
             self._window = {}
-            if len(self._under_way) == WINDOWS:
+            if len(self._in_flight) == WINDOWS:
                 self._await_oldest()
             try:
-                self._under_way.append((self._threads.submit(self._store_window, window), window))
+                self._in_flight.append((self._threads.submit(self._store_window, window), window))
             except RuntimeError:  # thread pools take no work once the main thread has ended
                 self._note(self._store_window(window))
 
     def _store_window(self, window: dict[str, bytes]) -> int:
-        stored = {key: shortened(data) for key, data in window.items()}
+        stored = {key: compress_chunk(data) for key, data in window.items()}
         self._store.multi_put(stored, durable=self._durable)
         return sum(len(data) for key, data in window.items() if key not in self._sections)
 
     @OneLineInterrupt()
     def _await_oldest(self) -> None:
-        stored, window = self._under_way.popleft()
+        stored, window = self._in_flight.popleft()
         if self._resume and isinstance(stored.exception(), DynamoError):
             self._note(self._resume(partial(self._store_window, window)))
         else:

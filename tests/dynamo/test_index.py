@@ -176,7 +176,7 @@ def test_a_chunk_that_is_lost_below_the_index_is_found_without_reading(store):
 
 
 def test_a_join_that_has_lost_its_lease_says_so(store, monkeypatch):
-    monkeypatch.setattr(leases, "SHORTEST_S", 0)
+    monkeypatch.setattr(leases, "MIN_LEASE_S", 0)
     file = write(store, "/a")
     with pytest.raises(naming.LeaseEnded), files.concatenated(store, [file]):
         store.multi_delete(store.list(keys.LEASES))

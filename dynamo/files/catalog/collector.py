@@ -43,7 +43,7 @@ class Collector:
 
     def __init__(self, store: Store, lease_s: float, keep_deleted_s: float) -> None:
         self._store = store
-        self._lease_s = max(lease_s, leases.SHORTEST_S)
+        self._lease_s = max(lease_s, leases.MIN_LEASE_S)
         self._keep_deleted_s = keep_deleted_s
         self._silent: dict[str, tuple[tuple[bytes, ...], float]] = {}
         """The last heartbeat of each lease, and for how many seconds it has been the same."""
@@ -128,7 +128,7 @@ class Collector:
             is_silent = beat.values == last and not self._is_stopped(holder, seen)
             silent_s = silent_s + passed_s if is_silent else 0.0
             self._silent[lease] = beat.values, silent_s
-            if silent_s >= self._longest_silence_s(holder, seen):
+            if silent_s >= self._max_silence_s(holder, seen):
                 ended.add(lease)
         self._end_leases(ended)
         if unneeded := sorted(beats.keys() - (held.keys() - ended)):
@@ -138,7 +138,7 @@ class Collector:
     def _is_stopped(self, holder: leases.Holder, seen: Sightings) -> bool:
         return holder.client in seen.stopped
 
-    def _longest_silence_s(self, holder: leases.Holder, seen: Sightings) -> float:
+    def _max_silence_s(self, holder: leases.Holder, seen: Sightings) -> float:
         """Return how long a lease may go without a heartbeat before it expires."""
         # Witnesses are the nodes that watch the uploader's connections. If all have restarted
         # since the last heartbeat, the uploader may be merely paused, so wait longer. An upload

@@ -107,9 +107,9 @@ class Folders(NamedTuple):
         if not rule or rule.quota_bytes is None or used_bytes < rule.quota_bytes:
             return None
         return OverQuota(
-            f"{folder} has reached its quota of {_exactly(rule.quota_bytes)}: it had "
-            f"{_exactly(used_bytes)} at the last count; delete files there and wait for the next "
-            f"count, or ask an administrator for `dynamo folder {folder} --quota SIZE`"
+            f"{folder} has reached its quota of {_format_size(rule.quota_bytes)}: it had "
+            f"{_format_size(used_bytes)} at the last count; delete files there and wait for the "
+            f"next count, or ask an administrator for `dynamo folder {folder} --quota SIZE`"
         )
 
     def rule_left_behind(self, folder: str, target: str) -> str:
@@ -147,7 +147,7 @@ class Folders(NamedTuple):
 NO_RULES = Folders({}, {})
 
 
-def _exactly(size_bytes: int) -> str:
+def _format_size(size_bytes: int) -> str:
     return sizes.shown(size_bytes) + (f" ({size_bytes:,} bytes)" if size_bytes >= 1024 else "")
 
 
@@ -249,7 +249,7 @@ _known: WeakKeyDictionary[Store, _Known] = WeakKeyDictionary()
 
 def warnings(store: Store) -> list[str]:
     """Return the folders' quota warnings, or none if the rules can't be read within `FRESH_S`."""
-    return _recent(store).folders.warnings()
+    return _cached_rules(store).folders.warnings()
 
 
 def rules_left_behind(store: Store, moved: Mapping[str, str]) -> list[str]:
@@ -257,7 +257,7 @@ def rules_left_behind(store: Store, moved: Mapping[str, str]) -> list[str]:
 
     `moved` maps old paths to new paths.
     """
-    known = _recent(store).folders
+    known = _cached_rules(store).folders
     return list(filter(None, (known.rule_left_behind(*move) for move in moved.items())))
 
 
@@ -266,7 +266,7 @@ def refusals(store: Store, paths: Iterable[str], *, adding: bool = True) -> Erro
 
     Quotas are checked only if `adding` is true.
     """
-    return _recent(store).refusals(store.person, paths, adding)
+    return _cached_rules(store).refusals(store.person, paths, adding)
 
 
 def check(store: Store, paths: Iterable[str], *, adding: bool = True) -> None:
@@ -291,13 +291,13 @@ def protect(store: Store, manifests: Mapping[str, Manifest]) -> None:
     Errors are ignored, because the periodic `census` adds any missing protection.
     """
     if chunked := {path: file for path, file in manifests.items() if keys.uploads_in([file])}:
-        is_guarded = _recent(store).folders.is_guarded
+        is_guarded = _cached_rules(store).folders.is_guarded
         with suppress(DynamoError):
             guarded = (chunked[path] for path in chunked if is_guarded(path))
             sharing.protect(store, contents.uploads(store, guarded))
 
 
-def _recent(store: Store) -> _Known:
+def _cached_rules(store: Store) -> _Known:
     """Return the folder rules, which are cached for `FRESH_S`.
 
     If they can't be read, the client assumes that there are none. Nodes still enforce them.

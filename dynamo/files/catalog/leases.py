@@ -31,7 +31,7 @@ from dynamo.files.catalog import calls, keys
 from dynamo.store import Reading, Store
 
 BEAT_S = 2.0
-SHORTEST_S = 10.0
+MIN_LEASE_S = 10.0
 """The minimum duration of a lease, regardless of the settings in cluster.ini."""
 PATIENCE = 24
 """The factor by which a lease is extended if no node can tell whether the uploader has died.
@@ -116,7 +116,7 @@ def take(store: Store, lease: str, *, wait: bool = True) -> None:
     held = _process.held[lease] = _Held(weakref.ref(store), (time.monotonic(), time.time()))
     try:
         held.client = store.stay_connected(partial(_has_leases, held.store), wait=wait)
-        store.put(keys.LEASES + lease, _sign_of_life(store, held.client))
+        store.put(keys.LEASES + lease, _encode_holder(store, held.client))
     except BaseException:
         abandon([lease])
         raise
@@ -127,7 +127,7 @@ def _has_leases(store: "weakref.ref[Store]") -> bool:
     return any(held.store == store for held in _process.held.copy().values())
 
 
-def _sign_of_life(store: Store, client: str) -> bytes:
+def _encode_holder(store: Store, client: str) -> bytes:
     me = Holder(socket.gethostname(), os.getpid(), client, store.witnesses(), secrets.token_hex(8))
     return msgspec.json.encode(me)
 
@@ -151,7 +151,7 @@ def beat(leases: Iterable[str]) -> None:
         held = _process.held.get(lease)
         if held and held.client is not None and held.age_s >= BEAT_S and (store := held.store()):
             held.has_beat = True
-            beats.setdefault(store, {})[keys.BEATS + lease] = _sign_of_life(store, held.client)
+            beats.setdefault(store, {})[keys.BEATS + lease] = _encode_holder(store, held.client)
     for store, items in beats.items():
         with suppress(DynamoError):  # the next heartbeat may succeed
             store.multi_put(items, durable=False)
@@ -169,7 +169,7 @@ def ended(store: Store, leases: Collection[str]) -> set[str]:
 
 def _is_young(lease: str) -> bool:
     held = _process.held.get(lease)
-    return held is not None and held.age_s < SHORTEST_S / 2
+    return held is not None and held.age_s < MIN_LEASE_S / 2
 
 
 def release(store: Store, leases: Iterable[str]) -> None:

@@ -57,7 +57,7 @@ class Scan:
         self._store = store
         self._r = calls.replicas(store)
         self._progress = progress
-        self._found = Findings()
+        self._findings = Findings()
 
     def run(self) -> Findings:
         self._list_chunks()
@@ -70,31 +70,31 @@ class Scan:
         self._read_backups()
         self._read_deleted()
         self._compare_marks()
-        return self._found
+        return self._findings
 
     def _list_chunks(self) -> None:
         for key in self._list(keys.CHUNKS):
             if upload := keys.upload_of(key):
-                self._found.chunks.setdefault(upload, set()).add(key)
+                self._findings.chunks.setdefault(upload, set()).add(key)
 
     def _read_marks(self) -> None:
-        self._found.marks = self._marks()
-        for upload in self._found.marks:
-            self._found.chunks.setdefault(upload, set())
+        self._findings.marks = self._marks()
+        for upload in self._findings.marks:
+            self._findings.chunks.setdefault(upload, set())
 
     def _read_leases(self) -> None:
         held = {key.removeprefix(keys.LEASES) for key in self._list(keys.LEASES)}
-        self._found.in_progress |= {
-            upload for upload in self._found.chunks if keys.lease_of(upload) in held
+        self._findings.in_progress |= {
+            upload for upload in self._findings.chunks if keys.lease_of(upload) in held
         }
 
     def _read_runs(self) -> None:
-        owners = {upload: keys.owner_of(upload) for upload in self._found.chunks}
+        owners = {upload: keys.owner_of(upload) for upload in self._findings.chunks}
         running = jobs.running(self._store, set(owners.values()) - {""}, self._r)
-        self._found.in_progress |= {upload for upload, run in owners.items() if run in running}
+        self._findings.in_progress |= {upload for upload, run in owners.items() if run in running}
 
     def _read_cache(self) -> None:
-        self._found.of_cache = jobs.cached(self._store, self._r)
+        self._findings.of_cache = jobs.cached(self._store, self._r)
 
     def _read_proposals(self) -> None:
         """Record the uploads that open compare-and-set proposals refer to.
@@ -102,10 +102,10 @@ class Scan:
         A conditional write with an unknown outcome may complete after its lease has expired.
         """
         for value in () if self._is_report else proposed_values(self._store, "/"):
-            self._found.in_progress |= contents.uploads(self._store, among([value]))
+            self._findings.in_progress |= contents.uploads(self._store, among([value]))
 
     def _read_files(self) -> None:
-        findings = self._found
+        findings = self._findings
         for path, manifests in self._manifests(self._list("/")):
             findings.of_files |= contents.uploads(self._store, manifests[1:])
             is_incomplete = False
@@ -121,19 +121,21 @@ class Scan:
             self._progress()
 
     def _is_unlisted(self, key: str) -> bool:
-        return key not in self._found.chunks.get(keys.upload_of(key), ())
+        return key not in self._findings.chunks.get(keys.upload_of(key), ())
 
     def _read_backups(self) -> None:
         for _, manifests in self._manifests(jobs.backup_keys(self._store, self._r)):
-            self._found.in_progress |= contents.uploads(self._store, manifests)
+            self._findings.in_progress |= contents.uploads(self._store, manifests)
 
     def _read_deleted(self) -> None:
         for _, record in trash.under(self._store, "/", self._r):
-            self._found.of_deleted |= contents.uploads(self._store, [record.manifest])
+            self._findings.of_deleted |= contents.uploads(self._store, [record.manifest])
 
     def _compare_marks(self) -> None:
-        before = self._found.marks
-        self._found.in_progress |= {u for u, now in self._marks().items() if now != before.get(u)}
+        before = self._findings.marks
+        self._findings.in_progress |= {
+            u for u, now in self._marks().items() if now != before.get(u)
+        }
 
     def _marks(self) -> dict[str, tuple[bytes, ...]]:
         readings = calls.read_all(self._store, self._list(keys.SHARED), self._r)

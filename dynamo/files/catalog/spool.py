@@ -16,7 +16,7 @@ from typing import IO, Generic, TypeAlias, TypeVar
 
 from dynamo.files.catalog import calls
 
-SPARED = 0.1
+MIN_FREE_FRACTION = 0.1
 """The fraction of the disk that spooling leaves free, because a node may store data there."""
 
 Value = TypeVar("Value")
@@ -49,7 +49,7 @@ class Spool(Generic[Value]):
         """
         with suppress(OSError):
             disk = shutil.disk_usage(tempfile.gettempdir())
-            if disk.free - len(data) < SPARED * disk.total:
+            if disk.free - len(data) < MIN_FREE_FRACTION * disk.total:
                 return data
             if self._file is None:
                 self._file = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115

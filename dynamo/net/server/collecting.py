@@ -15,7 +15,7 @@ from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError
 from dynamo.files.catalog import census
 from dynamo.files.catalog.collector import Collector
-from dynamo.files.catalog.leases import SHORTEST_S
+from dynamo.files.catalog.leases import MIN_LEASE_S
 from dynamo.net.client import Client
 from dynamo.protocol.node import Node
 from dynamo.values.cluster import Phase
@@ -36,7 +36,7 @@ CENSUS_REST = 10
 
 def lease_s(config: ClusterConfig) -> float:
     """Return how long an upload's lease lasts without renewal."""
-    return max(config.reap_after_s or DEFAULT_S, SHORTEST_S)
+    return max(config.reap_after_s or DEFAULT_S, MIN_LEASE_S)
 
 
 def keep_deleted_s(config: ClusterConfig) -> float:
@@ -65,7 +65,7 @@ class _Service:
         self._node = node
         self._lease_s = lease_s(config)
         self._keep_s = keep_deleted_s(config)
-        self._interval_s = max(min(self._lease_s, self._keep_s or self._lease_s), SHORTEST_S) / 4
+        self._interval_s = max(min(self._lease_s, self._keep_s or self._lease_s), MIN_LEASE_S) / 4
         self._due_at = time.monotonic() + min(self._interval_s, 10 * SECOND_SCAN_S)
         self._stopped = threading.Event()
         self._addresses: list[str] = []
@@ -79,7 +79,7 @@ class _Service:
         while not self._stopped.wait(max(min(POLL_S, self._interval_s), REST * took_s)):
             began_at = time.monotonic()
             try:
-                self._look()
+                self._collect_if_due()
             except DynamoError as error:
                 self._note_failure(error)
                 began_at = time.monotonic()  # time spent waiting for nodes needs no pause
@@ -91,7 +91,7 @@ class _Service:
         self._stopped.set()
         self._disconnect()
 
-    def _look(self) -> None:
+    def _collect_if_due(self) -> None:
         """Run the census and the collector if they are due and this node is responsible."""
         node = self._node()
         view = node.view
@@ -107,7 +107,9 @@ class _Service:
         if client.person and time.monotonic() >= self._census_at:
             self._take_census(client)
         statuses = client.status().values()
-        is_short = any(_is_short(status) for status in statuses if not isinstance(status, str))
+        is_short = any(
+            _is_low_on_space(status) for status in statuses if not isinstance(status, str)
+        )
         if not is_short and time.monotonic() < self._due_at:
             return
         self._due_at = time.monotonic() + self._interval_s
@@ -158,5 +160,5 @@ class _Service:
             self._parts[0].close()
 
 
-def _is_short(status: Mapping[str, Any]) -> bool:
+def _is_low_on_space(status: Mapping[str, Any]) -> bool:
     return status.get("disk", {}).get("space", "ok") != "ok"  # type: ignore[no-any-return]

@@ -33,7 +33,7 @@ An `r` or timeout of 0 selects the cluster's setting. The function may raise `Dy
 """
 
 
-def concerns(message: Message) -> bool:
+def needs_check(message: Message) -> bool:
     """Return whether `message` is a write that must be checked against the folder rules."""
     return type(message) is Put and any(item.key.startswith(GUARDED) for item in message.items)
 

@@ -38,7 +38,7 @@ from dynamo.errors import DynamoError, NodeFailed, Overloaded, ReadOnly, Unreach
 from dynamo.keyfiles import Role
 from dynamo.net import traffic, wire
 from dynamo.net.identity import Incompatible, other_node
-from dynamo.net.server.folder_guard import FolderGuard, concerns
+from dynamo.net.server.folder_guard import FolderGuard, needs_check
 from dynamo.net.server.inbox import Inbox
 from dynamo.net.server.metrics import Metrics
 from dynamo.net.server.permissions import OPERATORS, filter_frame, refusal_for
@@ -72,7 +72,7 @@ STEP_BYTES = 8 << 20
 
 This bounds the size of the step's replies, and how long the step occupies the gevent hub.
 """
-WAITED_S = 0.05
+MIN_DEDUCTED_WAIT_S = 0.05
 """The minimum wait in the inbox that is subtracted from a request's timeout."""
 ANSWERS_BYTES = 256 << 20
 """The maximum total size of the replies that callers have not fetched yet."""
@@ -292,12 +292,14 @@ class NodeLoop:
         for envelopes, waited_s in slices:
             self.handled.update(type(envelope.message).__name__ for envelope in envelopes)
             self.node.now = time.monotonic()
-            yield from self._in_time(envelopes, waited_s)
+            yield from self._with_remaining_timeouts(envelopes, waited_s)
             # Let other greenlets answer calls, or callers would consider this node down.
             if self._inbox:
                 gevent.idle(get_hub().loop.MAXPRI)
 
-    def _in_time(self, envelopes: list[Envelope], waited_s: float) -> Iterator[Envelope]:
+    def _with_remaining_timeouts(
+        self, envelopes: list[Envelope], waited_s: float
+    ) -> Iterator[Envelope]:
         """Yield the envelopes, subtracting their wait in the inbox from their timeouts.
 
         A request with less than half of its timeout left is declined, because it might time
@@ -305,7 +307,11 @@ class NodeLoop:
         """
         for envelope in envelopes:
             message = envelope.message
-            if waited_s < WAITED_S or not isinstance(message, KeyRequest) or not message.timeout_s:
+            if (
+                waited_s < MIN_DEDUCTED_WAIT_S
+                or not isinstance(message, KeyRequest)
+                or not message.timeout_s
+            ):
                 yield envelope
             elif waited_s < message.timeout_s / 2:
                 left_s = message.timeout_s - waited_s
@@ -479,7 +485,7 @@ class NodeLoop:
         if self._watch.is_overdue(time.monotonic()):
             requests = [request for request in requests if not self._turn_away(request)]
         if caller.role is Role.USER:
-            puts = [request for request in requests if concerns(request.message)]
+            puts = [request for request in requests if needs_check(request.message)]
             if puts:
                 self._unchecked.update((id(put), put) for put in puts)
                 gevent.spawn(self._check, session, puts, caller.name)

@@ -201,7 +201,7 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     claim(disk, node.data, name)
     relocation.check_address(config, name, disk)
     disk_identity = identify(disk, node.data)
-    loop = NodeLoop(lambda reason: _node_of(config, name, disk, reason), disk, config.timeout_s)
+    loop = NodeLoop(lambda reason: _load_node(config, name, disk, reason), disk, config.timeout_s)
     metrics.add(node_metrics.METRICS, lambda: node_metrics.figures(loop))
     access = access_control(shared(), lambda: loop.read([people.KEY], 0, 0)[people.KEY])
     witness = Witness(PATIENCE * lease_s(config))
@@ -298,7 +298,7 @@ def _listen(rpc: Server, name: str, address: str) -> None:
         ) from error
 
 
-def _node_of(config: ClusterConfig, name: str, disk: LocalDisk, read_only: str) -> Node:
+def _load_node(config: ClusterConfig, name: str, disk: LocalDisk, read_only: str) -> Node:
     return Node(
         name,
         layout.first_state(config),

@@ -198,7 +198,7 @@ class _Service:
         permitted, refusals = filter_frame(wire.decode(frame), refusal_for_task(self._writable()))
         # A client reconnects after reaching the wrong node. Including its connection id in
         # the name makes the proxy open a new connection too.
-        with self._connections.of(f"{permitted.address} {permitted.connection}") as connection:
+        with self._connections.acquire(f"{permitted.address} {permitted.connection}") as connection:
             sent = wire.encode(permitted) if refusals else frame
             answer = connection("exchange", sent, protocols=release.CLIENT_TO_NODE)
         if not refusals:
@@ -213,39 +213,41 @@ class _Connections:
     def __init__(self, address: str, context: SocketContext) -> None:
         self._address = address
         self._context = context
-        self._of: OrderedDict[str, tuple[Connection, BoundedSemaphore]] = OrderedDict()
+        self._by_caller: OrderedDict[str, tuple[Connection, BoundedSemaphore]] = OrderedDict()
         """Each caller's connection and the lock held while using it, least recently used first."""
 
     @contextmanager
-    def of(self, caller: str) -> Iterator[Connection]:
+    def acquire(self, caller: str) -> Iterator[Connection]:
         """Lock and yield the caller's connection for one exchange.
 
         An error closes the connection, and the next call opens a new one.
         """
-        if caller not in self._of:
+        if caller not in self._by_caller:
             self._close_one_if_full()
             connection = Connection(self._address, HOLD_S + SILENCE_S, self._context)
-            self._of[caller] = connection, BoundedSemaphore()
-        self._of.move_to_end(caller)
-        connection, lock = self._of[caller]
+            self._by_caller[caller] = connection, BoundedSemaphore()
+        self._by_caller.move_to_end(caller)
+        connection, lock = self._by_caller[caller]
         with lock:
             try:
                 yield connection
             except BaseException:
-                if self._of.get(caller, (None,))[0] is connection:
-                    del self._of[caller]
+                if self._by_caller.get(caller, (None,))[0] is connection:
+                    del self._by_caller[caller]
                 connection.close()
                 raise
 
     def _close_one_if_full(self) -> None:
         """Close the connection that has been idle longest if there are `CALLERS` of them."""
-        if len(self._of) < CALLERS:
+        if len(self._by_caller) < CALLERS:
             return
-        idle = next((caller for caller, (_, lock) in self._of.items() if not lock.locked()), None)
+        idle = next(
+            (caller for caller, (_, lock) in self._by_caller.items() if not lock.locked()), None
+        )
         if idle is None:
             raise Overloaded(f"{CALLERS} callers are using {self._address} already")
-        self._of.pop(idle)[0].close()
+        self._by_caller.pop(idle)[0].close()
 
     def close(self) -> None:
-        while self._of:
-            self._of.popitem()[1][0].close()
+        while self._by_caller:
+            self._by_caller.popitem()[1][0].close()

@@ -33,7 +33,7 @@ def check_address(config: ClusterConfig, name: str, disk: Disk) -> None:
     """
     stored = load(WriteBatch(disk))
     node = config.node(name)
-    if stored is None or name in _in_place(config, stored):
+    if stored is None or name in _unmoved_members(config, stored):
         return
     if stored.members.keys() == {name}:
         # A lone node can't disturb another cluster. Store its new address now, because with a
@@ -41,7 +41,7 @@ def check_address(config: ClusterConfig, name: str, disk: Disk) -> None:
         moved = stored.members[name]._replace(address=node.address)
         _save(disk, stored._replace(members={name: moved}))
         return
-    if not _in_place(config, stored):
+    if not _unmoved_members(config, stored):
         members = ", ".join(f"{who} at {member.address}" for who, member in stored.members.items())
         raise ConfigError(
             f"node {name} does not start: {node.data} is from a cluster with {members}, and "
@@ -69,7 +69,7 @@ def detach(config: ClusterConfig, name: str) -> bool:
     if engine := engine_of(folder):
         with closing(disk_class(engine)(folder, strict=True)) as disk:
             if stored := load(WriteBatch(disk)):
-                if len(_in_place(config, stored)) == len(stored.members):
+                if len(_unmoved_members(config, stored)) == len(stored.members):
                     return False
                 _save(disk, _detached(config, stored))
                 return True
@@ -82,7 +82,7 @@ def _detached(config: ClusterConfig, stored: ClusterState) -> ClusterState:
     All nodes compute the same id from the same cluster.ini.
     """
     addresses = config.node_addresses
-    if same := _in_place(config, stored):
+    if same := _unmoved_members(config, stored):
         raise ConfigError(
             f"{config.path} has the old address of {', '.join(same)}: in a copy, all nodes need "
             "new addresses. A node that only moves needs no `dynamo detach`"
@@ -107,7 +107,7 @@ def _save(disk: Disk, state: ClusterState) -> None:
     disk.commit([Write(CLUSTER, record.seal(msgspec.msgpack.encode(state)))], sync=True)
 
 
-def _in_place(config: ClusterConfig, stored: ClusterState) -> list[str]:
+def _unmoved_members(config: ClusterConfig, stored: ClusterState) -> list[str]:
     """Return the members that have the same address in cluster.ini as on the disk."""
     addresses = config.node_addresses
     return [who for who, member in stored.members.items() if addresses.get(who) == member.address]

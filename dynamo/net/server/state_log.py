@@ -186,7 +186,7 @@ class StateLog:
         for owner, episode in self._hints.items():
             if owner not in owners and episode.over_at == math.inf:
                 episode.over_at = now + QUIET_S
-        for owner, episode in _over(self._hints, now):
+        for owner, episode in _pop_ended(self._hints, now):
             count = delivered.get(owner, 0) - episode.counted_before
             took_s = episode.over_at - QUIET_S - episode.began
             self._log(
@@ -205,7 +205,7 @@ class StateLog:
                     self._log(logging.WARNING, text)
                 self._refusals[reason].over_at = now + QUIET_S
                 self._refused[reason] = count
-        for reason, episode in _over(self._refusals, now):
+        for reason, episode in _pop_ended(self._refusals, now):
             count = self._refused[reason] - episode.counted_before
             took_s = episode.over_at - QUIET_S - episode.began
             self._log(
@@ -224,7 +224,7 @@ class StateLog:
                 )
             episode.over_at = math.inf if waiting else now + QUIET_S
         self._repaired = repaired
-        for _, ended in _over(self._corruption, now):
+        for _, ended in _pop_ended(self._corruption, now):
             count = repaired - ended.counted_before
             self._log(logging.INFO, f"no known corrupt copies left: {count:,} repaired")
 
@@ -262,7 +262,7 @@ def _changes(before: RingState, ring: RingState) -> str:
     return "; ".join(["stable", *changes, f"members {', '.join(ring.members)}"])
 
 
-def _over(episodes: dict[str, Episode], now: float) -> Iterator[tuple[str, Episode]]:
+def _pop_ended(episodes: dict[str, Episode], now: float) -> Iterator[tuple[str, Episode]]:
     """Remove and yield the episodes that have ended."""
     for name in [name for name, episode in episodes.items() if episode.over_at <= now]:
         yield name, episodes.pop(name)

@@ -95,7 +95,9 @@ class AccessControl:
         self._socket = context.socket(REP)
         self._socket.linger = 0
         self._socket.bind(ZAP)
-        self._greenlets = [gevent.spawn(run) for run in (self._decide, self._refresh, self._report)]
+        self._greenlets = [
+            gevent.spawn(run) for run in (self._authenticate, self._refresh, self._report)
+        ]
 
     def close(self) -> None:
         for greenlet in self._greenlets:
@@ -125,7 +127,7 @@ class AccessControl:
         person = self._people.get(public)
         return Caller(person.name, person.role) if person and not person.revoked_at else None
 
-    def _decide(self) -> None:
+    def _authenticate(self) -> None:
         """Answer ZeroMQ's authentication (ZAP) requests forever."""
         while True:
             version, request, _, address, _, mechanism, *credentials = self._socket.recv_multipart()

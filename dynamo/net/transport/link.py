@@ -47,7 +47,7 @@ see `dynamo.net.server.session`.
 """
 FRAME_S = 1.0
 """The target maximum time for sending one batch of requests, during which all others wait."""
-SMALLEST_FRAME_BYTES = 1 << 20
+MIN_FRAME_BYTES = 1 << 20
 """The lower bound of a frame's size limit, however slow the connection is."""
 PROGRESS_S = 0.25
 """The interval between `Progress` reports for the pending requests during a slow transfer."""
@@ -59,7 +59,7 @@ SILENCE_S = 2.0
 """The minimum time, in addition to `HOLD_S`, before a silent node is considered down."""
 RETRY_S = (0.1, 1.0)
 """The initial and maximum interval between probes of a node that is down. It doubles each time."""
-LONGEST_S = 10.0
+MAX_TIMEOUT_S = 10.0
 """Maximum of the adaptive timeout."""
 MEMBER_SILENCE_S = 1.0
 """Replaces `SILENCE_S` between nodes. It is shorter because a fallback node can step in."""
@@ -85,7 +85,7 @@ class Patience:
     """Estimates how long a node may be silent, as TCP's retransmission timer does (RFC 6298).
 
     `expected_s` is the smoothed mean of past durations plus four times their mean deviation, at
-    most `LONGEST_S`.
+    most `MAX_TIMEOUT_S`.
 
     >>> patience = Patience()
     >>> for _ in range(100):
@@ -106,7 +106,7 @@ class Patience:
 
     @property
     def expected_s(self) -> float:
-        return min(self._mean_s + 4 * self._deviation_s, LONGEST_S)
+        return min(self._mean_s + 4 * self._deviation_s, MAX_TIMEOUT_S)
 
 
 class Link:
@@ -236,7 +236,7 @@ class Link:
 
     def _frame_bytes(self) -> int:
         carried = self._connection.pace.bytes_in(FRAME_S) if self._connection else math.inf
-        return int(min(max(carried, SMALLEST_FRAME_BYTES), wire.FRAME_LIMIT_BYTES))
+        return int(min(max(carried, MIN_FRAME_BYTES), wire.FRAME_LIMIT_BYTES))
 
     def _await_return(self) -> None:
         """Probe the node with empty exchanges until it answers or calls this process."""

@@ -13,9 +13,9 @@ PART_S = 0.1
 """The target transfer time of one part of a large message."""
 WHOLE_PARTS = 3
 """A message is split only if it is larger than this many parts."""
-SMALLEST_BYTES = 32 << 10
+MIN_PART_BYTES = 32 << 10
 """The minimum size of a message part, which is also used until the throughput is known."""
-MOST_PARTS = 256
+MAX_PARTS = 256
 """The maximum number of parts per message, well below ZeroMQ's queue limit of 1,000."""
 MEASURED_BYTES = 256 << 10
 """The minimum size of a call that measures throughput. Even slow networks pass short bursts."""
@@ -32,7 +32,7 @@ class Pace:
 
     def __init__(self) -> None:
         self._bytes_per_s = 0.0
-        self.part_bytes = SMALLEST_BYTES
+        self.part_bytes = MIN_PART_BYTES
 
     def took(self, for_s: float, size_bytes: int) -> None:
         """Record a call's duration and the combined size of its request and its answer."""
@@ -42,7 +42,7 @@ class Pace:
         # A short call has spent most of its time at the server, so it gives only a lower bound.
         is_short = for_s < WHOLE_PARTS * PART_S
         self._bytes_per_s = max(rate, self._bytes_per_s) if is_short else rate
-        self.part_bytes = max(SMALLEST_BYTES, int(self._bytes_per_s * PART_S))
+        self.part_bytes = max(MIN_PART_BYTES, int(self._bytes_per_s * PART_S))
 
     def bytes_in(self, for_s: float) -> float:
         """Return how many bytes the connection carries in `for_s`, or infinity if not yet known."""
@@ -51,7 +51,7 @@ class Pace:
 
 def needs_parts(message: bytes, part_bytes: int) -> bool:
     """Return whether `message` is large enough to split. A `part_bytes` of 0 disables splitting."""
-    return part_bytes > 0 and len(message) > WHOLE_PARTS * max(part_bytes, SMALLEST_BYTES)
+    return part_bytes > 0 and len(message) > WHOLE_PARTS * max(part_bytes, MIN_PART_BYTES)
 
 
 def cut(message: bytes, part_bytes: int) -> Iterator[tuple[int, int, memoryview]]:
@@ -60,7 +60,7 @@ def cut(message: bytes, part_bytes: int) -> Iterator[tuple[int, int, memoryview]
     >>> [(offset, len(data)) for offset, _, data in cut(bytes(100_000), 40_000)]
     [(0, 40000), (40000, 40000), (80000, 20000)]
     """
-    step = max(part_bytes, SMALLEST_BYTES, math.ceil(len(message) / MOST_PARTS))
+    step = max(part_bytes, MIN_PART_BYTES, math.ceil(len(message) / MAX_PARTS))
     view = memoryview(message)
     for offset in range(0, len(message), step):
         yield offset, len(message), view[offset : offset + step]

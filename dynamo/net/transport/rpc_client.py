@@ -29,7 +29,7 @@ ROUND_TRIPS = 5
 
 The time for this many round trips is added to each call's timeout, for TCP's retransmissions.
 """
-LONGEST_DELAY_S = 5.0
+MAX_DELAY_S = 5.0
 """The maximum time that is added to a call's timeout to allow for network latency."""
 
 
@@ -74,7 +74,7 @@ class Client:
 
     def allow_delay(self, delay_s: float) -> None:
         """Extend call timeouts to allow for `delay_s`, the time of `ROUND_TRIPS` round trips."""
-        self._delay_s = min(max(self._delay_s, delay_s), LONGEST_DELAY_S)
+        self._delay_s = min(max(self._delay_s, delay_s), MAX_DELAY_S)
 
     def __call__(
         self,

@@ -28,7 +28,7 @@ FEW, MANY = 30, 300
 @pytest.fixture(autouse=True)
 def small_batches(monkeypatch):
     monkeypatch.setattr(calls, "BATCH_KEYS", 20)
-    monkeypatch.setattr(spool, "SPARED", 0.0)
+    monkeypatch.setattr(spool, "MIN_FREE_FRACTION", 0.0)
 
 
 def peak_bytes(work):
@@ -75,7 +75,7 @@ def test_a_spool_stays_in_memory_if_its_writes_fail(monkeypatch):
 
 
 def test_a_spool_leaves_the_last_room_to_others(monkeypatch):
-    monkeypatch.setattr(spool, "SPARED", 0.1)
+    monkeypatch.setattr(spool, "MIN_FREE_FRACTION", 0.1)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=1e9, total=1e11))
     monkeypatch.delattr(tempfile, "TemporaryFile")
     assert len(list(spool.Spool((str(number), number) for number in range(100)))) == 100

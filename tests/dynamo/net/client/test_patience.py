@@ -2,7 +2,7 @@
 
 import pytest
 
-from dynamo.net.transport.link import LONGEST_S, Links, Patience
+from dynamo.net.transport.link import MAX_TIMEOUT_S, Links, Patience
 from dynamo.net.transport.sockets import shared
 from dynamo.protocol.messages import Envelope, Pong
 
@@ -27,7 +27,7 @@ def test_from_one_that_was_given_up_to_the_next_it_grows_and_ends_somewhere() ->
     assert patience.expected_s > 2.0
     for _ in range(50):
         patience.took(max(1.0, patience.expected_s))
-    assert patience.expected_s == LONGEST_S
+    assert patience.expected_s == MAX_TIMEOUT_S
 
 
 class LeftAlone:

@@ -45,7 +45,7 @@ def test_an_explicit_timeout_ends_it_and_says_why(tunnel, of_client, of_call, no
 @pytest.mark.slow
 def test_a_handshake_may_take_longer_than_a_node_may_be_silent(cluster, monkeypatch):
     monkeypatch.setattr(link, "SILENCE_S", 0.3)
-    monkeypatch.setattr(link, "LONGEST_S", 0.3)
+    monkeypatch.setattr(link, "MAX_TIMEOUT_S", 0.3)
     with (
         Tunnel(cluster.nodes[0].address, delay_s=0.2) as tunnel,
         Client(tunnel.address, prefer="n1") as store,

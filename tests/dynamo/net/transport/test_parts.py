@@ -40,7 +40,7 @@ def test_the_parts_of_a_message_are_few_and_make_it_whole(size_bytes, part_bytes
     message, assembly = (LARGE * 10)[:size_bytes], parts.Assembly()
     *unfinished, whole = (assembly.add(*part) for part in parts.cut(message, part_bytes))
     assert whole == message
-    assert not any(unfinished) and len(unfinished) < parts.MOST_PARTS
+    assert not any(unfinished) and len(unfinished) < parts.MAX_PARTS
 
 
 @pytest.mark.slow
