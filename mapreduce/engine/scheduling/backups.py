@@ -17,7 +17,7 @@ from mapreduce.engine.scheduling.task_table import Attempt, AttemptState, Task, 
 from mapreduce.engine.scheduling.workers import Workers
 
 MAX_PROGRESS = 0.9
-"""Higher progress counts as this much: a task that has read all its records may still hang."""
+"""The cap on progress in time estimates, because a task that has read all its input may hang."""
 
 
 def choose(
@@ -27,7 +27,7 @@ def choose(
     policy: Policy,
     reserved: reservations.Reserved,
 ) -> tuple[Task, Worker] | None:
-    """The next task of `job` that should get a backup, and a worker for it; or None."""
+    """Return the next task of `job` that needs a backup, and a worker for it, or None."""
     for task in _candidates(job, now, policy) if job.has_room else ():
         worker = _choose_worker(job, task, workers, reserved)
         if worker:
@@ -38,8 +38,11 @@ def choose(
 def to_preempt(
     job: ScheduledSubjob, workers: Workers, now: float, policy: Policy
 ) -> Attempt | None:
-    """The early reduce to preempt for the backup of a map, when `choose` finds no worker. The
-    reduce waits for that map anyway; without this rule it could block the map's backup."""
+    """Return an early reduce to preempt so that the backup of a map can start.
+
+    This is used when `choose` finds no worker. The reduce is waiting for that map anyway,
+    so it should not block the map's backup.
+    """
     if job.paused or job.is_recovering:
         return None
     for task in _candidates(job, now, policy):
@@ -51,8 +54,10 @@ def to_preempt(
 
 
 def _candidates(job: ScheduledSubjob, now: float, policy: Policy) -> Iterator[Task]:
-    """Tasks of `job` that should get a backup, slowest first. None while the stage has tasks that
-    have not started, or has its share of backups."""
+    """Yield the tasks of `job` that need a backup, slowest first.
+
+    Yield nothing while the stage has unstarted tasks or is at its limit of backups.
+    """
     stage = job.current
     if not job.options.backups or stage.has_unstarted or not stage.durations:
         return
@@ -66,7 +71,7 @@ def _candidates(job: ScheduledSubjob, now: float, policy: Policy) -> Iterator[Ta
 def _slow_attempts(
     job: ScheduledSubjob, stage: Stage, usual_s: float, now: float, policy: Policy
 ) -> Iterator[Attempt]:
-    """Attempts that a backup would probably overtake, longest time left first."""
+    """Return the attempts that a backup would probably overtake, longest time left first."""
     least_age_s = max(policy.backup_after_s, policy.backup_after_medians * usual_s)
     left: dict[AttemptId, float] = {}
     for attempt in stage.running.values():
@@ -79,23 +84,26 @@ def _slow_attempts(
 
 
 def _has_backup(stage: Stage, attempt: Attempt) -> bool:
-    """True if the task has two running attempts, or had a backup that ended without being lost: a
-    task gets only one."""
+    """Return whether the attempt's task has used up its single backup.
+
+    A second running attempt counts as a backup. A backup that was lost does not.
+    """
     attempts = stage.tasks[attempt.id.task.index].attempts.values()
     running = sum(1 for a in attempts if a.state is AttemptState.RUNNING)
     return running > 1 or any(a.backup and a.state is not AttemptState.LOST for a in attempts)
 
 
 def began_at(attempt: Attempt, job: ScheduledSubjob) -> float:
-    """When the attempt could work on all its input: for an early reduce, the end of the maps."""
+    """Return the attempt's start time, not counting an early reduce's wait for the maps."""
     if attempt.early:
         return max(attempt.given_at, job.maps.ended_at or attempt.given_at)
     return attempt.given_at
 
 
 def seconds_left(attempt: Attempt, began_at: float, now: float) -> float:
-    """The estimated remaining time of an attempt, from its progress. Without progress it is as long
-    as the attempt has run so far.
+    """Estimate an attempt's remaining time from its progress.
+
+    If no progress was reported, the estimate is the time that the attempt has run so far.
 
     >>> from mapreduce.engine.scheduling.events import Locality, TaskId
     >>> attempt = Attempt(AttemptId(TaskId("job", "map", 0), 1), "w1", Locality.ANY, 0.0, 1)
@@ -116,18 +124,18 @@ def seconds_left(attempt: Attempt, began_at: float, now: float) -> float:
 def _choose_worker(
     job: ScheduledSubjob, task: Task, workers: Workers, reserved: reservations.Reserved
 ) -> Worker | None:
-    """A worker with an idle slot that has had no attempt of the task, near its data if possible."""
+    """Choose a worker with an idle slot that has not tried the task, preferably near its data."""
     barred = _barred_workers(job, task)
     free = [w for w in reservations.with_room(job, workers, reserved, 1) if w.name not in barred]
     return workers.nearest(free, task.nodes) if free else None
 
 
 def _barred_workers(job: ScheduledSubjob, task: Task) -> set[str]:
-    """The workers that must not get a backup of `task`."""
+    """Return the workers that must not run a backup of `task`."""
     return job.excluded.keys() | {a.worker for a in task.attempts.values()}
 
 
 def _leaves_a_slot(attempt: Attempt, workers: Workers) -> bool:
-    """True if the attempt's worker has an idle slot once the attempt is killed."""
+    """Return whether killing the attempt would leave its worker with an idle slot."""
     worker = workers.get(attempt.worker)
     return worker is not None and worker.takes_tasks and worker.idle >= 0

@@ -14,7 +14,7 @@ from mapreduce.engine.scheduling.usage import Usage
 
 
 class TaskId(msgspec.Struct, frozen=True, array_like=True, order=True):
-    """The `index`-th map or reduce task of the run `job`."""
+    """The identity of a task: its job, its stage, and its index in that stage."""
 
     job: str
     kind: Literal["map", "reduce"]
@@ -42,12 +42,14 @@ class Locality(StrEnum):
     HOST = "host"
     """The worker is on the same machine as a store node that has the data."""
     REMOTE = "remote"
-    """Neither: the data crosses the network."""
+    """The worker's machine has no replica, so the data crosses the network."""
     ANY = "any"
     """The task has no preferred location."""
 
 
 class JobState(StrEnum):
+    """The state of a job. The last three states are final."""
+
     NEW = "new"
     RUNNING = "running"
     SUCCEEDED = "succeeded"
@@ -63,12 +65,13 @@ class JobState(StrEnum):
 
 
 class Event(msgspec.Struct, frozen=True, tag=True):
-    """Something that happened."""
+    """The base class of the scheduler's inputs."""
 
 
 class JobStarted(Event, frozen=True):
-    """Run a job. `map_nodes` and `reduce_nodes` list, for each task, the store nodes with its data.
+    """A job is ready to be scheduled.
 
+    `map_nodes` and `reduce_nodes` list, for each task, the store nodes that hold its data.
     A task with an empty tuple may run anywhere. A job without reduce tasks ends after its maps.
     """
 
@@ -77,37 +80,37 @@ class JobStarted(Event, frozen=True):
     reduce_nodes: tuple[tuple[str, ...], ...]
     max_attempts: int = 4
     hosts: dict[str, str] = {}
-    """Node -> its machine, where known."""
+    """The host of each store node, where known."""
     priority: float = 1.0
-    """Weight among the jobs of its person: with 2 it gets twice the slots of a job with 1."""
+    """The job's weight among its user's jobs. Priority 2 gets twice the slots of priority 1."""
     max_running: int = 0
     """Limit on tasks that run at the same time; 0: no limit."""
     slow_start: float = 0.05
     """Reduces may start in otherwise idle slots when this fraction of the maps is done."""
     backups: bool = True
-    """True: slow tasks near the end of a stage get a second attempt, and the first to end wins."""
+    """Whether slow tasks near the end of a stage get a backup attempt."""
     done: "tuple[AttemptWon, ...]" = ()
     """Tasks that finished under an earlier leader and need not run."""
     failed: "tuple[FailureCounted, ...]" = ()
-    """Failures under an earlier leader."""
+    """The attempts that failed under an earlier leader."""
     first_attempt: int = 1
     """The number of the first attempt. Earlier leaders may have used lower numbers."""
     resumed: bool = False
     """True if attempts of an earlier leader may still run; their workers will report them."""
     workers: tuple[str, ...] = ()
-    """The workers that may run such attempts; empty if they are not known."""
+    """The workers that may still run an earlier leader's attempts; empty if unknown."""
     paused: bool = False
-    """True: no task starts before `JobResumed`."""
+    """If true, no task starts until `JobResumed` arrives."""
     group: str = ""
     """Jobs of one group, such as parallel steps of a run, share one priority and `max_running`."""
     request: Resources = Resources()
-    """What each of its tasks needs, if that is more than one slot."""
+    """The CPUs, memory and GPUs that each task needs. By default a task takes one slot."""
     person: str = ""
-    """Whose share of the slots it uses. All jobs without a person have one share."""
+    """The user whose fair share the job uses. All jobs without a user form one share."""
     is_followed: bool = False
-    """True if another job of its group starts after it."""
+    """Whether another job of the same group starts after this job."""
     maps_vary: bool = False
-    """True if two attempts of a map may differ, so that all reduces must use the same one."""
+    """Whether a map's attempts may differ in output. All reduces must then read the same one."""
 
 
 class JobKilled(Event, frozen=True):
@@ -136,14 +139,17 @@ class JobResumed(Event, frozen=True):
 
 
 class BackupsForbidden(Event, frozen=True):
-    """The job's tasks have turned out to call other systems: none gets a backup from now on."""
+    """The job's tasks were seen to call external systems, so no more backups may start."""
 
     job: str
 
 
 class WorkerReported(Event, frozen=True):
-    """A heartbeat of a worker, the first at its start. `node` is the store node it is attached to,
-    or "". `running` lists the attempts it has."""
+    """A worker has sent a heartbeat. Its first heartbeat registers it.
+
+    `node` is the store node that the worker is attached to, or "". `running` lists the
+    worker's current attempts.
+    """
 
     worker: str
     node: str
@@ -152,7 +158,7 @@ class WorkerReported(Event, frozen=True):
     host: str = ""
     """The worker's machine, or "" if unknown."""
     draining: bool = False
-    """True: assign no further tasks to it."""
+    """If true, the worker accepts no further tasks."""
     progress: tuple[tuple[AttemptId, float], ...] = ()
     """Progress of running attempts, from 0 to 1, where known."""
     prefetch: int = 0
@@ -161,7 +167,7 @@ class WorkerReported(Event, frozen=True):
     """False if the worker may still have results that it has reported only to an earlier leader."""
     capacity: Capacity = Capacity()
     usages: tuple[tuple[AttemptId, Usage], ...] = ()
-    """What running attempts have used so far. Of one that is killed or lost, no more is known."""
+    """The resource usage of running attempts. It is final if an attempt is then killed or lost."""
 
 
 class WorkerLost(Event, frozen=True):
@@ -169,9 +175,9 @@ class WorkerLost(Event, frozen=True):
 
     worker: str
     signed_off: bool = True
-    """False if its process has ended without a last report."""
+    """False if the worker's process ended without sending a final report."""
     hands_back: bool = False
-    """True if it was stopped in good order: its attempts count as returned, not as lost."""
+    """Whether the worker shut down gracefully, so its attempts are returned rather than lost."""
 
 
 class WorkerForgotten(Event, frozen=True):
@@ -181,8 +187,10 @@ class WorkerForgotten(Event, frozen=True):
 
 
 class AttemptSucceeded(Event, frozen=True):
-    """An attempt has finished. The scheduler keeps `result` until the job ends, and never reads
-    it."""
+    """An attempt has finished successfully.
+
+    The scheduler keeps `result` for the driver and never inspects it.
+    """
 
     attempt: AttemptId
     worker: str
@@ -191,9 +199,11 @@ class AttemptSucceeded(Event, frozen=True):
 
 
 class AttemptFailed(Event, frozen=True):
-    """An attempt has failed. `error` is a text for people, with the user's traceback. `lost` names
-    map tasks whose output this reduce attempt could not read; then the attempt does not count as a
-    failure of its task."""
+    """An attempt has failed.
+
+    `error` is a message for the user, with the traceback. `lost` names the map tasks whose
+    output a reduce attempt could not read. Such an attempt is not counted as a failure.
+    """
 
     attempt: AttemptId
     worker: str
@@ -203,8 +213,11 @@ class AttemptFailed(Event, frozen=True):
 
 
 class AttemptReturned(Event, frozen=True):
-    """A worker returned an attempt, such as a prefetched one that would have waited too long for a
-    slot. Its task may run elsewhere, and nothing is counted."""
+    """A worker has handed back an attempt, which is neither a failure nor a loss.
+
+    For example, a prefetched attempt would have waited too long for a slot. Its task is
+    queued again.
+    """
 
     attempt: AttemptId
     worker: str
@@ -224,15 +237,17 @@ class CommitFailed(Event, frozen=True):
 
 
 class JournalFailed(Event, frozen=True):
-    """The driver can never record one of the job's results for the next leader."""
+    """The driver has permanently failed to write a task's result to the job's journal."""
 
     job: str
     error: str
 
 
 class ProcessPaused(Event, frozen=True):
-    """The driver's own process was paused for `seconds` and received no reports in that time. The
-    pause must not count as silence of workers."""
+    """The driver's own process was paused for `seconds`.
+
+    It could receive no reports in that time, so workers must not get strikes for the pause.
+    """
 
     seconds: float
 
@@ -245,7 +260,7 @@ class Tick(Event, frozen=True):
 
 
 class Action(msgspec.Struct, frozen=True, tag=True):
-    """Something for the driver to do."""
+    """The base class of the scheduler's outputs, which the driver carries out."""
 
 
 class RunAttempt(Action, frozen=True):
@@ -255,7 +270,7 @@ class RunAttempt(Action, frozen=True):
     attempt: AttemptId
     locality: Locality
     failures: int = 0
-    """Earlier failures of the task."""
+    """How many times the task has failed before."""
     backup: bool = False
     """True if another attempt of the task is already running."""
 
@@ -270,16 +285,21 @@ class AttemptWon(Action, frozen=True, array_like=True, tag="won"):
 
 
 class FailureCounted(Action, frozen=True, array_like=True, tag="failed"):
-    """The attempt failed, which counts against its task. The driver records it for the next
-    leader."""
+    """An attempt's failure was counted against its task's limit.
+
+    The driver records the failure in the journal for the next leader.
+    """
 
     attempt: AttemptId
     worker: str
 
 
 class OutputLost(Action, frozen=True, array_like=True, tag="lost"):
-    """The task runs again: a map's output is lost, or a reduce has used such output of a map that
-    varies. The driver records it for the next leader."""
+    """A finished task must run again. The driver records this for the next leader.
+
+    Either the task is a map whose output was lost, or it is a reduce that read such output
+    in a job with `JobStarted.maps_vary`.
+    """
 
     task: TaskId
 
@@ -290,7 +310,7 @@ class KillAttempt(Action, frozen=True):
     worker: str
     attempt: AttemptId
     preempted_for: str | None = None
-    """The person who gets its slot, if it is taken back from someone above their share."""
+    """If the attempt is preempted for fair sharing, the user who receives its slot."""
 
 
 class DiscardResult(Action, frozen=True):
@@ -299,8 +319,11 @@ class DiscardResult(Action, frozen=True):
     attempt: AttemptId
     result: Any
     winner: AttemptWon | None = None
-    """The winner that an earlier leader has chosen. The driver records it again before it deletes:
-    if another leader's entry for this task arrives late, the next leader must not follow that."""
+    """The task's winning attempt, if an earlier leader started it.
+
+    The driver records the winner again before deleting. Otherwise a late journal entry from
+    another leader could make the next leader choose the deleted result.
+    """
 
 
 class CommitJob(Action, frozen=True):
@@ -310,8 +333,10 @@ class CommitJob(Action, frozen=True):
 
 
 class JobEnded(Action, frozen=True):
-    """The job has ended, and its intermediate data can be deleted. `error` is "" unless it
-    failed."""
+    """The job has ended, so its intermediate data can be deleted.
+
+    `error` is empty unless the job failed.
+    """
 
     job: str
     state: JobState

@@ -1,10 +1,12 @@
-"""Fair sharing, by person and then by job: which job gets the next free slot.
+"""Fair sharing between users and their jobs, which decides who gets the next free slot.
 
-The person with the fewest slots comes first, however many jobs each has (as the pools of Hadoop's
-fair scheduler). Of that person's jobs, the one with the fewest slots for its priority comes first,
-so a new short job gets its share at once. Among equals, a job that has a kept place (`places`)
-comes first, then whoever has waited longest for a slot. A job whose tasks all wait for a worker
-near their data is passed over (Zaharia et al., "Delay Scheduling", EuroSys 2010, section 3).
+The user with the fewest slots comes first, regardless of their number of jobs, like the
+pools of Hadoop's fair scheduler. Among that user's jobs, the job with the fewest slots
+relative to its priority comes first, so a new short job gets its share at once. Ties go to
+a job that holds a slot between stages (see `places`), then to whoever has waited longest.
+
+A job is skipped while all its tasks wait for a worker near their data (Zaharia et al.,
+"Delay Scheduling", EuroSys 2010, section 3).
 """
 
 from collections import Counter
@@ -16,12 +18,14 @@ from mapreduce.engine.scheduling.workers import Workers
 
 LEAST_PRIORITY = 1e-3
 SHORT_S = 1.0
-"""A stage whose last task took less, with its wait at the worker, has short tasks."""
+"""A stage's tasks are short if the latest took less than this, including its wait at the worker."""
 
 
 def in_turn(jobs: Iterable[ScheduledSubjob]) -> list[ScheduledSubjob]:
-    """The jobs that may have another slot, in the order in which they should get one. Equal jobs of
-    a person keep the order that they have in `jobs`."""
+    """Return the jobs that may take another slot, in fair-share order.
+
+    A user's jobs that tie keep their order in `jobs`.
+    """
     ready = [job for job in jobs if job.has_room]
     return _sorted(ready, {}) if len(ready) > 1 else ready
 
@@ -29,10 +33,10 @@ def in_turn(jobs: Iterable[ScheduledSubjob]) -> list[ScheduledSubjob]:
 def reserving(
     jobs: list[ScheduledSubjob], workers: Workers, reserved: reservations.Reserved
 ) -> Iterator[ScheduledSubjob]:
-    """`jobs`, which are in turn. What each one keeps free is added to `reserved` before the next.
+    """Yield the sorted `jobs`, adding each job's reservation to `reserved` after its turn.
 
-    These slots count for the job's person from then on. Otherwise that person's small tasks would
-    use up the share, and the large one would never have its turn.
+    Reserved slots are charged to the job's user, and the remaining jobs are sorted again.
+    Otherwise that user's small tasks would use up the share, and the large task would starve.
     """
     kept: Counter[str] | None = None
     left = jobs[::-1]
@@ -55,11 +59,12 @@ def _sorted(jobs: list[ScheduledSubjob], kept: Mapping[str, int]) -> list[Schedu
 
 
 def not_prefetched(jobs: list[ScheduledSubjob], slots: int) -> Collection[ScheduledSubjob]:
-    """Those of `jobs` that get only idle slots: their tasks may be long, and such tasks already
-    take their person's share of all `slots`.
+    """Return the jobs that may only use idle slots, and may not queue tasks at busy workers.
 
-    Prefetched tasks count as slots, so a person with short tasks seems to have many. Without this
-    rule the long tasks of another would queue between them, and end up in every slot.
+    These are jobs with possibly long tasks, whose user already fills a fair share of the
+    cluster's `slots` with such tasks. Prefetched tasks are counted as slots, so a user with
+    short tasks seems to hold many. Without this rule another user's long tasks would queue
+    between the short tasks, and end up in every slot.
     """
     if len(jobs) < 2 or (people := len({job.person for job in jobs})) < 2:
         return ()
@@ -76,19 +81,22 @@ def _has_short_tasks(job: ScheduledSubjob) -> bool:
 
 
 def admitted(new: ScheduledSubjob, jobs: dict[str, ScheduledSubjob]) -> dict[str, ScheduledSubjob]:
-    """`jobs` with a new one, which comes first among equals. It does not overtake a job with a
-    request that has no slot: a stream of new jobs could keep that waiting for ever."""
+    """Return `jobs` with `new` inserted near the front, so that it wins ties.
+
+    Jobs that request resources and have no slot stay ahead of it, because a stream of new
+    jobs could otherwise starve them.
+    """
     large = {id: job for id, job in jobs.items() if job.options.request and not job.slots}
     return {**large, new.id: new, **jobs}
 
 
 def has_less(job: ScheduledSubjob, other: ScheduledSubjob) -> bool:
-    """True if `job` is further below its share than `other`."""
+    """Return whether `job` is further below its fair share than `other`."""
     if job.person is other.person:
         return share(job) < share(other)
     return job.person.slots < other.person.slots
 
 
 def share(job: ScheduledSubjob) -> float:
-    """The job's slots divided by its priority."""
+    """Return the job's slot count divided by its priority."""
     return job.slots / (job.options.priority or LEAST_PRIORITY)

@@ -25,7 +25,7 @@ class PendingTasks:
         self.failed: Queue = OrderedDict()
         """The tasks that have failed before. They are in the other queues too."""
         self.host_from = math.inf
-        """The earliest `host_from` of any task."""
+        """A lower bound on the `host_from` times of the queued tasks."""
         self._anywhere: list[tuple[float, int, Task]] = []
         self._last_number = 0
         self._count = 0
@@ -34,8 +34,11 @@ class PendingTasks:
         return self._count
 
     def add(self, task: Task, hosts: tuple[str, ...], host_from: float, any_from: float) -> None:
-        """Queue `task` for a worker at one of its nodes, from `host_from` on also for one on
-        `hosts`, and from `any_from` on for any worker. A queued task keeps its place."""
+        """Queue `task`, unless it is already queued.
+
+        The task may run at once on a worker at one of its nodes, from the time `host_from`
+        on a worker on `hosts`, and from the time `any_from` on any worker.
+        """
         if task.queue_number:
             return
         self._last_number += 1
@@ -67,7 +70,7 @@ class PendingTasks:
             self._anywhere.clear()
 
     def for_any_worker(self, now: float, limit: int = 1) -> list[Task]:
-        """Up to `limit` of the tasks that may run on any worker, longest waiting first."""
+        """Return up to `limit` tasks whose locality wait is over, earliest first."""
         entries: list[tuple[float, int, Task]] = []
         while len(entries) < limit and self._anywhere and self._anywhere[0][0] <= now:
             entry = self._anywhere[0]

@@ -26,17 +26,20 @@ from mapreduce.engine.scheduling.workers import Workers
 
 Pair = tuple[Task, Worker]
 Free = Callable[[], Iterator[Worker]]
-"""Returns the workers that may get a task, most idle slots first."""
+"""A function that returns the workers that can accept a task, most idle slots first."""
 Avoids = Callable[[Task, Worker], bool]
-"""True if the task should wait for another worker."""
+"""A predicate that says whether a task should decline a worker and wait for another."""
 
 TRIED = 8
-"""How many tasks of a queue are tried for a worker. The first one fits unless it failed there. If
-the first `TRIED` all failed there, the tasks after them wait until one of these accepts it."""
+"""How many tasks at the head of a queue are offered to a worker.
+
+A task declines a worker on which it has failed. If all these tasks decline, the rest of the
+queue waits too.
+"""
 
 
 def queue(stage: Stage, task: Task, workers: Workers, now: float, policy: Policy) -> None:
-    """Queue `task` for a slot from `now` on."""
+    """Queue `task` for a slot, and set the deadlines of its locality waits."""
     task.waiting_since = now
     hosts = workers.hosts_of(task.nodes)
     host_from = now + policy.locality_wait_s if workers.any_on(task.nodes) else now
@@ -53,17 +56,21 @@ def choose(
     least_idle: float,
     reserved: reservations.Reserved,
 ) -> Pair | None:
-    """The next task of `stage` to start and its worker, or None if none should start now. Only
-    workers with at least `least_idle` idle slots are considered."""
+    """Return the next task of `stage` and its worker, or None if no task should start now.
+
+    Only workers with at least `least_idle` idle slots are considered.
+    """
     if not len(stage.waiting) or not workers.any_free:
         return None
     free: Free = partial(workers.by_freedom, (), least_idle)
-    if job.excluded or job.options.request or reserved:  # there may be many: filter them only once
+    if job.excluded or job.options.request or reserved:
+        # Filter the workers only once, because there may be many.
         free = partial(iter, reservations.with_room(job, workers, reserved, least_idle))
     first = next(free(), None)
     if first is None:
         return None
-    if not (stage.waiting.at_node or stage.waiting.failed):  # so most take the first worker
+    if not (stage.waiting.at_node or stage.waiting.failed):
+        # Fast path: without locality preferences or retries, the first free worker will do.
         for task in stage.waiting.for_any_worker(now):
             if not (task.failed_on or task.unread_on):
                 return task, first
@@ -79,8 +86,11 @@ def choose(
 def _choose_retry(
     job: ScheduledSubjob, waiting: PendingTasks, workers: Workers, free: Free, avoids: Avoids
 ) -> Pair | None:
-    """Choose a task that has failed, and a worker for it. A worker on which it has failed may be
-    broken, so the task goes first there only if it has failed on all that could run it."""
+    """Choose a failed task to retry, and a worker for it.
+
+    A worker on which the task has failed may be broken. It is chosen here only if the task
+    has failed on every capable worker.
+    """
     for task in _first(waiting.failed):
         has_untried = any(
             worker.name not in task.failed_on for worker in reservations.capable(job, workers)
@@ -134,8 +144,10 @@ def _first(queue: Queue | None) -> Iterable[Task]:
 def avoids_worker(
     job: ScheduledSubjob, task: Task, worker: Worker, workers: Workers, now: float, policy: Policy
 ) -> bool:
-    """True if `task` failed on `worker`, or could not read its pieces there, and should wait for
-    another worker that exists."""
+    """Return whether `task` should decline `worker` and wait for another live worker.
+
+    For a limited time, a task avoids workers where it failed or could not read its pieces.
+    """
     waited_s = now - task.waiting_since
     is_kept = worker.name in task.failed_on and retry.kept_for(job, task, workers)
     if is_kept and waited_s < policy.last_attempt_wait_s:
@@ -148,7 +160,7 @@ def avoids_worker(
 
 
 def locality(task: Task, worker: Worker | None, workers: Workers) -> Locality:
-    """How near `task` runs to its data on `worker`, which is None if the worker is gone."""
+    """Return how near `worker` is to the task's data. `worker` is None if it is gone."""
     if not task.nodes:
         return Locality.ANY
     if worker and worker.node in task.nodes:

@@ -1,10 +1,10 @@
-"""Preemption: taking slots back from a person who has more than their share.
+"""Preemption: taking slots back from a user who has more than their fair share.
 
-Shares alone only decide who gets a slot that becomes free, and beside long tasks that may take
-hours. With `Policy.preempt_after_s`, a task that has waited so long takes the slot of the youngest
-attempt of the person with the most slots (as in Hadoop's fair scheduler). That person must keep at
-least as many slots as the waiting one then has, so two people never take a slot from each other in
-turns. Nothing is killed unless the task can start in its place.
+Fair sharing only assigns slots that become free, which may take hours if tasks are long.
+So a task that has waited for `Policy.preempt_after_s` replaces the youngest attempt of the
+user with the most slots, as in Hadoop's fair scheduler. That user must be left with at
+least as many slots as the waiting user, so two users never preempt each other back and
+forth. No attempt is killed unless the waiting task can then start.
 """
 
 from collections import Counter
@@ -19,7 +19,7 @@ from mapreduce.engine.scheduling.workers import Workers
 
 
 class Preemption(NamedTuple):
-    """Kill `victims`, and start `task` of `job` on their `worker`."""
+    """A decision to kill `victims` on `worker`, and to start `task` of `job` there."""
 
     job: ScheduledSubjob
     task: Task
@@ -30,7 +30,7 @@ class Preemption(NamedTuple):
 def choose(
     jobs: Mapping[str, ScheduledSubjob], workers: Workers, now: float, policy: Policy
 ) -> Preemption | None:
-    """The next preemption among the running `jobs`, or None."""
+    """Return the next preemption among the running `jobs`, or None."""
     most = max((job.person.slots for job in jobs.values()), default=0)
     for job in fairness.in_turn(job for job in jobs.values() if job.person.slots + 2 <= most):
         for task in job.current.waiting.for_any_worker(now, placement.TRIED):
@@ -51,7 +51,7 @@ def _possible(
     job: ScheduledSubjob, task: Task, workers: Iterable[Worker], jobs: Mapping[str, ScheduledSubjob]
 ) -> Iterator[Preemption]:
     for worker in workers:
-        # Where tasks are prefetched they are short, and a slot is free soon.
+        # Skip workers with prefetched tasks: their tasks are short, so a slot is free soon.
         if worker.idle >= 0 and (victims := _victims(job, worker, jobs)):
             yield Preemption(job, task, worker, victims)
 
@@ -59,8 +59,10 @@ def _possible(
 def _victims(
     job: ScheduledSubjob, worker: Worker, jobs: Mapping[str, ScheduledSubjob]
 ) -> list[Attempt]:
-    """The attempts whose end makes room for a task of `job` on `worker`; none if the shares don't
-    allow that."""
+    """Return the attempts to kill so that a task of `job` fits on `worker`.
+
+    The list is empty if fair sharing does not allow killing enough attempts.
+    """
     claim = worker.claim(job.options.request)
     free = worker.free
     least = job.person.slots + claim.slots
@@ -76,7 +78,7 @@ def _victims(
             free = free.plus(attempt.claim)
     if not claim.fits(free):
         return []
-    for attempt in list(victims):  # a later one may have freed enough without it
+    for attempt in list(victims):  # Spare any victim that later victims made unnecessary.
         if claim.fits(free.minus(attempt.claim)):
             victims.remove(attempt)
             free = free.minus(attempt.claim)
@@ -84,7 +86,9 @@ def _victims(
 
 
 def _preference(attempt: Attempt, jobs: Mapping[str, ScheduledSubjob]) -> tuple[int, int, float]:
-    """Highest for the youngest attempt of the person with the most slots. Of attempts that an
-    earlier leader has started only the progress is known."""
+    """Return a sort key that is highest for the youngest attempt of the user with most slots.
+
+    Attempts of an earlier leader have no known start, so the least progress ranks highest.
+    """
     slots = jobs[attempt.id.task.job].person.slots
     return slots, attempt.began, 0.0 if attempt.began else -attempt.progress

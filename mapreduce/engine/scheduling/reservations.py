@@ -1,11 +1,12 @@
-"""Where a task with a request fits, and what is kept free for it until it does.
+"""Reservations, which keep tasks that request CPUs, memory or GPUs from starving.
 
-Small tasks would take each slot as it becomes free, and a large one would wait for ever. So a job
-whose turn it is, and whose task fits nowhere, reserves on the worker that lacks the least. Jobs
-after it in turn leave that free (as in YARN's capacity scheduler). Slots are reserved only once the
-memory and the GPUs are free, so a queue for a GPU leaves no CPU idle.
+Small tasks would take each slot as it becomes free, and a large task would wait for ever.
+So if a job's task fits nowhere when its turn comes, the job reserves resources on the worker
+with the smallest shortfall. Jobs later in fair-share order leave those resources free, as
+in YARN's capacity scheduler. Slots are reserved only once the memory and GPUs are free, so
+waiting for a GPU leaves no CPU idle.
 
-A job with a kept place (`places`) reserves the slot that it had last.
+A job that is between stages reserves the slot that it used last (see `places`).
 
 Reservations are not stored: they follow from the order of the jobs at each decision.
 """
@@ -19,7 +20,7 @@ from mapreduce.engine.scheduling.task_table import Worker
 from mapreduce.engine.scheduling.workers import Workers
 
 Reserved = dict[str, Claim]
-"""Worker -> what is kept free there."""
+"""The reserved resources, by worker name."""
 
 
 class Reservation(NamedTuple):
@@ -28,8 +29,10 @@ class Reservation(NamedTuple):
 
 
 def capable(job: ScheduledSubjob, workers: Workers) -> list[Worker]:
-    """The workers that are large enough for the tasks of `job`, and do not drain. Excluded ones
-    count only if there is no other."""
+    """Return the workers that are large enough for the job's tasks and are not draining.
+
+    Workers that the job has excluded are returned only if there are no others.
+    """
     request = job.options.request
     large = [w for w in workers if not w.draining and w.capacity.meets(request, w.slots)]
     return [worker for worker in large if worker.name not in job.excluded] or large
@@ -38,8 +41,10 @@ def capable(job: ScheduledSubjob, workers: Workers) -> list[Worker]:
 def with_room(
     job: ScheduledSubjob, workers: Workers, reserved: Reserved, least_idle: float
 ) -> list[Worker]:
-    """The workers that may get a task of `job` now, most idle slots first. Only tasks without a
-    request are prefetched."""
+    """Return the workers that can accept a task of `job` now, most idle slots first.
+
+    A task with a resource request must fit immediately, because it is never prefetched.
+    """
     if job.options.request:
         fitting = (worker for worker, lack in _lacks(job, workers, reserved) if not any(lack))
         return sorted(fitting, key=lambda worker: (-worker.idle, worker.name))
@@ -51,8 +56,10 @@ def with_room(
 
 
 def wanted(job: ScheduledSubjob, workers: Workers, reserved: Reserved) -> Reservation | None:
-    """What to keep free for the next task of `job`; None if it needs no reservation, or if no
-    worker is large enough."""
+    """Return the reservation for the next task of `job`.
+
+    Return None if the task needs no reservation, or if no worker is large enough.
+    """
     if not job.options.request or not len(job.current.waiting):
         return Reservation(job.place, ONE_SLOT) if job.place else None
     nearest = min(_lacks(job, workers, reserved), key=_distance, default=None)
@@ -65,7 +72,7 @@ def wanted(job: ScheduledSubjob, workers: Workers, reserved: Reserved) -> Reserv
 
 
 def add(reserved: Reserved, job: ScheduledSubjob, workers: Workers) -> int:
-    """Add the reservation of `job`, if it wants one. Returns the number of its slots."""
+    """Add the job's reservation, if any, to `reserved`, and return its number of slots."""
     new = wanted(job, workers, reserved)
     if new is None:
         return 0
@@ -76,6 +83,7 @@ def add(reserved: Reserved, job: ScheduledSubjob, workers: Workers) -> int:
 def _lacks(
     job: ScheduledSubjob, workers: Workers, reserved: Reserved
 ) -> Iterator[tuple[Worker, Claim]]:
+    """Yield each usable worker with the resources that it lacks for a task of `job`."""
     for worker in capable(job, workers):
         if worker.takes_tasks:
             free = worker.free.minus(reserved.get(worker.name, NOTHING))

@@ -1,7 +1,8 @@
-"""What a task asks for, what a worker has, and what the task takes of it.
+"""Resource accounting: tasks' requests, workers' capacities, and the resulting claims.
 
-A worker's CPUs are divided among its slots. A task without a request takes one slot; a task that
-asks for CPUs takes as many slots as have them. The scheduler and the worker compute the same.
+A worker's CPUs are divided evenly among its slots. A task without a request takes one slot,
+and a task that requests CPUs takes enough slots to cover them. The scheduler and the worker
+use the same calculation.
 """
 
 from collections.abc import Mapping
@@ -13,7 +14,7 @@ import dynamo.sizes as sizes
 
 
 class Resources(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The request of each task of a step. It is false if it asks for nothing.
+    """The CPUs, memory and GPUs that each task of a step requests. An empty request is falsy.
 
     >>> print(Resources(cpus=4, memory_bytes=1 << 30, gpus=1))
     4 CPUs, 1 GiB, 1 GPU
@@ -33,7 +34,7 @@ class Resources(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Claim(NamedTuple):
-    """A part of a worker."""
+    """An amount of a worker's slots, memory and GPUs."""
 
     slots: int = 0
     memory_bytes: int = 0
@@ -51,7 +52,7 @@ class Claim(NamedTuple):
         return self.plus(other, -1)
 
     def lacks(self, free: "Claim") -> "Claim":
-        """What is missing in `free`, which may be negative, for this claim.
+        """Return how far `free` falls short of this claim. Amounts in `free` may be negative.
 
         >>> Claim(slots=3, gpus=1).lacks(Claim(slots=1, memory_bytes=-5, gpus=2))
         Claim(slots=2, memory_bytes=0, gpus=0)
@@ -67,15 +68,15 @@ ONE_SLOT = Claim(slots=1)
 
 
 class Capacity(Resources, frozen=True, omit_defaults=True):
-    """All that a worker has for its tasks. Without `cpus` it has one for each slot."""
+    """A worker's total resources for tasks. If `cpus` is 0, each slot counts as one CPU."""
 
     limits_memory: bool = False
-    """True if a task may use only the memory of its slots, so it takes slots for memory too."""
+    """Whether memory is limited per slot, so that a large memory request takes more slots."""
     beyond: Resources = Resources()
-    """What its machine has beyond its Slurm job. A task that needs some of that runs alone."""
+    """The machine's resources outside the worker's Slurm job. A task that needs them runs alone."""
 
     def claim(self, request: Resources, slots: int) -> Claim:
-        """What a task takes of a worker with this capacity and `slots` slots.
+        """Return the resources that a task occupies on a worker with `slots` slots.
 
         >>> Capacity(cpus=16, gpus=2).claim(Resources(cpus=6, gpus=1), slots=4)
         Claim(slots=2, memory_bytes=0, gpus=1)
@@ -90,7 +91,7 @@ class Capacity(Resources, frozen=True, omit_defaults=True):
         return Claim(taken, request.memory_bytes, request.gpus)
 
     def is_stretched_by(self, request: Resources) -> bool:
-        """True if a task fits only with what is `beyond`."""
+        """Return whether `request` exceeds this capacity, but fits once `beyond` is added."""
         cpus = request.cpus - self.cpus
         memory_bytes = request.memory_bytes - self.memory_bytes
         fits = cpus <= self.beyond.cpus and memory_bytes <= self.beyond.memory_bytes
@@ -100,12 +101,12 @@ class Capacity(Resources, frozen=True, omit_defaults=True):
         return Claim(slots, self.memory_bytes, self.gpus)
 
     def meets(self, request: Resources, slots: int) -> bool:
-        """True if a task can run on the worker when nothing else does."""
+        """Return whether a task with this request fits on the worker when it is idle."""
         return self.claim(request, slots).fits(self.whole(slots))
 
 
 def what_they_have(capacities: Mapping[str, Capacity]) -> str:
-    """The capacities of workers, by name, for a message.
+    """Describe the capacities of the named workers for a message, grouping equal workers.
 
     >>> what_they_have({"w1": Capacity(2), "w2": Capacity(8, gpus=1), "w3": Capacity(2)})
     'w1 and 1 more have 2 CPUs, no GPU; w2 has 8 CPUs, 1 GPU'

@@ -1,4 +1,4 @@
-"""After a failure: how long the task pauses, which workers are excluded, and when the job fails."""
+"""The retry policy: backoff, exclusion of failing workers, and when a job gives up."""
 
 from mapreduce.engine.scheduling import reservations
 from mapreduce.engine.scheduling.policy import Policy
@@ -8,7 +8,7 @@ from mapreduce.engine.scheduling.workers import Workers
 
 
 def reason_to_give_up(task: Task, max_attempts: int, max_losses: int, error: str) -> str:
-    """Why the job fails because of `task`, or "" if the task is retried.
+    """Return why the job must fail because of `task`, or "" if the task can be retried.
 
     `error` ended the last attempt. Failures are the task's own fault. Losses come from its workers
     or its input; with more than `max_losses` the task is the likely cause, for example because it
@@ -26,7 +26,7 @@ def reason_to_give_up(task: Task, max_attempts: int, max_losses: int, error: str
 
 
 def backoff_s(failures: int, policy: Policy) -> float:
-    """The pause before the next attempt, as the cause of the failures may be temporary.
+    """Return the delay before the next attempt, which lets a temporary problem pass.
 
     >>> [backoff_s(failures, Policy()) for failures in range(1, 9)]
     [0.0, 1.0, 2.0, 4.0, 8.0, 16.0, 30.0, 30.0]
@@ -37,8 +37,11 @@ def backoff_s(failures: int, policy: Policy) -> float:
 
 
 def kept_for(job: ScheduledSubjob, task: Task, workers: Workers) -> list[Worker]:
-    """The workers for which the last attempt of a failed task is kept: those that could run it,
-    and on which it has not failed. The others may be broken."""
+    """Return the workers that a failed task saves its last attempt for.
+
+    These are the capable workers on which it has not failed, since the others may be broken.
+    The list is empty while the task has more than one attempt left.
+    """
     if not task.failed_on or task.failures < job.options.max_attempts - 1:
         return []
     capable = reservations.capable(job, workers)
@@ -63,8 +66,10 @@ def exclude_worker(
 
 
 def readmit_workers(job: ScheduledSubjob, workers: Workers, gone: Worker) -> None:
-    """Readmit excluded workers, oldest exclusion first, until at most half of the workers are
-    excluded. Called when the worker `gone` is lost, has left or drains."""
+    """Readmit excluded workers, oldest first, until at most half of the workers are excluded.
+
+    This is called when the worker `gone` is lost, leaves or starts draining.
+    """
     job.excluded.pop(gone.name, None)
     job.failed_on.pop(gone.name, None)
     while len(job.excluded) > workers.usable // 2:

@@ -6,29 +6,29 @@ and carries out the returned actions in order. Events are idempotent, so they ma
 more than once.
 
 Rules (defaults are in `policy`, sources in docs/reference/scheduling.md):
-- A free slot goes to the person with the fewest slots, and there to the job with the fewest for its
-  priority: `fairness`. A job keeps its place between its stages: `places`. A task that has waited
-  long may take a slot from a person who has more: `preemption`.
+- A free slot goes to the user with the fewest slots, and then to their job with the fewest slots
+  relative to its priority: `fairness`. A slot is held for a job between its stages: `places`.
+  A task that has waited long may take a slot from a user who has more: `preemption`.
 - A task runs on a worker near its data if one is free soon: `placement`.
-- A task that asks for CPUs, memory or GPUs runs where they are free, and they are kept free for it
-  when it is its turn: `resources`, `reservations`.
+- A task that requests CPUs, memory or GPUs runs where they are free, and reserves them when its
+  turn comes: `resources`, `reservations`.
 - Reduces start when all maps are done, or earlier in slots that nothing else needs: `slow_start`.
   When all tasks are done the output is committed.
 - A failed task is retried later, on another worker: `retry`. The slowest tasks of a stage get a
   second attempt: `backups`. The first attempt that succeeds wins, even if it was killed or counted
-  as lost meanwhile: only for a reason that the next leader knows is a result discarded.
+  as lost meanwhile, because a result may be discarded only for a reason that the next leader knows.
 - A silent worker gets strikes. From the first strike it gets no tasks until it reports again; with
   the last it is lost. An attempt that its worker does not know is lost too. Lost attempts run again
   and don't count as failures.
 - Attempts that an earlier leader started are adopted when a worker reports them.
 - The output of finished maps is in the store and survives its worker. A reduce that can't read it
-  runs again on another worker, which may reach it. If that one can't either, the maps run again.
-- If the attempts of a map may differ, as for a scan, all reduces start again with it. Reduces of an
-  earlier leader are not adopted then, because that leader may have chosen other attempts.
+  is retried on another worker. If that worker can't read it either, the maps run again.
+- If a map's attempts may differ in output, as for a scan, rerunning the map restarts all reduces.
+  An earlier leader's reduces are then not adopted, because they may have read other map attempts.
 
 The cost of an event grows only logarithmically with tasks and workers: lookups use indexes
 (`pending_tasks`, `workers`) and counts (`stages`). Only `Tick` examines all running attempts.
-A job with a request examines all workers.
+A job with a resource request examines all workers.
 """
 
 import math
@@ -58,7 +58,7 @@ __all__ = ["Policy", "Scheduler"]
 
 
 class Scheduler(SchedulerTables):
-    """All jobs and workers of a cluster.
+    """The state machine that assigns the tasks of all jobs to a cluster's workers.
 
     >>> scheduler = Scheduler()
     >>> scheduler.handle(events.WorkerReported("w1", "n1", slots=1), now=0.0)
@@ -146,19 +146,19 @@ class Scheduler(SchedulerTables):
             self._begin(job)
 
     def _begin(self, job: ScheduledSubjob) -> None:
-        """Open the maps of `job`: from now on its tasks may be assigned."""
+        """Queue the job's maps, so that its tasks can be assigned."""
         if not job.state.ended:
             job.is_recovering = False
             self._open(job.maps)
             self._advance(job)
 
     def _end_recovery(self, job: ScheduledSubjob) -> None:
-        """Continue a job of an earlier leader, as the workers have reported its attempts."""
+        """Resume an earlier leader's job once its workers have reported or the wait is over."""
         if job.is_recovering:
             self._begin(job)
 
     def _stop_waiting_for(self, worker: str) -> None:
-        """Note that `worker` has reported all that it has of an earlier leader's jobs."""
+        """Record that `worker` has reported all its attempts from an earlier leader."""
         for job in list(self._active.values()):
             if worker in job.awaited_workers:
                 job.awaited_workers.remove(worker)
@@ -193,8 +193,10 @@ class Scheduler(SchedulerTables):
             self._end(job, JobState.FAILED, f"the output could not be committed: {event.error}")
 
     def _on_journal_failed(self, event: events.JournalFailed) -> None:
-        """Fail the job, unless its commit has begun. That commit may be decided already; if not,
-        it fails by itself when it lacks entries."""
+        """Fail the job, unless its commit has begun.
+
+        The commit may be decided already. If not, it fails on the missing journal entries.
+        """
         job = self._active.get(event.job)
         if job and not job.committing:
             self._end(job, JobState.FAILED, event.error)
@@ -257,7 +259,7 @@ class Scheduler(SchedulerTables):
             self._stop_waiting_for(worker.name)
 
     def _on_worker_left(self, event: events.WorkerLost) -> None:
-        """Remove a worker: without strikes if it has signed off, with all if it was killed."""
+        """Remove a worker, listing it as stopped if it signed off and as lost otherwise."""
         if worker := self._workers.get(event.worker):
             worker.strikes = 0 if event.signed_off else self.policy.strikes
         self._on_worker_lost(event)
@@ -288,7 +290,7 @@ class Scheduler(SchedulerTables):
         if job is None or task is None or attempt is None:
             self._discard(event, task)
         elif task.winner is attempt or attempt.state is AttemptState.OUTPUT_LOST:
-            return  # a repeated event; discarding its result would delete output that is in use
+            return  # The event is a duplicate. Discarding its result would delete output in use.
         elif job.state.ended or task.winner or job.is_outdated(task.id, attempt.began):
             self._discard(event, task)
         else:
@@ -297,7 +299,7 @@ class Scheduler(SchedulerTables):
     def _discard(self, event: events.AttemptSucceeded, task: Task | None) -> None:
         winner = None
         if task and task.winner and not task.winner.began and task.id.job in self._active:
-            won = task.winner  # an earlier leader started it
+            won = task.winner  # An earlier leader started the winning attempt.
             winner = events.AttemptWon(won.id, won.worker, won.locality, task.result)
         self._actions.append(events.DiscardResult(event.attempt, event.result, winner))
 
@@ -308,7 +310,7 @@ class Scheduler(SchedulerTables):
         stage.win(task, attempt, result)
         stage.completion_times.append(self._now)
         self._workers.done[attempt.worker] += 1
-        if attempt.began:  # else an earlier leader started it, and its duration is unknown
+        if attempt.began:  # The duration of an earlier leader's attempt is unknown.
             stage.durations.append(self._now - backups.began_at(attempt, job))
         won = events.AttemptWon(attempt.id, attempt.worker, attempt.locality, result)
         self._actions.append(won)
@@ -353,11 +355,11 @@ class Scheduler(SchedulerTables):
     def _on_output_unreadable(
         self, job: ScheduledSubjob, map_task: Task, worker: str, again: bool, error: str
     ) -> None:
-        """Decide whether a map runs again, as a reduce on `worker` can't read its output.
+        """Decide whether to rerun a map whose output a reduce on `worker` could not read.
 
-        The output is lost if a second worker can't read it either, or if the reduce came to this
-        worker `again` because no other took it. Otherwise only this worker may be cut off, and the
-        reduce runs elsewhere.
+        The output is considered lost if two workers could not read it, if the reduce has failed
+        to read on this worker before (`again`), or if there is no other worker. Otherwise this
+        worker may just be cut off from the data, so only the reduce is retried.
         """
         unread_by = {*map_task.unread_by, worker}
         map_task.unread_by = tuple(sorted(unread_by))
@@ -375,7 +377,7 @@ class Scheduler(SchedulerTables):
         self._try_again(job, map_task, error)
 
     def _restart_reduces(self, job: ScheduledSubjob) -> None:
-        """Give up all that reduces have done so far."""
+        """Discard all finished reduces, kill the running reduces, and queue them again."""
         job.reduces_valid_from = self._step
         for task in job.reduces.tasks:
             if task.winner:
@@ -387,12 +389,12 @@ class Scheduler(SchedulerTables):
                 self._on_task_killed(events.TaskKilled(task.id))
 
     def _lose_running(self, attempt: Attempt, error: str) -> None:
-        """Count an attempt as lost, and kill it: its worker may only seem to be lost."""
+        """Record an attempt as lost, and also kill it in case its worker is still alive."""
         self._actions.append(events.KillAttempt(attempt.worker, attempt.id))
         self._lose(attempt, error)
 
     def _lose(self, attempt: Attempt, error: str) -> None:
-        """Close an attempt as lost, which is no failure, and run its task again."""
+        """Close an attempt as lost, and retry its task without counting a failure."""
         self._close(attempt, AttemptState.LOST)
         job, task, _ = self._find(attempt.id)
         if job and task:
@@ -405,8 +407,9 @@ class Scheduler(SchedulerTables):
         if job.state.ended or task.winner:
             return
         max_losses = self.policy.max_losses
-        if task.id.kind == "reduce":  # it may lose two attempts to each map whose output is lost,
-            max_losses += 2 * len(job.maps.tasks)  # as two workers have to try to read it
+        if task.id.kind == "reduce":
+            # Each lost map output can cost two attempts, because two workers must try to read it.
+            max_losses += 2 * len(job.maps.tasks)
         if reason := retry.reason_to_give_up(task, job.options.max_attempts, max_losses, error):
             self._end(job, JobState.FAILED, reason)
         elif not task.running:
@@ -434,7 +437,7 @@ class Scheduler(SchedulerTables):
             self._start(*start)
 
     def _choose_next(self) -> tuple[ScheduledSubjob, Task, Worker] | None:
-        """The next task to start, and its worker. Maps go before early reduces."""
+        """Return the next task to start, with its job and worker. Early reduces come last."""
         jobs = self._in_turn()
         reserved: reservations.Reserved = {}
         not_prefetched = fairness.not_prefetched(jobs, self._workers.slots)
@@ -458,7 +461,7 @@ class Scheduler(SchedulerTables):
         )
 
     def _preempt(self) -> None:
-        """Start tasks that have waited too long in the slots of people above their share."""
+        """Start tasks that have waited too long, by preempting users above their fair share."""
         while self.policy.preempt_after_s and (
             chosen := preemption.choose(self._active, self._workers, self._now, self.policy)
         ):
@@ -484,8 +487,7 @@ class Scheduler(SchedulerTables):
     def _choose_backup(
         self, job: ScheduledSubjob, reserved: reservations.Reserved
     ) -> tuple[Task, Worker] | None:
-        """The next task that gets a backup, and its worker. Preempts an early reduce if no slot is
-        free."""
+        """Return the next task to back up and its worker, preempting an early reduce if needed."""
         arguments = job, self._workers, self._now, self.policy
         backup = backups.choose(*arguments, reserved) if self._workers.any_free else None
         if not backup and (attempt := backups.to_preempt(*arguments)):

@@ -1,7 +1,7 @@
 """The scheduler's tables, and the operations that keep them consistent with each other.
 
-These start, adopt and close attempts, queue tasks and open stages.
-`mapreduce.engine.scheduling.scheduler` and its policies decide when.
+The operations start, adopt and close attempts, queue tasks and open stages. `Scheduler` and
+the policy modules decide when to call them.
 """
 
 import heapq
@@ -20,14 +20,14 @@ from mapreduce.engine.scheduling.workers import Workers
 
 
 class SchedulerTables(StatusViews):
-    """All jobs and workers of a cluster, at the time `_now`."""
+    """The scheduler's state: its jobs, users, workers and timers."""
 
     def __init__(self, policy: Policy | None = None) -> None:
         self.policy = policy or Policy()
         self._jobs: dict[str, ScheduledSubjob] = {}
         self._forgotten: set[str] = set()
         self._active: dict[str, ScheduledSubjob] = {}
-        """The running jobs. A new job comes first, the job that got the last slot comes last."""
+        """The running jobs in tie-breaking order: new jobs first, the most recently served last."""
         self._people: dict[str, Person] = {}
         """Everyone who has run a job under this leader, by name."""
         self._places = Places()
@@ -37,6 +37,7 @@ class SchedulerTables(StatusViews):
         """A heap of (time, sequence number, callback)."""
         self._timers_set = 0
         self._step = 0
+        """The number of the event that is being handled, counting from 1."""
         self._now = 0.0
         self._actions: list[events.Action] = []
 
@@ -77,8 +78,11 @@ class SchedulerTables(StatusViews):
             stage.restored += 1
 
     def _remember_failure(self, job: ScheduledSubjob, failure: events.FailureCounted) -> None:
-        """Record a failure under an earlier leader. If its worker reports it again, it is not
-        counted twice. One attempt remains: a job fails with an error that its leader knows."""
+        """Record an attempt that failed under an earlier leader.
+
+        A repeated report of the failure is not counted again. The task keeps at least one
+        attempt, so that this leader has an error to show if the job fails.
+        """
         task = job.task(failure.attempt.task)
         if task and failure.attempt.number not in task.attempts:
             at = self._now
@@ -96,8 +100,10 @@ class SchedulerTables(StatusViews):
         retry.exclude_worker(job, task, attempt.worker, self._workers, self.policy)
 
     def _adopt(self, attempt_id: AttemptId, worker_name: str) -> Attempt | None:
-        """Register an unknown attempt as running if an earlier leader started it and its task is
-        not done. Returns None otherwise."""
+        """Register an attempt that an earlier leader started as running, and return it.
+
+        Return None if the attempt is already known, is outdated, or is no longer needed.
+        """
         job = self._active.get(attempt_id.task.job)
         task = job.task(attempt_id.task) if job else None
         if not job or not task or task.winner or attempt_id.number in task.attempts:
@@ -110,7 +116,7 @@ class SchedulerTables(StatusViews):
         return attempt
 
     def _register(self, job: ScheduledSubjob, task: Task, attempt: Attempt) -> None:
-        """Enter a new attempt in the tables, where it takes a slot."""
+        """Record a new attempt, and charge its resources to its worker and its user."""
         attempt.early = task.id.kind == "reduce" and not job.maps.complete
         if worker := self._workers.get(attempt.worker):
             worker.attempts[attempt.id] = attempt

@@ -1,12 +1,13 @@
 """Slow start: reduces begin to fetch pieces while the last maps still run.
 
 This is Hadoop's rule, with preemption, so that waiting reduces never block the maps they wait for.
-An early reduce only takes an idle slot that nothing else needs. It is preempted when a map of its
-job, a backup of one (`backups`), or a job below its fair share needs the slot. No task is
-prefetched by a worker that runs an early reduce.
+Such an *early reduce* only takes an idle slot that nothing else needs. It is preempted when
+the slot is needed by a map of its job, a map's backup, or a job below its fair share. A worker
+that runs an early reduce prefetches no tasks.
 
-A job with a request has no early reduces, which would hold its resources idle. It preempts those of
-all other jobs in the slots that it reserves: their maps may be waiting for the reservation to end.
+A job with a resource request starts no early reduces, because they would hold the resources
+idle. It preempts other jobs' early reduces in the slots that it reserves, because those
+jobs' maps may be waiting for the reservation to end.
 """
 
 from collections.abc import Iterable, Iterator
@@ -19,7 +20,7 @@ from mapreduce.engine.scheduling.workers import Workers
 
 
 def may_start(job: ScheduledSubjob, jobs: Iterable[ScheduledSubjob]) -> bool:
-    """True if reduces of `job` may start before all its maps are done."""
+    """Return whether the job's reduces may start before all its maps are done."""
     maps = job.maps
     if maps.complete or maps.has_unstarted or not job.reduces.tasks or job.options.request:
         return False
@@ -29,7 +30,7 @@ def may_start(job: ScheduledSubjob, jobs: Iterable[ScheduledSubjob]) -> bool:
 
 
 def to_preempt(jobs: Iterable[ScheduledSubjob], workers: Workers) -> Attempt | None:
-    """The youngest early reduce that blocks a task with a right to its slot, or None."""
+    """Return the youngest early reduce whose slot a pending task is entitled to, or None."""
     holding = [job for job in jobs if job.reduces.running and any(job.early_reduces)]
     for wanting in jobs if holding else ():
         if not len(wanting.current.waiting):
@@ -42,7 +43,7 @@ def to_preempt(jobs: Iterable[ScheduledSubjob], workers: Workers) -> Attempt | N
 def _in_the_way(
     wanting: ScheduledSubjob, holding: list[ScheduledSubjob], workers: Workers
 ) -> Iterable[Attempt]:
-    """The early reduces of the jobs `holding` that a pending task of `wanting` may preempt."""
+    """Return the early reduces of the `holding` jobs that the job `wanting` may preempt."""
     if wanting.has_room and wanting.options.request:
         wanted = reservations.wanted(wanting, workers, {})
         place = wanted.worker if wanted and wanted.claim.slots else None
@@ -50,14 +51,15 @@ def _in_the_way(
     preemptible = (job for job in holding if _is_preemptible(job, wanting))
     reduces = _on_usable_workers(preemptible, workers)
     if wanting.has_room and workers.most_idle(wanting.excluded):
-        # There are free slots. Its tasks wait for a worker near their data, or for a sound one.
+        # Slots are free, so the tasks are waiting for a worker near their data, or for a
+        # worker on which they have not failed. Only a last attempt justifies preemption.
         needed = _needed_for_last_attempts(wanting, workers)
         return (attempt for attempt in reduces if attempt.worker in needed) if needed else ()
     return reduces
 
 
 def _needed_for_last_attempts(job: ScheduledSubjob, workers: Workers) -> set[str]:
-    """The workers for which pending tasks keep their last attempts, unless one of them is free."""
+    """Return the busy workers that pending tasks are waiting for to make their last attempt."""
     needed: set[str] = set()
     for task in map(job.task, set().union(*job.failed_on.values())):
         kept_for = retry.kept_for(job, task, workers) if task and task.queue_number else []
@@ -67,7 +69,7 @@ def _needed_for_last_attempts(job: ScheduledSubjob, workers: Workers) -> set[str
 
 
 def _on_usable_workers(jobs: Iterable[ScheduledSubjob], workers: Workers) -> Iterator[Attempt]:
-    """Early reduces on workers that can run another task instead."""
+    """Yield the jobs' early reduces whose workers could accept another task instead."""
     for attempt in (attempt for job in jobs for attempt in job.early_reduces):
         worker = workers.get(attempt.worker)
         if worker and worker.takes_tasks:
@@ -75,7 +77,7 @@ def _on_usable_workers(jobs: Iterable[ScheduledSubjob], workers: Workers) -> Ite
 
 
 def _is_preemptible(job: ScheduledSubjob, wanting: ScheduledSubjob) -> bool:
-    """True if a pending task of `wanting` may preempt early reduces of `job`."""
+    """Return whether a pending task of `wanting` may preempt early reduces of `job`."""
     if wanting.paused or wanting.is_recovering:
         return False
     if job is wanting or job in wanting.siblings:
@@ -84,5 +86,5 @@ def _is_preemptible(job: ScheduledSubjob, wanting: ScheduledSubjob) -> bool:
 
 
 def youngest(attempts: Iterable[Attempt]) -> Attempt | None:
-    """The attempt that was assigned last, and so has done the least work."""
+    """Return the attempt that was assigned last, and so has done the least work."""
     return max(attempts, key=lambda a: (a.given_at, a.began, a.id), default=None)

@@ -16,7 +16,7 @@ REMEMBERED = 200
 """How many of the last finished tasks are used to estimate durations and rates."""
 
 LATEST = 500
-"""How many of the last ended attempts of a stage `status.latest_tasks` returns."""
+"""How many recently ended attempts each stage keeps for `StatusViews.latest_tasks`."""
 
 
 class Stage:
@@ -41,11 +41,11 @@ class Stage:
         self.started_at: float | None = None
         self.ended_at: float | None = None
         self.ended: Counter[AttemptState] = Counter()
-        """Ended attempts by state."""
+        """The number of ended attempts in each state."""
         self.preempted = 0
-        """How many attempts were killed for the share of another person."""
+        """How many attempts were killed to give another user their fair share."""
         self.localities: Counter[str] = Counter()
-        """Winning attempts by locality."""
+        """The number of winning attempts at each level of data locality."""
         self.durations: deque[float] = deque(maxlen=REMEMBERED)
         """Durations of the last winning attempts, in seconds."""
         self.completion_times: deque[float] = deque(maxlen=REMEMBERED)
@@ -114,54 +114,56 @@ class Stage:
 
 @dataclass(slots=True, eq=False)
 class Person:
-    """Someone who runs jobs. Each has an equal share of the slots."""
+    """A user who runs jobs. Each user is entitled to an equal share of the slots."""
 
     name: str
     slots: int = 0
-    """How many slots the attempts of all their jobs take."""
+    """The number of slots that this user's attempts occupy."""
     served: int = 0
-    """The number of their last assignment among those of everyone; 0 before the first."""
+    """The sequence number of the latest task assignment to this user, or 0. It breaks ties."""
     places: int = 0
-    """How many of their jobs have a kept place."""
+    """How many of this user's jobs hold a slot between stages (see the module `places`)."""
 
 
 @dataclass(slots=True, eq=False)
 class ScheduledSubjob:
-    """A subjob as the scheduler sees it. Its events and tables call it a job."""
+    """The scheduler's state for one subjob. The rest of this package calls it a job."""
 
     id: str
     options: JobStarted
-    """The event that has started it, with its priority, limits and so on."""
+    """The event that started the job, which contains its priority, limits and other options."""
     person: Person
     maps: Stage
     reduces: Stage
     started_at: float
     is_recovering: bool = False
-    """True after a takeover, while workers report the attempts they have; no task is assigned."""
+    """Whether a new leader is waiting for workers to report attempts before it assigns tasks."""
     awaited_workers: set[str] = field(default_factory=set)
-    """The workers that have yet to do so, where known."""
+    """The workers that have not yet reported their attempts to the new leader, where known."""
     paused: bool = False
     state: JobState = JobState.RUNNING
     committing: bool = False
     kill_wanted: bool = False
-    """Killed during the commit. If the commit succeeds the job has succeeded, else it is killed."""
+    """Whether a kill arrived during the commit. It takes effect only if the commit fails."""
     error: str = ""
     first_error: str = ""
     """The error of the first failed attempt, with its task and worker."""
     ended_at: float | None = None
     backups_started: int = 0
     reduces_valid_from: int = 0
-    """If its maps vary: a reduce that began before this step of the scheduler may have read other
-    attempts than their winners."""
+    """The lowest `Attempt.began` with which a reduce attempt may win.
+
+    It is set only with `JobStarted.maps_vary`, where an older reduce may have read the
+    output of a map attempt that is no longer the winner.
+    """
     failed_on: dict[str, set[TaskId]] = field(default_factory=dict)
     """Worker -> the tasks that failed on it."""
     excluded: dict[str, None] = field(default_factory=dict)
     """The workers that get no more tasks of this job, oldest exclusion first."""
     siblings: "list[ScheduledSubjob]" = field(default_factory=list, repr=False)
-    """The other running jobs of its group."""
+    """The other running jobs of the same group, such as parallel steps of one run."""
     place: str = ""
-    """The worker on which a slot is kept for its next stage
-    (`mapreduce.engine.scheduling.places`)."""
+    """The worker on which a slot is held for the job's next stage, or "" (see `places`)."""
 
     @classmethod
     def of(cls, event: JobStarted, person: Person, now: float) -> "ScheduledSubjob":
@@ -179,12 +181,12 @@ class ScheduledSubjob:
 
     @property
     def current(self) -> Stage:
-        """The stage whose tasks have a right to slots."""
+        """The map stage until it is complete, and then the reduce stage."""
         return self.reduces if self.maps.complete else self.maps
 
     @property
     def slots(self) -> int:
-        """How many slots the job and its siblings have."""
+        """The number of slots occupied by all jobs of this job's group."""
         slots = self.maps.slots + self.reduces.slots
         for sibling in self.siblings:
             slots += sibling.maps.slots + sibling.reduces.slots
@@ -192,7 +194,7 @@ class ScheduledSubjob:
 
     @property
     def running(self) -> int:
-        """How many attempts the job and its siblings have."""
+        """The number of running attempts in all jobs of this job's group."""
         running = len(self.maps.running) + len(self.reduces.running)
         for sibling in self.siblings:
             running += len(sibling.maps.running) + len(sibling.reduces.running)
@@ -200,7 +202,7 @@ class ScheduledSubjob:
 
     @property
     def has_room(self) -> bool:
-        """True if the job may have another slot."""
+        """Whether the job may start another attempt."""
         if self.paused or self.is_recovering:
             return False
         limit = self.options.max_running
@@ -215,7 +217,10 @@ class ScheduledSubjob:
                     yield attempt
 
     def is_outdated(self, task: TaskId, began: int) -> bool:
-        """True if an attempt with this `Attempt.began` must not win."""
+        """Return whether an attempt is a reduce that may have read superseded map output.
+
+        `began` is the attempt's `Attempt.began`.
+        """
         return task.kind == "reduce" and began < self.reduces_valid_from
 
     def stage(self, kind: str) -> Stage:

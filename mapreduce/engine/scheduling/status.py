@@ -17,9 +17,9 @@ from mapreduce.engine.scheduling.usage import Usage
 from mapreduce.engine.scheduling.workers import Workers
 
 RATE_WINDOW_S = 10.0
-"""The rate of a stage is measured over this time."""
+"""The period over which a stage's task completion rate is measured."""
 PEOPLE_NAMED = 3
-"""How many of the people that a job waits for are named."""
+"""How many of the users who occupy slots are named in the status of a waiting job."""
 
 
 class StageStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -34,15 +34,15 @@ class StageStatus(msgspec.Struct, frozen=True, kw_only=True):
     lost_attempts: int = 0
     """Attempts that were lost with their worker, or whose output or input was lost."""
     preempted_attempts: int = 0
-    """Attempts that were killed because their person had more than their share."""
+    """Attempts that were killed because their user had more than a fair share of the slots."""
     localities: dict[str, int] = {}
     """Winning attempts by locality: "node", "host", "remote" or "any"."""
     started_at: float | None = None
     ended_at: float | None = None
     seconds: float | None = None
-    """From its start to its end, or until now; None before its start."""
+    """The stage's duration so far, or None if it has not started."""
     waits: dict[str, int] = {}
-    """Reason for which tasks wait, as a text -> number of tasks."""
+    """The number of waiting tasks for each reason, such as "for a free slot"."""
     rate: float = 0.0
     """Finished tasks per second, measured recently."""
     seconds_left: float | None = None
@@ -52,7 +52,7 @@ class StageStatus(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class JobStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """The progress of a job: `JobHandle.status` returns it, and a `progress` function gets it.
+    """A job's progress, as returned by `JobHandle.status` and passed to `progress` callbacks.
 
     `state` equals "new", "running", "succeeded", "failed" or "killed". `error` says why the job
     failed. `map` and `reduce` count the tasks of the current step, as in `status.map.done`.
@@ -65,17 +65,17 @@ class JobStatus(msgspec.Struct, frozen=True, kw_only=True):
     map: StageStatus
     reduce: StageStatus
     started_at: float | None
-    """None for a job that has never run."""
+    """When the job started, or None if it has never run."""
     ended_at: float | None
     step: int = 1
     """The current step, from 1 to `steps`; `map` and `reduce` are its stages."""
     steps: int = 1
     sampling: bool = False
-    """True while the input is sampled for the step's total order."""
+    """Whether the input is being sampled to choose the key ranges for sorted output."""
     written_keys: tuple[int, int] = (0, 0)
-    """From the commit of an output keys:PREFIX on: how many pairs it has put, and of how many."""
+    """The (written, total) pairs of a `keys:PREFIX` output, once its commit has begun."""
     verified_bytes: tuple[int, int] = (0, 0)
-    """With reuse on a cluster: how much cached output the master has verified, and of how much."""
+    """The (verified, total) bytes of cached output that the master checks before reusing it."""
     first_error: str = ""
     """The error of the first failed attempt, with its task and worker."""
     paused: bool = False
@@ -86,7 +86,7 @@ class JobStatus(msgspec.Struct, frozen=True, kw_only=True):
     parallel: "tuple[JobStatus, ...]" = ()
     """The later steps that have started while the current one runs."""
     advice: str = ""
-    """Once the job has left most slots idle for a while: what it ran, and how to get more tasks."""
+    """Advice on how to get more tasks, set once the job has left most slots idle for a while."""
 
 
 class RunningAttempt(msgspec.Struct, frozen=True):
@@ -98,18 +98,18 @@ class RunningAttempt(msgspec.Struct, frozen=True):
 
 
 class AttemptStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """One attempt. Times are the scheduler's `now`."""
+    """The status of one attempt. Times are on the scheduler's clock."""
 
     number: int
     worker: str
     locality: Locality
     state: str
-    """running, succeeded, failed, lost, killed, or spoiled: succeeded, but its output was lost."""
+    """One of "running", "succeeded", "failed", "lost", "killed" or "spoiled" (output lost)."""
     started_at: float
     ended_at: float | None
     backup: bool = False
     usage: Usage | None = None
-    """None unless its process has reported its end."""
+    """The attempt's resource usage as last reported, or None if there was no report."""
 
     @property
     def seconds(self) -> float:
@@ -121,13 +121,15 @@ class TaskStatus(msgspec.Struct, frozen=True, kw_only=True):
 
     id: TaskId
     state: str
-    """waiting, running or done."""
+    """One of "waiting", "running" or "done"."""
     attempts: tuple[AttemptStatus, ...]
 
 
 class WorkerStatus(msgspec.Struct, frozen=True):
-    """A worker. `silent_s` is the time since its last report. A `draining` worker gets no further
-    tasks."""
+    """The status of one worker.
+
+    `silent_s` is the time since its last report. A `draining` worker receives no more tasks.
+    """
 
     name: str
     node: str
@@ -137,23 +139,26 @@ class WorkerStatus(msgspec.Struct, frozen=True):
     draining: bool = False
     host: str = ""
     state: str = ""
-    """idle, or a list of: mapping, waiting for maps, reducing, stopping (killing tasks that are not
-    needed). For a worker that is gone: lost or stopped."""
+    """What the worker is doing.
+
+    This is "idle", or a comma-separated list of "mapping", "waiting for maps", "reducing"
+    and "stopping" (killing unneeded tasks). A worker that is gone is "lost" or "stopped".
+    """
     strikes: int = 0
-    """How many reports in a row it has missed."""
+    """The number of consecutive heartbeats that the worker has missed."""
     done: int = 0
-    """Its winning attempts since this leader began."""
+    """The number of tasks that the worker has completed under this leader."""
     failed: int = 0
-    """Its failed attempts since this leader began."""
+    """The number of attempts that have failed on the worker under this leader."""
     capacity: Capacity = Capacity()
     claimed: dict[str, int] = {}
-    """The "slots", "memory_bytes" and "gpus" that its attempts take."""
+    """The "slots", "memory_bytes" and "gpus" that the worker's attempts occupy."""
     python: str = ""
-    """Its version of Python, such as "3.11.7". The master adds this; "" if it is not known."""
+    """The worker's Python version, such as "3.11.7", or "" if unknown. The master fills it in."""
     version: str = ""
-    """Its version of this package, likewise."""
+    """The worker's version of this package, or "" if unknown. The master fills it in."""
     trouble: str = ""
-    """Why it has stepped back, likewise. It is `draining` until the trouble ends."""
+    """Why the worker is unfit to run tasks, and so is `draining`. The master fills it in."""
 
 
 class Scoreboard(msgspec.Struct, frozen=True):
@@ -168,7 +173,7 @@ class Scoreboard(msgspec.Struct, frozen=True):
 
 
 class StatusViews:
-    """What drivers see of the scheduler's tables, which `SchedulerTables` has."""
+    """The scheduler's read-only queries. The subclass `SchedulerTables` provides the state."""
 
     policy: Policy
     _jobs: dict[str, ScheduledSubjob]
@@ -179,7 +184,7 @@ class StatusViews:
     _now: float
 
     def knows(self, job: str) -> bool:
-        """True if the other methods work for `job`. They raise KeyError for an unknown one."""
+        """Return whether `job` is known. The other methods raise KeyError for an unknown job."""
         return job in self._jobs
 
     def status(self, job: str) -> JobStatus:
@@ -200,41 +205,40 @@ class StatusViews:
         )
 
     def running(self, job: str) -> list[RunningAttempt]:
-        """The running attempts of `job`, oldest first."""
+        """Return the running attempts of `job`, oldest first."""
         attempts = (a for stage in self._jobs[job].stages for a in stage.running.values())
         oldest_first = sorted(attempts, key=lambda a: (a.given_at, a.id))
         return [RunningAttempt(a.id, a.worker, self._now - a.given_at) for a in oldest_first]
 
     def tasks(self, job: str) -> list[TaskStatus]:
-        """All tasks of `job` and when they ran: the maps, then the reduces."""
+        """Return the status of all tasks of `job`: the maps, then the reduces."""
         return [_task(task) for stage in self._jobs[job].stages for task in stage.tasks]
 
     def latest_tasks(self, job: str) -> list[TaskStatus]:
-        """The tasks of all running attempts, and of the last `LATEST` of each stage that have
-        ended."""
+        """Return the status of the tasks that have a running or recently ended attempt."""
         known = self._jobs[job]
         attempts = (a for stage in known.stages for a in (*stage.latest, *stage.running.values()))
         tasks = {attempt.id.task: known.task(attempt.id.task) for attempt in attempts}
         return [_task(task) for task in tasks.values() if task]
 
     def map_results(self, job: str) -> list[Any]:
-        """The results of the winning map attempts, in task order, without unfinished tasks."""
+        """Return the results of the finished map tasks, in task order."""
         return _results(self._jobs[job].maps)
 
     def reduce_results(self, job: str) -> list[Any]:
-        """The results of the winning reduce attempts, in task order."""
+        """Return the results of the finished reduce tasks, in task order."""
         return _results(self._jobs[job].reduces)
 
     def results(self, job: str) -> list[Any]:
-        """The results of all winning attempts: the maps, then the reduces."""
+        """Return the results of all finished tasks: the maps, then the reduces."""
         return self.map_results(job) + self.reduce_results(job)
 
     def workers(self) -> list[WorkerStatus]:
-        """The live workers, sorted by name."""
+        """Return the status of the live workers, sorted by name."""
         return self._worker_statuses(self._workers)
 
     def scoreboard(self) -> Scoreboard:
-        """The state of every worker that has reported to this scheduler, lost ones included."""
+        """Return the status of all known workers, including lost and stopped workers."""
         return Scoreboard(
             strikes=self.policy.strikes,
             strike_s=self.policy.worker_timeout_s / self.policy.strikes,
@@ -243,20 +247,20 @@ class StatusViews:
         )
 
     def _in_turn(self) -> list[ScheduledSubjob]:
-        """The jobs that may get a slot or keep one free, in turn."""
+        """Return the jobs that may take or reserve a slot, in fair-share order."""
         if self._places:
             return fairness.in_turn((*self._active.values(), *self._places.between_steps()))
         return fairness.in_turn(self._active.values())
 
     def _waits(self, job: ScheduledSubjob, stage: Stage) -> dict[str, int]:
-        """How many tasks of `stage` wait for each reason."""
+        """Count the waiting tasks of `stage` by the reason for their wait."""
         backing_off = len(stage.backing_off)
         waiting = len(stage.tasks) - stage.done - stage.running_tasks - backing_off
         counts = {self._reason(job, stage): waiting} if waiting > 0 and not job.state.ended else {}
         return counts | ({"for another try after it failed": backing_off} if backing_off else {})
 
     def _reason(self, job: ScheduledSubjob, stage: Stage) -> str:
-        """The first reason why pending tasks can't start."""
+        """Return the first reason why the stage's pending tasks cannot start."""
         workers = self._workers
         request = job.options.request
         if job.is_recovering:
@@ -277,7 +281,7 @@ class StatusViews:
         return wanted + _holders(job, self._people.values())
 
     def _could_start(self, job: ScheduledSubjob) -> bool:
-        """True if a worker has room for a task of `job` that no job before it keeps free."""
+        """Return whether a task of `job` fits on a worker, given earlier jobs' reservations."""
         if not self._workers.any_free:
             return False
         reserved: reservations.Reserved = {}
@@ -334,7 +338,7 @@ def stage_status(
 
 
 def _holders(job: ScheduledSubjob, people: Iterable[Person]) -> str:
-    """Whom `job` waits for, as the end of a reason; "" if nobody else has a slot."""
+    """Return a message suffix that says who else occupies slots, or "" if nobody does."""
     held = {
         person.name or "users without a name": person.slots
         for person in people
@@ -349,7 +353,7 @@ def _holders(job: ScheduledSubjob, people: Iterable[Person]) -> str:
 
 
 def recent_rate(stage: Stage, now: float) -> float:
-    """Finished tasks of `stage` per second, over the last `RATE_WINDOW_S`."""
+    """Return the stage's finished tasks per second over the last `RATE_WINDOW_S`."""
     recent = [at for at in stage.completion_times if now - at <= RATE_WINDOW_S]
     if not recent or stage.started_at is None:
         return 0.0
@@ -361,8 +365,10 @@ def recent_rate(stage: Stage, now: float) -> float:
 
 
 def seconds_left(stage: Stage, rate: float, now: float) -> float | None:
-    """The estimated time until `stage` is done: the remaining work divided by the recent rate, or
-    by the rate since its start if no task has ended recently."""
+    """Estimate the time until `stage` is done, as its remaining work divided by `rate`.
+
+    If no task has ended recently, the average rate since the stage's start is used.
+    """
     if stage.started_at is None or stage.complete:
         return None
     underway = _underway(stage)
@@ -377,7 +383,7 @@ def _underway(stage: Stage) -> float:
 
 
 def _activity(worker: Worker, jobs: Mapping[str, ScheduledSubjob], gone: bool) -> str:
-    """What a worker is doing, as `WorkerStatus.state`."""
+    """Describe what a worker is doing, for `WorkerStatus.state`."""
     if gone:
         return "lost" if worker.strikes else "stopped"
     attempts = sorted(worker.attempts.values(), key=lambda attempt: attempt.id)

@@ -14,31 +14,33 @@ from mapreduce.engine.scheduling.usage import Usage
 
 
 class AttemptState(Enum):
-    """The values are part of `--json` output and of the stored job history."""
+    """The state of an attempt. The values appear in `--json` output and stored job histories."""
 
     RUNNING = "running"
     SUCCEEDED = "succeeded"
     FAILED = "failed"
     LOST = "lost"
-    """Its worker is gone or does not know it. If its result still arrives, it may be used."""
+    """The worker is gone or no longer reports the attempt. A late result may still be used."""
     KILLED = "killed"
     RETURNED = "returned"
-    """Its worker returned it before it began."""
+    """The worker handed the attempt back, so that the task can run elsewhere."""
     OUTPUT_LOST = "spoiled"
-    """It succeeded, but its output could not be read later."""
+    """The attempt succeeded, but its output could not be read later."""
 
 
 @dataclass(slots=True)
 class Attempt:
-    """One attempt. `began` and `ended` are event numbers of the scheduler: they order events that
-    have the same time."""
+    """The scheduler's record of one attempt.
+
+    `began` and `ended` are event numbers, which order even events that have the same time.
+    """
 
     id: AttemptId
     worker: str
     locality: Locality
     given_at: float
     began: int
-    """0 if an earlier leader started the attempt."""
+    """The number of the event that started the attempt, or 0 if an earlier leader started it."""
     ended: int = 0
     ended_at: float | None = None
     state: AttemptState = AttemptState.RUNNING
@@ -46,13 +48,13 @@ class Attempt:
     early: bool = False
     """True for a reduce that was assigned before all maps were done."""
     progress: float = 0.0
-    """From 0 to 1, as last reported."""
+    """The last reported progress, from 0 to 1."""
     progress_at: float = 0.0
     """When `progress` was reported."""
     claim: Claim = ONE_SLOT
-    """What it takes of its worker."""
+    """The resources that the attempt occupies on its worker."""
     usage: Usage | None = None
-    """As its worker has last reported."""
+    """The attempt's resource usage, as last reported by its worker."""
 
 
 @dataclass(slots=True)
@@ -62,11 +64,11 @@ class Task:
     id: TaskId
     nodes: tuple[str, ...]
     attempts: dict[int, Attempt] = field(default_factory=dict)
-    """By number. Attempts of earlier leaders have lower numbers than those of this scheduler."""
+    """The task's attempts by number. Attempts of earlier leaders have lower numbers."""
     winner: Attempt | None = None
     result: Any = None
     failures: int = 0
-    """Failed attempts. The job fails when they reach its `max_attempts`."""
+    """The number of failed attempts. The job fails when this reaches `max_attempts`."""
     failed_on: tuple[str, ...] = ()
     """The workers of the failed attempts."""
     unread_on: tuple[str, ...] = ()
@@ -74,16 +76,15 @@ class Task:
     unread_by: tuple[str, ...] = ()
     """For a finished map task: the workers on which a reduce could not read its output."""
     losses: int = 0
-    """Attempts that were lost, which are not failures."""
+    """The number of lost attempts. They are not counted as failures."""
     attempts_started: int = 0
-    """Attempts that this scheduler has started."""
+    """The number of attempts started by this scheduler, not counting earlier leaders."""
 
     queue_number: int = 0
-    """Its number among the pending tasks (`mapreduce.engine.scheduling.pending_tasks`); 0: not
-    pending."""
+    """The task's sequence number in `PendingTasks`, or 0 if it is not queued."""
     waiting_since: float = 0.0
     hosts: tuple[str, ...] = ()
-    """The machines with its data, on which it may run from `host_from` on."""
+    """The hosts that store the task's data. Any worker there may run it after `host_from`."""
     host_from: float = 0.0
 
     @property
@@ -93,8 +94,11 @@ class Task:
 
 @dataclass(slots=True)
 class Worker:
-    """A worker. `orphans` are attempts that it still runs but should not: each takes a slot until
-    the worker no longer reports it."""
+    """The scheduler's record of one worker.
+
+    `orphans` are unwanted attempts that the worker still runs. Each occupies a slot until the
+    worker stops reporting it.
+    """
 
     name: str
     node: str = ""
@@ -102,43 +106,42 @@ class Worker:
     slots: int = 0
     capacity: Capacity = field(default_factory=Capacity)
     claimed: Claim = NOTHING
-    """The sum of the claims of its attempts."""
+    """The total resources that the worker's attempts occupy."""
     seen_at: float = 0.0
     strikes: int = 0
-    """How many reports in a row it has missed."""
+    """The number of consecutive heartbeats that the worker has missed."""
     draining: bool = False
     prefetch: int = 0
-    """How many attempts may wait there in addition to those in its slots."""
+    """How many attempts may queue at the worker while all its slots are busy."""
     attempts: dict[AttemptId, Attempt] = field(default_factory=dict)
     orphans: frozenset[AttemptId] = frozenset()
     early: int = 0
-    """How many of its attempts are early reduces. While there are any, it prefetches nothing."""
+    """How many reduces here began before their maps ended. Any such reduce disables prefetching."""
     idle_bucket: int | None = None
-    """Its key in the index of free workers by idle slots
-    (`mapreduce.engine.scheduling.workers`)."""
+    """The idle slot count under which `Workers` indexes this worker, or None if it is not free."""
 
     @property
     def idle(self) -> int:
-        """Its slots minus those of its attempts. Negative if attempts wait there."""
+        """The number of idle slots. It is negative if attempts are queued at the worker."""
         return self.slots - self.claimed.slots - len(self.orphans)
 
     @property
     def free(self) -> Claim:
-        """What its attempts leave."""
+        """The slots, memory and GPUs that no attempt occupies."""
         return self.capacity.whole(self.slots - len(self.orphans)).minus(self.claimed)
 
     def claim(self, request: Resources) -> Claim:
-        """What a task with this request takes here."""
+        """Return the resources that a task with this request would occupy on this worker."""
         return self.capacity.claim(request, self.slots)
 
     @property
     def takes_tasks(self) -> bool:
-        """True unless it drains or has a strike."""
+        """Whether the worker is neither draining nor late with a heartbeat."""
         return not self.draining and not self.strikes
 
     @property
     def is_free(self) -> bool:
-        """True if it may get another attempt."""
+        """Whether the worker can accept another attempt, to run or to queue."""
         if not self.takes_tasks:
             return False
         return self.idle + (0 if self.early else self.prefetch) > 0

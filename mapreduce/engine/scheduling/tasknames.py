@@ -1,4 +1,4 @@
-"""Task names, as commands and status output use them."""
+"""Parsing of the task names that appear in commands and status output."""
 
 import re
 from typing import Any, Literal, NamedTuple
@@ -17,8 +17,9 @@ class TaskName(NamedTuple):
 
 
 def parse_task(text: str) -> TaskName:
-    """Parse the name of a task (map-00003), of an attempt (map-00003.1), or of a task in the second
-    step (2/map-00003).
+    """Parse a task name such as "map-00003".
+
+    A prefix selects a step, as in "2/map-00003". An attempt suffix such as ".1" is ignored.
 
     >>> parse_task("map-00003.1"), parse_task("2/reduce-1")
     (TaskName(step=0, kind='map', number=3), TaskName(step=1, kind='reduce', number=1))

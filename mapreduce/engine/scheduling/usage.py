@@ -1,4 +1,4 @@
-"""What an attempt has used. `mapreduce.features.diagnostics.metering` measures it."""
+"""The resource usage of attempts, as measured by `mapreduce.features.diagnostics.metering`."""
 
 from collections.abc import Iterable
 
@@ -6,18 +6,18 @@ import msgspec
 
 
 class Usage(msgspec.Struct, frozen=True, kw_only=True):
-    """The resources and the input of one attempt, or of several."""
+    """The CPU time, peak memory and input record count of one or more attempts."""
 
     cpu_seconds: float = 0.0
-    """Processor time, with that of the programs that it has run."""
+    """The attempt's CPU time, including its subprocesses."""
     peak_memory_bytes: int = 0
-    """The most resident memory that its process, or one of those programs, had while it ran."""
+    """The peak resident memory of the attempt's process or of any one of its subprocesses."""
     records: int = 0
-    """The records that a map task has read, or the pairs that a reduce task has got."""
+    """The number of records that a map task read, or of pairs that a reduce task received."""
 
 
 def total(usages: Iterable[Usage]) -> Usage:
-    """The sums, and the highest peak.
+    """Sum the CPU times and record counts, and take the maximum of the memory peaks.
 
     >>> total([Usage(cpu_seconds=1.5, peak_memory_bytes=80, records=3)] * 2)
     Usage(cpu_seconds=3.0, peak_memory_bytes=80, records=6)
@@ -34,7 +34,7 @@ def total(usages: Iterable[Usage]) -> Usage:
 
 
 def in_words(used: Usage) -> str:
-    """A line for the error of an attempt, where no history shows what it has used."""
+    """Describe an attempt's usage for its error message, for runs that have no job history."""
     return (
         f"It had used {used.cpu_seconds:.2f} s of processor time, and "
         f"{used.peak_memory_bytes >> 20:,} MiB of memory at its peak."

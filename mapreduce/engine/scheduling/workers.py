@@ -13,7 +13,7 @@ from mapreduce.engine.scheduling.events import WorkerReported
 from mapreduce.engine.scheduling.task_table import Worker
 
 GONE_LIMIT = 1_000
-"""How many workers that are gone are remembered."""
+"""The maximum number of lost or stopped workers that are remembered."""
 
 
 class Workers:
@@ -23,21 +23,21 @@ class Workers:
         self.hosts = dict(node_hosts)
         """Store node -> its machine, where known."""
         self.usable = 0
-        """The number of workers that do not drain."""
+        """The number of workers that are not draining."""
         self.slots = 0
-        """How many slots these have."""
+        """The total slots of the workers that are not draining."""
         self.free_nodes: Counter[str] = Counter()
         """Store node -> number of free workers attached to it."""
         self.free_hosts: Counter[str] = Counter()
         """Machine -> number of free workers on it."""
         self.done: Counter[str] = Counter()
-        """Worker, live or gone -> its winning attempts."""
+        """The number of winning attempts by worker name, including workers that are gone."""
         self.failed: Counter[str] = Counter()
-        """Worker, live or gone -> its failed attempts."""
+        """The number of failed attempts by worker name, including workers that are gone."""
         self._gone: dict[str, Worker] = {}
         """The last workers that left or were lost, in their last state."""
         self._by_name: dict[str, Worker] = {}
-        """In order of their last reports, oldest first."""
+        """The live workers, ordered by the time of their last report, oldest first."""
         self._by_idle_slots: dict[int, OrderedDict[str, Worker]] = {}
         self._nodes: Counter[str] = Counter()
         self._hosts: Counter[str] = Counter()
@@ -87,8 +87,10 @@ class Workers:
             del self._gone[name], self.done[name], self.failed[name]
 
     def strike(self, now: float, timeout_s: float, strikes: int) -> list[str]:
-        """Update the strikes of silent workers: one for each `timeout_s / strikes` of silence.
-        Returns the names of the workers that have reached `strikes`."""
+        """Count the workers' missed heartbeats, and return the names of those now lost.
+
+        A worker gets one strike per `timeout_s / strikes` of silence, and is lost at `strikes`.
+        """
         names: list[str] = []
         oldest = next(iter(self._by_name.values()), None)
         if oldest is None or oldest.seen_at >= now - timeout_s / strikes:
@@ -105,35 +107,35 @@ class Workers:
         return names
 
     def excuse(self, seconds: float, now: float) -> None:
-        """Don't count the last `seconds` as silence: no report could be received."""
+        """Extend every worker's heartbeat deadline after the driver was paused for `seconds`."""
         for worker in self._by_name.values():
             worker.seen_at = min(now, worker.seen_at + seconds)
 
     def gone(self) -> Iterator[Worker]:
-        """The workers that were lost, and those that signed off, which have no strikes."""
+        """Return the workers that were lost or signed off. Only lost workers have strikes."""
         return iter(self._gone.values())
 
     def names(self) -> Iterator[str]:
-        """The names of the workers that do not drain."""
+        """Return the names of the workers that are not draining."""
         return (worker.name for worker in self if not worker.draining)
 
     def any_but(self, names: Collection[str]) -> bool:
-        """True if there is a worker that does not drain and is not in `names`."""
+        """Return whether some worker outside `names` is not draining."""
         return any(name not in names for name in self.names())
 
     # Locations -----------------------------------------------------------------------------------
 
     def any_on(self, nodes: Collection[str]) -> bool:
-        """True if a usable worker is attached to one of `nodes`."""
+        """Return whether a usable worker is attached to one of `nodes`."""
         return any(node in self._nodes for node in nodes)
 
     def hosts_of(self, nodes: Collection[str]) -> tuple[str, ...]:
-        """The machines of `nodes` that have a usable worker, each once."""
+        """Return the distinct hosts of `nodes` that have a usable worker."""
         known = (self.hosts.get(node) for node in nodes)
         return tuple({host: None for host in known if host and host in self._hosts})
 
     def nearest(self, candidates: Sequence[Worker], nodes: Collection[str]) -> Worker:
-        """The first of the candidates at one of `nodes`, or else on their machines, or else any."""
+        """Return a candidate attached to one of `nodes`, else on their hosts, else the first."""
         hosts = self.hosts_of(nodes)
         return max(candidates, key=lambda worker: (worker.node in nodes, worker.host in hosts))
 
@@ -146,8 +148,10 @@ class Workers:
     def by_freedom(
         self, barred: Collection[str] = (), least_idle: float = -math.inf
     ) -> Iterator[Worker]:
-        """The free workers with at least `least_idle` idle slots, most idle first, without
-        `barred`."""
+        """Yield the free workers with at least `least_idle` idle slots, most idle first.
+
+        Workers named in `barred` are skipped.
+        """
         for idle in sorted(self._by_idle_slots, reverse=True):
             if idle < least_idle:
                 return
@@ -156,7 +160,7 @@ class Workers:
                     yield worker
 
     def most_idle(self, barred: Collection[str]) -> Worker | None:
-        """The first worker of `by_freedom`, or None."""
+        """Return the free worker outside `barred` with the most idle slots, or None."""
         return next(self.by_freedom(barred), None)
 
     def reindex(self, worker: Worker) -> None:
@@ -173,7 +177,7 @@ class Workers:
             _add(self._hosts, worker.host, by)
 
     def _move(self, worker: Worker, bucket: int | None) -> None:
-        """Move a worker to another bucket; to none if it is not free."""
+        """Move a worker to `bucket` in the index of free workers, or remove it if that is None."""
         if (before := worker.idle_bucket) is not None:
             del self._by_idle_slots[before][worker.name]
             if not self._by_idle_slots[before]:
