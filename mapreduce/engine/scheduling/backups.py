@@ -72,11 +72,11 @@ def _slow_attempts(
     job: ScheduledSubjob, stage: Stage, usual_s: float, now: float, policy: Policy
 ) -> Iterator[Attempt]:
     """Return the attempts that a backup would probably overtake, longest time left first."""
-    least_age_s = max(policy.backup_after_s, policy.backup_after_medians * usual_s)
+    min_age_s = max(policy.backup_after_s, policy.backup_after_medians * usual_s)
     left: dict[AttemptId, float] = {}
     for attempt in stage.running.values():
         began = began_at(attempt, job)
-        if now - began > least_age_s and not _has_backup(stage, attempt):
+        if now - began > min_age_s and not _has_backup(stage, attempt):
             left_s = seconds_left(attempt, began, now)
             if left_s > usual_s:
                 left[attempt.id] = left_s

@@ -38,15 +38,15 @@ def reserving(
     Reserved slots are charged to the job's user, and the remaining jobs are sorted again.
     Otherwise that user's small tasks would use up the share, and the large task would starve.
     """
-    kept: Counter[str] | None = None
-    left = jobs[::-1]
-    while left:
-        job = left.pop()
+    reserved_slots: Counter[str] | None = None
+    remaining = jobs[::-1]
+    while remaining:
+        job = remaining.pop()
         yield job
         if slots := reservations.add(reserved, job, workers):
-            kept = kept or Counter()
-            kept[job.person.name] += slots
-            left = _sorted(left[::-1], kept)[::-1]
+            reserved_slots = reserved_slots or Counter()
+            reserved_slots[job.person.name] += slots
+            remaining = _sorted(remaining[::-1], reserved_slots)[::-1]
 
 
 def _sorted(jobs: list[ScheduledSubjob], kept: Mapping[str, int]) -> list[ScheduledSubjob]:
@@ -66,13 +66,13 @@ def not_prefetched(jobs: list[ScheduledSubjob], slots: int) -> Collection[Schedu
     short tasks seems to hold many. Without this rule another user's long tasks would queue
     between the short tasks, and end up in every slot.
     """
-    if len(jobs) < 2 or (people := len({job.person for job in jobs})) < 2:
+    if len(jobs) < 2 or (user_count := len({job.person for job in jobs})) < 2:
         return ()
-    long = [job for job in jobs if not _has_short_tasks(job)]
+    long_jobs = [job for job in jobs if not _has_short_tasks(job)]
     held: dict[Person, int] = {}
-    for job in long:
+    for job in long_jobs:
         held[job.person] = held.get(job.person, 0) + job.maps.slots + job.reduces.slots
-    return {job for job in long if held[job.person] * people >= slots}
+    return {job for job in long_jobs if held[job.person] * user_count >= slots}
 
 
 def _has_short_tasks(job: ScheduledSubjob) -> bool:

@@ -30,7 +30,7 @@ class Places:
         """Hold the slot on `worker` if it was the group's last and more stages follow."""
         has_more = job.options.is_followed or not job.current.complete
         if has_more and not job.slots:
-            waiting = (one for one in (job, *job.siblings) if len(one.current.waiting))
+            waiting = (member for member in (job, *job.siblings) if len(member.current.waiting))
             self._keep(next(waiting, job), worker, until)
 
     def step_started(self, job: ScheduledSubjob) -> None:

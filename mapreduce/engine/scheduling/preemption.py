@@ -31,8 +31,8 @@ def choose(
     jobs: Mapping[str, ScheduledSubjob], workers: Workers, now: float, policy: Policy
 ) -> Preemption | None:
     """Return the next preemption among the running `jobs`, or None."""
-    most = max((job.person.slots for job in jobs.values()), default=0)
-    for job in fairness.in_turn(job for job in jobs.values() if job.person.slots + 2 <= most):
+    max_slots = max((job.person.slots for job in jobs.values()), default=0)
+    for job in fairness.in_turn(job for job in jobs.values() if job.person.slots + 2 <= max_slots):
         for task in job.current.waiting.for_any_worker(now, placement.TRIED):
             if now - task.waiting_since < policy.preempt_after_s:
                 continue
@@ -43,7 +43,7 @@ def choose(
                 and not placement.avoids_worker(job, task, worker, workers, now, policy)
             )
             if possible := list(_possible(job, task, usable, jobs)):
-                return max(possible, key=lambda one: _preference(one.victims[-1], jobs))
+                return max(possible, key=lambda option: _preference(option.victims[-1], jobs))
     return None
 
 
@@ -65,13 +65,13 @@ def _victims(
     """
     claim = worker.claim(job.options.request)
     free = worker.free
-    least = job.person.slots + claim.slots
+    min_slots = job.person.slots + claim.slots
     victims: list[Attempt] = []
     taken: Counter[Person] = Counter()
-    attempts = sorted(worker.attempts.values(), key=lambda one: _preference(one, jobs))
+    attempts = sorted(worker.attempts.values(), key=lambda running: _preference(running, jobs))
     for attempt in reversed(attempts):
         person = jobs[attempt.id.task.job].person
-        keeps_enough = person.slots - taken[person] - attempt.claim.slots >= least
+        keeps_enough = person.slots - taken[person] - attempt.claim.slots >= min_slots
         if keeps_enough and claim.lacks(free.plus(attempt.claim)) != claim.lacks(free):
             victims.append(attempt)
             taken[person] += attempt.claim.slots

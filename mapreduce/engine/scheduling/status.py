@@ -345,9 +345,9 @@ def _holders(job: ScheduledSubjob, people: Iterable[Person]) -> str:
         if person is not job.person
     }
     held[f"other jobs of {job.person.name}".removesuffix(" of ")] = job.person.slots - job.slots
-    most = [name for name in sorted(held, key=lambda name: (-held[name], name)) if held[name]]
-    named = [f"{held[name]:,} by {name}" for name in most[:PEOPLE_NAMED]]
-    if rest := sum(held[name] for name in most[PEOPLE_NAMED:]):
+    ranked = [name for name in sorted(held, key=lambda name: (-held[name], name)) if held[name]]
+    named = [f"{held[name]:,} by {name}" for name in ranked[:PEOPLE_NAMED]]
+    if rest := sum(held[name] for name in ranked[PEOPLE_NAMED:]):
         named.append(f"{rest:,} by others")
     return f"; slots in use: {' and '.join(named)}" if named else ""
 

@@ -91,20 +91,20 @@ class Workers:
 
         A worker gets one strike per `timeout_s / strikes` of silence, and is lost at `strikes`.
         """
-        names: list[str] = []
+        lost: list[str] = []
         oldest = next(iter(self._by_name.values()), None)
         if oldest is None or oldest.seen_at >= now - timeout_s / strikes:
-            return names
+            return lost
         limits = [now - timeout_s * number / strikes for number in range(1, strikes + 1)]
         for worker in self._by_name.values():
-            counted = sum(worker.seen_at < limit for limit in limits)
-            if not counted:
+            missed = sum(worker.seen_at < limit for limit in limits)
+            if not missed:
                 break
-            worker.strikes = counted
+            worker.strikes = missed
             self.reindex(worker)
-            if counted == strikes:
-                names.append(worker.name)
-        return names
+            if missed == strikes:
+                lost.append(worker.name)
+        return lost
 
     def excuse(self, seconds: float, now: float) -> None:
         """Extend every worker's heartbeat deadline after the driver was paused for `seconds`."""
