@@ -16,10 +16,11 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from dynamo.errors import BatchFailed, Overtaken, RequestError
+from dynamo.errors import BatchFailed, OutcomeUnknown, Overtaken, RequestError
 from dynamo.files.catalog import calls
 from dynamo.options import Listing, PutOptions, ReadOptions
 from dynamo.store import Dropped, Reading, Scanned, Store, Written
@@ -154,3 +155,43 @@ class FencedStore(Store):
         self, key: str, *, n: int | None = None, timeout_s: float | None = None
     ) -> tuple[str, ...]:
         return self._store.locate(key, n=n, timeout_s=timeout_s)
+
+
+class DatedWrites(NamedTuple):
+    """The result of `write_at`. Each key is in exactly one of the fields."""
+
+    done: dict[str, Written]
+    newer_times: dict[str, float]
+    """The keys that have a newer write, with the time of that write."""
+    failed: calls.Errors
+
+    def raise_failed(self, operation: str) -> None:
+        if self.failed:
+            raise BatchFailed(operation, self.done, self.failed)
+
+
+def next_write_time(store: Store) -> float:
+    """Return the time that `store` would give to a write now."""
+    return store.confirmed_time() if isinstance(store, FencedStore) else store._now()
+
+
+def write_at(store: Store, items: Mapping[str, bytes | None], written_at: float) -> DatedWrites:
+    """Write `items` with a fixed time, so that a repetition is the same write. None deletes a key.
+
+    A `FencedStore` first confirms the writer's right, and raises if the writer has lost it. Errors
+    of the store are returned.
+    """
+    if isinstance(store, FencedStore):
+        store.confirmed_time()
+        store = store._store
+    write = partial(store._write_many, items, PutOptions(written_at=written_at))
+    done, errors = calls.attempt(write, items)
+    result = DatedWrites(done, {}, {})
+    for key, error in errors.items():
+        if isinstance(error, Overtaken):
+            result.newer_times[key] = error.newer_at
+        elif isinstance(error, OutcomeUnknown):  # whichever write came first, the newer one stays
+            result.newer_times[key] = written_at + error.later_s
+        else:
+            result.failed[key] = error
+    return result

@@ -58,7 +58,7 @@ _OTHER_FORMS = (
     r"/.*",
     r"file:\{[^{}]+:[0-9]{5,}\}:[0-9]{5,}",
     rf"job:{_JOB}:(status|replaced|(spec|code)(:[0-9a-f]{{8}})?|history:{_RUN}:.*)",
-    rf"job:{_RUN}(:borders:\d+|\.(output|keys|(digests|listing|servers):.*))",
+    rf"job:{_RUN}(:borders:\d+|\.(output|keys(:progress)?|(digests|listing|servers):.*))",
     rf"job:{_SUBJOB}:(result|(begun|plan|journal|log):.*)",
     FOLDER_RULES,
 )

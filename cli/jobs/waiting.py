@@ -13,6 +13,7 @@ from dynamo.cli.errors import CommandError
 from dynamo.cli.views import job_view, show
 from mapreduce.cluster.connection import Record
 from mapreduce.cluster.launch.processes import wait_for
+from mapreduce.data.locations import KEYS
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.features.report.record import JobRecord, of_reply
 from mapreduce.runners.cluster import outages, polling
@@ -88,6 +89,11 @@ def ctrl_c() -> Iterator[Callable[[], int]]:
 def what_killing_did(reply: Record) -> str:
     record = of_reply(reply)
     name = record.name
+    if record.committing and not record.state.ended and record.output.startswith(KEYS):
+        return (
+            f"job {name} stops after its current batch of keys; "
+            f"`mapreduce status {name}` shows how many it wrote"
+        )
     if record.committing and not record.state.ended:
         return (
             f"job {name} is committing its output and can't be killed any more; "

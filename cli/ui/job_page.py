@@ -11,6 +11,7 @@ from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.serverlog import error_summary
 from mapreduce.data import formats
 from mapreduce.data.formats.separators import separator
+from mapreduce.data.locations import KEYS
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobError
 from mapreduce.features.report.record import JobRecord, current_steps, seconds, shown_state
@@ -92,6 +93,8 @@ def headline(record: JobRecord) -> str:
             return f"Done in {taken}: {records}, {show.size(record.output_bytes)}."
         case JobState.FAILED:
             return f"Failed after {taken}: {error_summary(record.error)}"
+        case JobState.KILLED if record.output.startswith(KEYS):
+            return f"Killed after {taken}. Any keys that it wrote stay in the store."
         case JobState.KILLED:
             return f"Killed after {taken}. None of its output is visible."
     if record.committing:

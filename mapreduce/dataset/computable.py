@@ -240,7 +240,8 @@ class Computable(Generic[T_co]):
           sizes of one task's items differ widely.
         - `overwrite=True` replaces the output of an earlier job once the new one is complete.
           "partitions" replaces only the folders that get rows. `append=True` adds the items to an
-          earlier output. Without either, an existing output is an error.
+          earlier output. Without either, an existing output is an error. For "keys:PREFIX",
+          `overwrite=True` deletes the keys that have no new result.
         - `rejects=True` keeps the rejected items in the files `_rejected-*.jsonl` of the output:
           see `FunctionContext.reject`. With `append` or `overwrite="partitions"`, the files of
           earlier jobs stay.

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Mapping
 
 from mapreduce.data import formats, outputs
 from mapreduce.data.inputs.split_sizes import MOST_BYTES
-from mapreduce.data.locations import KEYS, is_url, paths_in_store, source_for
+from mapreduce.data.locations import KEYS, SCAN, is_url, paths_in_store, source_for
 from mapreduce.data.outputs import partitions
 from mapreduce.engine.plan import options, store_keys
 from mapreduce.engine.plan.plan import Plan
@@ -16,8 +16,14 @@ from mapreduce.features.diagnostics import profiles
 from mapreduce.features.environments import variables
 
 STEPS_LIMIT = 1_000
-_OF_OLD_OUTPUT = "overwrite", "overwrite_partitions", "append"
-"""The options that say what becomes of an earlier output."""
+_ONLY_FOR_FILES = (
+    "output_format",
+    "outputs",
+    "merged",
+    "partition_by",
+    "overwrite_partitions",
+    "append",
+)
 
 
 def check_spec(spec: JobSpec) -> None:
@@ -122,9 +128,34 @@ def _check_numbers(spec: JobSpec) -> None:
 
 def _check_keys(spec: JobSpec) -> None:
     plain = options.JobOptions()
-    for name in ("output_format", "outputs", "merged", "partition_by", *_OF_OLD_OUTPUT):
+    for name in _ONLY_FOR_FILES:
         if getattr(spec, name) != getattr(plain, name):
             raise JobError(f"{name} is for files, but the output is {spec.output}: leave it out")
+    if spec.overwrite and spec.output[-1].isalnum():
+        raise JobError(
+            f"overwrite would delete all other keys that begin like {spec.output}, such as "
+            f"{spec.output.removeprefix(KEYS)}s:1: end the prefix with a separator, as in "
+            f"{spec.output}:"
+        )
+    if spec.overwrite and (paths := overlapping_key_inputs(spec)):
+        raise JobError(
+            f"overwrite could delete keys of the input {paths[0]}, which overlaps the output "
+            f"{spec.output}: write to another prefix, or leave out overwrite"
+        )
+
+
+def overlapping_key_inputs(spec: JobSpec) -> list[str]:
+    """Return the `keys:` and `scan:` inputs that can share keys with a `keys:` output."""
+    if not spec.output.startswith(KEYS):
+        return []
+    written = spec.output.removeprefix(KEYS)
+    paths = (each.path for each in spec.inputs if each.path.startswith((KEYS, SCAN)))
+    prefixes = {path: path.partition(":")[2] for path in paths}
+    return [
+        path
+        for path, read in prefixes.items()
+        if read.startswith(written) or written.startswith(read)
+    ]
 
 
 def _check_update(spec: JobSpec) -> None:

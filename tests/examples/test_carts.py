@@ -82,6 +82,6 @@ def test_the_service_serves_what_a_job_has_found_while_a_node_was_killed(tmp_pat
 
 def test_the_guide_quotes_the_service():
     guide = (ROOT / "docs/guides/applications.md").read_text()
-    client, merging, _ = re.findall(r"```python\n(.*?)```", guide, re.DOTALL)
+    client, merging, *_ = re.findall(r"```python\n(.*?)```", guide, re.DOTALL)
     source = (CARTS / "service.py").read_text()
     assert client in source and merging in source

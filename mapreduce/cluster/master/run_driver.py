@@ -17,6 +17,7 @@ from mapreduce.cluster import history, inline_output, records
 from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.master import live_record
 from mapreduce.cluster.master.errands import Errands
+from mapreduce.cluster.master.key_writer import KeyWriter
 from mapreduce.cluster.master.masterlog import MasterLog
 from mapreduce.cluster.master.outages import is_outage, retry
 from mapreduce.cluster.master.stored import rewritten_parts, runs, saved_subjobs, takeover
@@ -86,6 +87,7 @@ class RunDriver:
         self._run = run
         self._name = run.spec.name
         self._cache = StoreCache(leader.store, run, leader.cache_keeper.limits)
+        self._key_writer: KeyWriter | None = None
         self._history: dict[str, bytes] = {}
         """What is stored when the run has ended, by key."""
 
@@ -132,8 +134,8 @@ class RunDriver:
                 return leader.decisions.confirm()
             case requests.Decide(subjob, proposal):
                 return self._decide(subjob, proposal)
-            case requests.DecideRetraction():
-                return leader.decisions.retract(run.last.name)
+            case requests.DecideRetraction(end):
+                return leader.decisions.retract(run.last.name, end)
             case requests.AwaitTurn():
                 return leader.table_turns.take(run)
             case requests.FindDropped(parts):
@@ -148,6 +150,11 @@ class RunDriver:
                 return None
             case requests.Publish():
                 return self._call(runs.publish, request, leader.sandboxed)
+            case requests.WriteKeys():
+                self._key_writer = self._key_writer or KeyWriter(leader.store, run)
+                return leader.threads.call(self._key_writer.step)
+            case requests.StopKeys():
+                return self._key_writer.describe_unfinished() if self._key_writer else ""
             case requests.Retract(reason):
                 return self._call(runs.retract, reason)
             case requests.SaveResult(subjob, result):
@@ -257,6 +264,7 @@ class RunDriver:
         run = self._run
         master_log = self._leader.master_log
         assert run.end
+        self._key_writer = None
         tasks = {subjob.name: self._note_tasks(subjob) for subjob in run.unfinished()}
         record = replace(
             live_record.refreshed(self._record, run),

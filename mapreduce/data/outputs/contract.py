@@ -41,8 +41,6 @@ class PartWriter(Protocol):
 class Output(ABC):
     """The output folder of one job."""
 
-    on_progress: Callable[[int, int], object] = staticmethod(lambda done, total: None)
-    """A commit that writes pair by pair tells this how many it has written, and of how many."""
     on_wait: Callable[[str], object] = staticmethod(lambda reason: None)
     """A commit tells this what it waits for, and "" when it continues."""
     update = ""

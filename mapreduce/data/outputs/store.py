@@ -69,7 +69,7 @@ class StoreOutput(Output):
         """Give the parts their paths, and write `_SUCCESS`. All files get its time, which shows
         later that they belong together."""
         success = self._find_or_make_success(summary)
-        manifests = {part.name: _manifest(part) for part in parts}
+        manifests = {part.name: manifest_of(part) for part in parts}
         with contextlib.ExitStack() as stack:
             if merged:
                 main = [manifests.pop(name) for name in list(manifests) if is_main(name)]
@@ -144,11 +144,11 @@ class StoreOutput(Output):
         files.remove(self._store, self._path(name), purge=True)
 
     def read_part(self, part: Part) -> Iterator[bytes]:
-        manifest = _manifest(part)
+        manifest = manifest_of(part)
         return files.read_range(self._store, manifest, 0, manifest.size_bytes)
 
     def discard(self, part: Part) -> None:
-        files.discard(self._store, _manifest(part))
+        files.discard(self._store, manifest_of(part))
 
     def abandon(self) -> None:
         """Nothing to do: `discard` deletes known parts, and `sweep` finds unknown ones."""
@@ -207,7 +207,7 @@ def sweep(store: Store, run: str, visible: Iterable[Part] | None) -> None:
     """
     unused = set(files.chunks_of(store, run))
     if unused and visible is not None:
-        unused.difference_update(contents.chunk_keys(store, map(_manifest, visible)))
+        unused.difference_update(contents.chunk_keys(store, map(manifest_of, visible)))
     files.free(store, unused)
 
 
@@ -215,7 +215,7 @@ def is_written_for(part: Part, run: str) -> bool:
     """True if all chunks in the part's token were written for `run`. Then to publish or delete the
     part can't affect other data."""
     try:
-        keys = _manifest(part).chunk_keys
+        keys = manifest_of(part).chunk_keys
     except UNDECODABLE:
         return False
     return all(key.startswith(files.chunks_prefix(run)) for key in keys)
@@ -223,8 +223,8 @@ def is_written_for(part: Part, run: str) -> bool:
 
 def has_chunks(part: Part) -> bool:
     """False if the part's token has all its contents."""
-    return bool(_manifest(part).chunk_keys)
+    return bool(manifest_of(part).chunk_keys)
 
 
-def _manifest(part: Part) -> Manifest:
+def manifest_of(part: Part) -> Manifest:
     return msgspec.msgpack.decode(part.token, type=Manifest)

@@ -103,7 +103,8 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
         FILES, "Write one output file instead of one per reducer.",
     )] = False
     overwrite: Annotated[bool, Option(
-        FILES, "Replace the output of an earlier job, once the new one is complete.",
+        FILES, "Replace the output of an earlier job, once the new one is complete. For "
+        "keys:PREFIX, delete the keys that have no new result.",
     )] = False
     overwrite_partitions: Annotated[bool, Option(
         FILES, "Replace only the partitions for which the job has rows; needs --partition-by.",

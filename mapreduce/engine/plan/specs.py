@@ -10,6 +10,7 @@ import msgspec
 
 from mapreduce.api.sightings import Sighting
 from mapreduce.data.inputs import InputSpec, Split
+from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs import Part
 from mapreduce.data.slices import Slice
 from mapreduce.engine.plan.notes import Note
@@ -211,7 +212,7 @@ class JobSpec(JobOptions, frozen=True, kw_only=True):
     @property
     def changes_output(self) -> bool:
         """True if its folder may have the output of any earlier job."""
-        return self.overwrite or self.updates_table
+        return (self.overwrite or self.updates_table) and not self.output.startswith(KEYS)
 
     @property
     def limits_tasks(self) -> bool:

@@ -17,6 +17,7 @@
                                      `mapreduce.data.outputs.store_backup`
     job:RUN.output                   a small output, for a day: `mapreduce.cluster.inline_output`
     job:RUN.keys                     marks the commit of an output keys:PREFIX as complete
+    job:RUN.keys:progress            the state of that commit: `mapreduce.data.outputs.keys_commit`
     job:SUBJOB:begun:TERM            stored when the subjob begins: see
                                      `mapreduce.cluster.master.stored.saved_subjobs`
     job:RUN.whole:begun:TERM, job:RUN.whole:journal:TERM:SEQ

@@ -13,35 +13,39 @@ from typing import Any
 
 from dynamo.errors import DynamoError
 from mapreduce.api.sightings import merge_all
+from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs import Part, is_main
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.runs import requests, schemas
 from mapreduce.engine.runs.procedures import Procedure, Steps
 from mapreduce.engine.runs.requests import Commit, Decision
-from mapreduce.engine.runs.run import Run, digests_of
+from mapreduce.engine.runs.run import End, Run, digests_of
 from mapreduce.engine.runs.subjob import Subjob
+from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobError, JobFailed, OutputExists
 
 
 class Committer:
     """Commits the subjobs of one run. `summarize` returns the contents of `_SUCCESS`, and
-    `on_killed` is called if the user's kill has stopped a commit."""
+    `end_run` is called if a commit stops and ends the run."""
 
     def __init__(
-        self, run: Run, summarize: Callable[[], Mapping[str, Any]], on_killed: Callable[[], None]
+        self, run: Run, summarize: Callable[[], Mapping[str, Any]], end_run: Callable[[End], None]
     ) -> None:
         self.decided: Mapping[str, Decision] = {}
         """What earlier leaders have decided, by subjob."""
         self._run = run
         self._summarize = summarize
-        self._on_killed = on_killed
+        self._end_run = end_run
 
     def commit(self, subjob: Subjob) -> Procedure:
         """Publish the output of a subjob whose tasks are done, for users or for later steps."""
         decision = self.decided.get(subjob.name) or (yield from self._decide(subjob))
         if not isinstance(decision, Commit):
             raise DynamoError("an earlier master has ended the job")
-        if subjob is self._run.last:
+        if subjob is self._run.last and self._run.spec.output.startswith(KEYS):
+            yield from self._write_keys()
+        elif subjob is self._run.last:
             yield from self._publish_output(decision)
         elif not subjob.sampling:
             parts = [part for part in subjob.parts() if is_main(part.name)]
@@ -91,7 +95,7 @@ class Committer:
             return (yield from requests.UnifySchemas(parts))
         except Exception:
             if self._run.kill_wanted:
-                self._on_killed()
+                self._end_run(End(JobState.KILLED))
             raise
 
     def _publish_output(self, commit: Commit) -> Procedure:
@@ -107,6 +111,24 @@ class Committer:
         except Exception as error:
             yield from requests.DecideRetraction()
             raise DynamoError((yield from self.retract(str(error)))) from error
+
+    def _write_keys(self) -> Procedure:
+        """Write a `keys:PREFIX` output. After a kill or a failure, the written keys stay."""
+        run = self._run
+        run.visible = tuple(run.output_parts())
+        try:
+            while not (yield from requests.WriteKeys()):
+                if run.kill_wanted:
+                    raise JobError("the job was killed")
+        except Exception as error:
+            written = yield from requests.StopKeys()
+            if run.kill_wanted:
+                end = End(JobState.KILLED, written)
+            else:
+                end = End(JobState.FAILED, f"the output could not be committed: {error}\n{written}")
+            yield from requests.DecideRetraction(end)
+            self._end_run(end)
+            raise
 
     def retract(self, reason: str) -> Steps[str]:
         """Remove the visible output of a commit that failed for `reason`. Returns the reason, with

@@ -105,7 +105,6 @@ def publish(store: Store, run: Run, request: Publish, *, sandboxed: bool = False
         prefix = store_keys.output_digests(run.id) if is_last else between
         provenance.save_digests(store, prefix, subjob.digests)
     folder = run.open_output(store, run.folder(subjob.step))
-    folder.on_progress = lambda done, total: setattr(run, "written_keys", (done, total))
     folder.on_wait = lambda reason: setattr(run, "commit_waits_for", reason)
     parts = request.parts
     summary = request.summary

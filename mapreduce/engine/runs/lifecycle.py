@@ -106,7 +106,7 @@ class Lifecycle:
         self._committer = Committer(
             run,
             summarize=lambda: reporter.summary(run, self._now - self._began_at),
-            on_killed=lambda: self._end(End(JobState.KILLED)),
+            end_run=self._end,
         )
         self._kill_reason = ""
         self._unused: list[tuple[AttemptId, TaskResult]] = []
@@ -379,7 +379,7 @@ class Lifecycle:
     def _end(self, end: End, is_decided: bool = False) -> None:
         if not self.run.ending:
             if end.state is JobState.KILLED and not is_decided:
-                end = End(end.state, self._kill_reason)
+                end = End(end.state, f"{self._kill_reason}\n{end.error}".strip())
             self.run.ending = end
             for subjob in self.run.running():
                 self._emit(events.JobKilled(subjob.name, by_user=False))

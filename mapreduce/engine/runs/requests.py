@@ -84,8 +84,13 @@ class Decide(Request[Decision]):
     proposal: Decision
 
 
+@dataclass(eq=False)
 class DecideRetraction(Request[None]):
     """Decide that the commit of the job's output is abandoned. This is final, too."""
+
+    end: End | None = None
+    """How the run ends, if its visible output is kept. For later leaders this replaces the
+    decision to commit."""
 
 
 # Committing --------------------------------------------------------------------------------------
@@ -132,6 +137,17 @@ class Publish(Request[None]):
     summary: Mapping[str, Any]
     merged: str = ""
     """The name of the one file for the main output, or ""."""
+
+
+class WriteKeys(Request[bool]):
+    """Write the next batch of a `keys:PREFIX` output, and return whether the commit is complete.
+
+    A leader's first request writes nothing: it finds out how far earlier leaders have come.
+    """
+
+
+class StopKeys(Request[str]):
+    """Abandon a `keys:PREFIX` output. Return a message that says how many keys were written."""
 
 
 @dataclass(eq=False)

@@ -3,7 +3,8 @@
     end:SUBJOB      how a subjob ends: "commit SUMMARY", "failed ERROR" or "killed"; after the
                     SUMMARY may come two lines in base64: entries of the journal, and the manifest
                     of `rewritten_parts`
-    retract:SUBJOB  its commit was abandoned: output that has become visible is removed again
+    retract:SUBJOB  its commit was abandoned. "yes": output that has become visible is removed
+                    again. "failed ERROR" or "killed MESSAGE": the written keys of keys:PREFIX stay
 
 So a subjob ends in the same way under every leader. After "commit" its output is that of the
 winners in its journal and in the decision, and every later leader writes the same bytes. After
@@ -51,16 +52,19 @@ class Decisions:
         """Decide how a subjob ends. Returns `proposal`, or that of an earlier leader."""
         return _decoded(self.set_once(f"end:{subjob}", _encoded(proposal)))
 
-    def retract(self, subjob: str) -> None:
+    def retract(self, subjob: str, end: End | None = None) -> None:
         """Decide that the commit of a subjob is abandoned."""
-        self.set_once(f"retract:{subjob}", "yes")
+        self.set_once(f"retract:{subjob}", _encoded(end) if end else "yes")
 
     def of(self, run: Run) -> tuple[dict[str, Decision], bool]:
-        """The decisions about a run's subjobs by name, and whether its commit is abandoned."""
+        """The decisions about a run's subjobs by name, and whether its output must be removed."""
         decided = self._election.decided
         ends = {name: decided.get(f"end:{name}") for name in run.subjobs}
         decisions = {name: _decoded(value) for name, value in ends.items() if value}
-        return decisions, f"retract:{run.last.name}" in decided
+        retraction = decided.get(f"retract:{run.last.name}")
+        if retraction and retraction != "yes":
+            decisions[run.last.name] = _decoded(retraction)
+        return decisions, retraction == "yes"
 
     def confirm(self) -> None:
         """Return if this term had not ended when this was called."""

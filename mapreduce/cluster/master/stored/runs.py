@@ -28,6 +28,7 @@ from mapreduce.engine.runs.run import Run
 from mapreduce.engine.runs.subjob import Subjob, TaskTables
 from mapreduce.engine.scheduling.events import AttemptId, JobState
 from mapreduce.errors import InputChanged, JobFailed, OutputExists, TermOver
+from mapreduce.features.report.key_inputs import rewrite_warnings
 from mapreduce.features.reuse.cluster import eviction
 from mapreduce.features.reuse.cluster.entries import has_cached
 
@@ -35,7 +36,9 @@ COMMIT_TRIES = 3
 
 
 def new_run(id: str, spec: JobSpec, code: bytes, tables: TaskTables) -> Run:
-    return Run(id, spec, tables, "store", records.work_folder(id), code=code)
+    run = Run(id, spec, tables, "store", records.work_folder(id), code=code)
+    run.driver_notes += [Note(topic="warning", text=text) for text in rewrite_warnings(spec)]
+    return run
 
 
 def plan_new(

@@ -14,8 +14,10 @@ from mapreduce import Dataset, Job
 from mapreduce.data.outputs import keys
 from mapreduce.engine.scheduling.events import AttemptId, JobState
 from mapreduce.errors import BadRecord, JobError
+from mapreduce.features.checks import check_spec
 from mapreduce.features.outcomes import FullResult, Outcome
 from mapreduce.features.report import stages
+from mapreduce.features.report.key_inputs import rewrite_warnings
 from mapreduce.features.report.record import as_status
 from mapreduce.runners import bars
 from mapreduce.runners.cluster import notebook
@@ -33,19 +35,12 @@ from tests.waiting import yield_until
 OUTPUT = "keys:n:"
 
 
-class GatedBatches(Gated):
-    """The gate holds back batches too."""
-
-    def multi_put(self, items, **options):
-        return {key: self.put(key, value, **options) for key, value in items.items()}
-
-
 @pytest.fixture
 def store(monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.02)
     monkeypatch.setattr("mapreduce.engine.runs.lifecycle.LATE_CLEANUP_S", 0.0)
     monkeypatch.setattr("dynamo.files.writing.SMALL_BYTES", -1)  # so that leftovers have chunks
-    store = with_texts(GatedBatches())
+    store = with_texts(Gated())
     yield store
     store.open()
 
@@ -142,12 +137,111 @@ def test_a_repeated_commit_leaves_later_changes_alone():
     assert written(store) == {"n:a": (b"new",)}
 
 
-def test_a_failed_commit_says_that_some_keys_may_be_written(store):
-    kept, lost = part_of(store, "r", [("a", 1)]), part_of(store, "r", [("b", 1)])
-    output = keys.KeysOutput(store, OUTPUT, "r")
-    output.discard(lost)
-    with pytest.raises(JobError, match="only some keys of keys:n: may be written"):
-        output.commit([kept, lost], {})
+def finish_tasks(masters, *batches, counters=None, **options):
+    """Run a job whose first task writes `batches`, and return the leader's term."""
+    worker = TaskServer()
+    term, assigned = begin(masters, worker, output=OUTPUT, **options)
+    run = term.requests.record("wc").run
+    for task, own in zip(assigned.run, (batches, ())):
+        result = FullResult(parts=(part_of(masters.store, run, *own),), counters=counters or {})
+        worker.report(term, Outcome(attempt=task.attempt, result=result))
+    return term
+
+
+def final_record(term):
+    yield_until(lambda: state(term).ended, "the end")
+    return term.requests.record("wc")
+
+
+def test_a_failed_commit_says_how_many_keys_it_wrote(store, tmp_path):
+    with succession(store, tmp_path) as masters:
+        worker = TaskServer()
+        term, assigned = begin(masters, worker, output=OUTPUT)
+        run = term.requests.record("wc").run
+        parts = [part_of(store, run, [(key, 1)]) for key in "ab"]
+        keys.KeysOutput(store, OUTPUT, run).discard(parts[1])
+        for task, part in zip(assigned.run, parts):
+            worker.report(term, Outcome(attempt=task.attempt, result=FullResult(parts=(part,))))
+        record = final_record(term)
+    assert record.state is JobState.FAILED
+    assert "the job wrote 1 of 2 keys to keys:n:, which stay" in record.error
+
+
+@pytest.mark.parametrize(
+    ("takeover", "count"),
+    [("never", "2"), ("before the decision", "at least 1"), ("after the decision", "2")],
+)
+def test_a_kill_stops_the_commit_under_any_leader(store, tmp_path, monkeypatch, takeover, count):
+    store.put("n:stale", b"")
+    store.closed_for = "n:b"
+    with succession(store, tmp_path) as masters:
+        term = finish_tasks(masters, [("a", 1)], [("b", 1)], [("c", 1)], overwrite=True)
+        yield_until(lambda: store.waiting, "the second batch")
+        if takeover == "after the decision":  # only the decision tells the successor of the kill
+            monkeypatch.setattr(term.dispatcher, "save", lambda name: True)
+            monkeypatch.setattr(term.dispatcher, "settle", lambda run, unneeded: None)
+        term.requests.kill_job("wc")
+        if takeover == "before the decision":
+            final_record(masters.lead())
+        store.open()
+        if takeover == "after the decision":
+            final_record(term)
+            masters.lead()
+        record = final_record(masters.terms[-1])
+        yield_until(lambda: "n:b" in written(store), "the second batch")
+        yield_until(lambda: not list(files.chunks_of(store, record.run)), "the sweep")
+    assert record.state is JobState.KILLED
+    assert record.error.startswith(f"the job wrote {count} of 3 keys")
+    assert set(written(store)) == {"n:a", "n:b", "n:stale"}
+
+
+def test_the_job_warns_of_keys_that_kept_a_newer_value(store, tmp_path):
+    store.closed_for = "n:a"
+    with succession(store, tmp_path) as masters:
+        term = finish_tasks(masters, [("a", 1)], [("b", 1), ("c", 1)], overwrite=True)
+        yield_until(lambda: store.waiting, "the first batch")
+        store.multi_put({"n:b": b"app", "n:d": b"app"})
+        store.delete("n:c")
+        store.open()
+        [note] = final_record(term).notes
+    assert note.text.startswith("about 2 of the keys in keys:n: kept a newer value")
+    assert written(store) == {"n:a": (b"1",), "n:b": (b"app",), "n:d": (b"app",)}
+
+
+@pytest.mark.parametrize(
+    ("pairs", "counters", "reason"),
+    [
+        ([], {}, "the result is empty"),
+        ([("a", 1)], {"rejected: bad": 1}, "the job rejected some items"),
+        ([("a", 1)], {"skipped_records": 1}, "the job skipped some records"),
+    ],
+)
+def test_an_incomplete_result_deletes_nothing(store, tmp_path, pairs, counters, reason):
+    store.put("n:stale", b"")
+    with succession(store, tmp_path) as masters:
+        record = final_record(finish_tasks(masters, pairs, counters=counters, overwrite=True))
+    assert record.state is JobState.SUCCEEDED
+    assert [note.text for note in record.notes] == [
+        f"overwrite has deleted no key of keys:n:, because {reason}"
+    ]
+    assert "n:stale" in written(store)
+
+
+@pytest.mark.parametrize("output", ["keys:user", "keys:v2", "keys:n:é"])
+def test_overwrite_needs_a_prefix_that_ends_in_a_separator(output):
+    check_spec(job_spec(output=output))
+    with pytest.raises(JobError, match=f"as in {output}:"):
+        check_spec(job_spec(output=output, overwrite=True))
+
+
+@pytest.mark.parametrize("path", ["scan:n:", "scan:", "scan:n:a", "keys:n"])
+def test_an_overlapping_input_causes_a_warning_and_rules_out_overwrite(path):
+    inputs = "scan:no:", path
+    [warning] = rewrite_warnings(job_spec(output=OUTPUT, inputs=inputs))
+    assert "loses its time to live and its siblings" in warning
+    check_spec(job_spec(output=OUTPUT, inputs=inputs[:1], overwrite=True))
+    with pytest.raises(JobError, match=f"the input {path}, which overlaps"):
+        check_spec(job_spec(output=OUTPUT, inputs=inputs, overwrite=True))
 
 
 def test_values_are_bytes_texts_or_json_in_frames_of_any_size():

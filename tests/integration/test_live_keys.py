@@ -1,0 +1,81 @@
+"""Jobs that change the keys of a real store: `overwrite`, and the guide's migration."""
+
+import re
+import time
+from pathlib import Path
+from uuid import uuid4
+
+import pytest
+
+from dynamo.store import MemoryStore
+from mapreduce import Cluster, Dataset
+
+GUIDE = Path(__file__).parents[2] / "docs/guides/applications.md"
+
+
+@pytest.fixture
+def cluster(common_cluster):
+    with Cluster(common_cluster.path) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def prefix():
+    return f"live-{uuid4().hex}:"
+
+
+def migration():
+    """Return the guide's definitions, and the code that runs its job."""
+    *_, definitions, job = re.findall(r"```python\n(.*?)```", GUIDE.read_text(), re.DOTALL)
+    namespace = {"__name__": "__main__"}
+    exec(definitions, namespace)
+    return namespace, job
+
+
+@pytest.mark.slow
+def test_only_overwrite_deletes_stale_keys(cluster, prefix):
+    store = cluster.store
+    store.multi_put(dict.fromkeys([f"{prefix}milk", f"{prefix}tea", prefix[:-1]], b"old"))
+    results = Dataset.from_items([("tea", 3)])
+    results.write(f"keys:{prefix}", cluster=cluster)
+    assert store.get(f"{prefix}milk").values
+    results.write(f"keys:{prefix}", overwrite=True, cluster=cluster)
+    contents = {key: store.get(key).value for key in store.list(prefix[:-1])}
+    assert contents == {f"{prefix}tea": b"3", prefix[:-1]: b"old"}
+
+
+@pytest.mark.slow
+def test_the_migration_keeps_siblings_and_the_time_to_live(cluster, prefix):
+    key = f"{prefix}ann"
+    for sibling in (b'["Tea"]', b'["MILK"]'):
+        cluster.store.put(key, sibling, context={}, ttl_s=3600)
+    namespace, job = migration()
+    namespace["cluster"] = cluster
+    exec(job.replace("cart:", prefix), namespace)
+    [version] = cluster.store.multi_get_versions([key])[key].versions
+    assert version.value == b'["milk", "tea"]'
+    assert version.expires_at == pytest.approx(time.time() + 3600, abs=1800)
+
+
+def test_the_migration_respects_changes_since_the_scan():
+    now = 1.8e9
+
+    def clock():
+        nonlocal now
+        now += 0.001
+        return now
+
+    store = MemoryStore(clock)
+    store.multi_put(dict.fromkeys(["deleted", "siblings"], b'["Tea"]'), ttl_s=100)
+    store.put("expired", b'["Tea"]', ttl_s=10)
+    scanned = list(store.list(""))
+    store.delete("deleted")
+    store.put("siblings", b'["Jam"]', context={}, ttl_s=100)
+    now += 50
+    migrate = migration()[0]["migrate"]
+    for _attempt in range(2):
+        assert [migrate(store, key) for key in scanned] == ["vanished", "vanished", "migrated"]
+        contents = {key: store.get(key).values for key in store.list("")}
+        assert contents == {"siblings": (b'["jam", "tea"]',)}
+    now += 51
+    assert not list(store.list(""))
