@@ -29,6 +29,7 @@ def visits(user, times):
 
 
 def job(users: str) -> Dataset:
-    times = Dataset.read(format="tsv:header=no").map(lambda row: (row[0], int(row[1])))
-    joined = times.map_groups(visits, sort=True).join(Dataset.read(users, format="tsv:header=no"))
+    events = Dataset.read(format="tsv:header=no", types={1: int})
+    details = Dataset.read(users, format="tsv:header=no", infer_types=False)
+    joined = events.map(lambda row: (row[0], row[1])).map_groups(visits, sort=True).join(details)
     return joined.map(lambda pair: (pair[0], pair[1][1], *pair[1][0]))

@@ -151,7 +151,7 @@ class Dataset(Computable[T_co]):
         Columns that the pipeline does not use are not read:
         see docs/reference/dataset-methods.md#unused-columns.
         """
-        check_read_options(format, infer_types, unknown)
+        check_read_options(paths, format, infer_types, unknown)
         if format is not None:
             formats.reading(sources.with_header(format))
         if wrong := [one for one in paths if not isinstance(one, str | os.PathLike | Result)]:

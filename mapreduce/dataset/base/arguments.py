@@ -4,8 +4,10 @@ import itertools
 import math
 from collections.abc import Mapping, Sequence
 from numbers import Real
+from pathlib import PurePath
 from typing import Any
 
+from mapreduce.data.formats.by_ending import ENDINGS, format_of
 from mapreduce.data.formats.options import Spelling
 from mapreduce.data.formats.separators import delimiter_name
 from mapreduce.errors import JobError
@@ -36,7 +38,10 @@ def checked_per_task(per_task: int | None) -> int:
 
 
 def check_read_options(
-    input_format: str | None, infer_types: object, unknown: Mapping[str, object]
+    paths: Sequence[object],
+    input_format: str | None,
+    infer_types: object,
+    unknown: Mapping[str, object],
 ) -> None:
     """Check `infer_types`, and refuse unknown arguments of `read`, such as pandas' `sep`."""
     if not isinstance(infer_types, bool | None):
@@ -49,7 +54,7 @@ def check_read_options(
     if encoding := unknown.get("encoding"):
         options["encoding"] = str(encoding)
     if options:
-        advised = Spelling.of(input_format or "csv").with_defaults(**options)
+        advised = _format_with(options, str(paths[0]) if paths else "", input_format)
         remedy = f'such options are part of the format, as in format="{advised}"'
     else:
         remedy = (
@@ -57,6 +62,15 @@ def check_read_options(
             "docs/reference/formats.md lists the options of format="
         )
     raise JobError(f"read has no argument {' or '.join(unknown)}: {remedy}")
+
+
+def _format_with(options: Mapping[str, str], path: str, input_format: str | None) -> Spelling:
+    """Return the format that reads `path` with further options. A folder is taken to hold CSV."""
+    by_extension = format_of(path) if PurePath(path).suffix else ENDINGS[".csv"]
+    spelling = Spelling.of(input_format or by_extension)
+    if "delimiter" in options:  # no other format has that option
+        spelling = spelling._replace(name="csv")
+    return spelling.with_defaults(**options)
 
 
 def check_reducers(reducers: Any) -> None:

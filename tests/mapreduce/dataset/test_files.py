@@ -128,7 +128,7 @@ def test_lines_are_counted_and_compressed(tmp_path: Path) -> None:
 
 
 def test_a_row_with_a_new_field_is_not_cut(tmp_path: Path) -> None:
-    with pytest.raises(JobError, match="name all columns in the format"):
+    with pytest.raises(JobError, match="list every field that you want to keep"):
         Dataset.from_items([{"a": 1}, {"b": 2}], per_task=2).write(tmp_path / "o.csv", **INLINE)
     rows = Dataset.from_items([{"a": 1}, {"a": 2, "b": 3}], per_task=2)
     with pytest.raises(JobError, match=r"add map\(lambda row: \{'b': None, \*\*row\}\)"):

@@ -59,6 +59,16 @@ def test_the_advised_format_keeps_partition_columns():
     assert rows_of("in", format=advised) == [row | {"year": 2024} for row in ROWS]
 
 
+@pytest.mark.parametrize(
+    ("path", "text", "item"),
+    [("in.txt", "é", "é"), ("in.jsonl", '["é"]', ["é"]), ("in.tsv", "a\né", {"a": "é"})],
+)
+def test_the_advice_for_an_encoding_keeps_the_format(path, text, item):
+    Path(path).write_text(text, encoding="latin-1")
+    advised = advice(lambda: Dataset.read(path, encoding="latin-1"), r'format="(.*?)"')
+    assert Dataset.read(path, format=advised).collect(**HERE) == [item]
+
+
 def test_padding_does_not_hide_long_rows():
     Path("in.csv").write_text("a,b\n1,2\n1,2,3\n")
     with pytest.raises(JobError, match="the row has 3"):

@@ -98,7 +98,8 @@ def test_a_partition_that_is_spelled_otherwise_is_named(hour, warns, capsys):
 def test_a_file_with_the_partition_column_does_not_pass_it_on(format, capsys):
     Dataset.from_items(hours(1)).write("table/hour=1", format=format, **INLINE)
     load("table", hours(2), format=format, append=True)
-    assert [int(row["hour"]) for row in Dataset.read("table").collect(**INLINE)] == [1, 2]
+    rows = Dataset.read("table", infer_types=False).collect(**INLINE)
+    assert [int(row["hour"]) for row in rows] == [1, 2]
     assert not capsys.readouterr().err
 
 
