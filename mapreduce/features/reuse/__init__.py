@@ -1,16 +1,18 @@
 """Reuse: a run takes finished tasks from a cache instead of running them (docs/guides/reuse.md).
 
-reuser        the hooks that a run's lifecycle calls: they take tasks, and save them
-lookup        which subjobs and tasks the cache has
-ingredients   what the fingerprints of tasks and of whole subjobs consist of
-versions      what tells one content of an input file from another
-reads         what tasks have read besides their input, and whether that has changed
-code          how a task's process takes the fingerprints of the job's code
-contract      what a cache does
+Read `contract` for the terms, and then `reuser`.
+
+contract      the interface of a cache
+reuser        the hooks through which a run's lifecycle restores and saves tasks
+lookup        finds cached subjobs and tasks
+ingredients   computes the fingerprints of tasks and of whole subjobs
+versions      detects changes to input files
+reads         detects changes to other files and values that tasks have read
+code          fingerprints the job's code, in a task process
 local, cluster
-              the cache in a local folder, and the one in a cluster's store
-requests      what reuse asks of a run's driver
-effects       entries and records, between a cache and a run
+              the cache implementations, in a local folder and in a cluster's store
+requests      the requests that reuse makes to a run's driver
+effects       moves entries and records between a cache and a run
 reasons, report, preview
-              what users read: why tasks run again, what was reused, and a dry run
+              messages for users: why tasks run again, what was reused, and a dry run
 """

@@ -1,8 +1,11 @@
-"""The interface of caches. An object serves one run, and sees only the entries of the run's owner.
+"""The interface of the reuse cache.
 
-An entry is the result of a task under its fingerprint, with its pieces and parts. A record is some
-bytes under a key. Both are 64 hexadecimal digits, and both may vanish at any time. All methods
-block, can be repeated, and may raise `OSError` or `DynamoError`: then the run does without them.
+A cache holds entries and records. An *entry* is a task's result, with its pieces and parts,
+stored under the task's fingerprint. A *record* is metadata, stored as bytes under a key.
+Fingerprints and keys are 64 hexadecimal digits. Entries and records may vanish at any time.
+
+A cache object serves one run, and sees only the entries of the run's owner. All methods
+block and are safe to repeat. If one raises `OSError` or `DynamoError`, the run continues.
 """
 
 from collections.abc import Iterable, Sequence
@@ -12,22 +15,24 @@ from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.features.outcomes import FullResult
 
 KEPT_S = 24 * 3600.0
-"""For so long a run without reuse keeps its finished work after it has failed."""
+"""How long a failed run's finished tasks stay in the cache if the run did not ask for reuse."""
 
 
 class Finished(NamedTuple):
-    """The winning attempt of a task in this run."""
+    """A task that has finished in this run, to be saved under its fingerprint."""
 
     fingerprint: str
     attempt: AttemptId
     result: FullResult
     is_published: bool = False
-    """True if its part of the main output is already visible in the folder of its step."""
+    """Whether the task's main output file has already been published in its step's folder."""
 
 
 class Wanted(NamedTuple):
-    """An entry that shall become the result of an attempt that never runs. Its parts of named
-    outputs are always needed."""
+    """A request to restore a cache entry as the result of `attempt`, which never runs.
+
+    The pieces and the main part are optional. Parts of named outputs are always restored.
+    """
 
     fingerprint: str
     attempt: AttemptId
@@ -37,22 +42,24 @@ class Wanted(NamedTuple):
 
 class Cache(Protocol):
     def find(self, fingerprints: Iterable[str]) -> dict[str, FullResult]:
-        """The results of those tasks that have an entry. Changes nothing, and checks no data."""
+        """Return the cached results by fingerprint, without renewing them or verifying data."""
 
     def restore(self, wanted: Sequence[Wanted]) -> list[FullResult | None]:
-        """For each the saved result without what is not needed; None if that is missing or damaged.
+        """Restore the wanted data of each entry, and return its result, or None if unavailable.
 
-        The run can use, publish and delete these pieces and parts like its own, whatever happens to
-        the entry, and without harm to it. The caller gives them the numbers and names of the new
-        attempt. An entry that is restored counts as new, also if it had a `ttl_s`.
+        The run can read, publish and delete the restored pieces and parts independently of the
+        entry. The caller must renumber them for the new attempt. Restoring an entry renews its
+        lifetime and cancels its `ttl_s`.
         """
 
     def save(self, finished: Sequence[Finished], ttl_s: float | None = None) -> int:
-        """Add or replace entries, as far as there is room, and return how many. They outlive the
-        run: for `ttl_s`, or as long as the cache's limits allow."""
+        """Add or replace as many entries as fit, and return how many were saved.
+
+        The entries expire after `ttl_s` if it is given, and otherwise by the cache's limits.
+        """
 
     def read_record(self, key: str) -> bytes | None:
-        """None if it is missing or damaged. Changes nothing."""
+        """Return a record without renewing it, or None if it is missing or damaged."""
 
     def write_record(self, key: str, value: bytes, ttl_s: float | None = None) -> None:
-        """Add or replace a record, which may have some hundred bytes for each input file."""
+        """Add or replace a record. Its size may be a few hundred bytes per input file."""

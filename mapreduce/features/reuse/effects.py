@@ -1,4 +1,4 @@
-"""What reuse does with a driver's cache and store. Everything here blocks."""
+"""The blocking operations that move results between the reuse cache and a run."""
 
 import hashlib
 import re
@@ -35,7 +35,7 @@ _TASK_NUMBER = re.compile(r"\d{5,}(?=(\.[^/]*)?$)")
 def fingerprinting(
     run: Run, name: str, look_at: tuple[str, ...] = ()
 ) -> tuple[SubjobSpec, FingerprintTask | LookTask]:
-    """The task that answers `FingerprintCode` or `LookAtFiles`, alone in a subjob of this name."""
+    """Build a subjob whose only task fingerprints the code, or the files `look_at` if given."""
     subjob = SubjobSpec(name=name, spec=run.spec, run=run.id, code=run.code)
     attempt = AttemptId(TaskId(name, "map", 0), 1)
     return subjob, LookTask(attempt=attempt, paths=look_at) if look_at else FingerprintTask(
@@ -62,7 +62,7 @@ def split_points(using: Resources, step: int) -> bytes:
 
 
 def save(using: Resources, finished: Sequence[Finished], ttl_s: float | None) -> int:
-    """Save tasks, and the split points that one of them has stored. Returns how many."""
+    """Cache finished tasks, with a sampling task's split points, and return how many fitted."""
     for one in finished:
         if (step := _step_of_split_points(using.run, one.attempt)) is not None:
             key = digest("split points", one.fingerprint)
@@ -71,7 +71,7 @@ def save(using: Resources, finished: Sequence[Finished], ttl_s: float | None) ->
 
 
 def restore(using: Resources, wanted: Sequence[Wanted]) -> list[FullResult | None]:
-    """The results of the wanted attempts; None for those that have to run."""
+    """Restore the wanted results from the cache, with None for each task that has to run."""
     results = using.cache.restore(wanted) if wanted else []
     return [
         as_reused(result, one) if result and _restore_split_points(using, one) else None
@@ -80,7 +80,7 @@ def restore(using: Resources, wanted: Sequence[Wanted]) -> list[FullResult | Non
 
 
 def as_reused(result: FullResult, wanted: Wanted) -> FullResult:
-    """A saved result with the numbers of its new attempt, and without measures of the old one."""
+    """Renumber a cached result for its new attempt, and clear the old attempt's measurements."""
     index = wanted.attempt.task.index
     number = wanted.attempt.number
     return replace(
@@ -97,13 +97,13 @@ def as_reused(result: FullResult, wanted: Wanted) -> FullResult:
 
 
 def _renumbered(part: Part, index: int) -> Part:
-    if part.name.startswith(USER_NAMED):  # the digits of IMG_20240501.jpg are not a task's
+    if part.name.startswith(USER_NAMED):  # The digits in IMG_20240501.jpg are no task number.
         return part
     return replace(part, name=_TASK_NUMBER.sub(f"{index:05d}", part.name, 1))
 
 
 def _restore_split_points(using: Resources, wanted: Wanted) -> bool:
-    """False if the task's split points are needed and missing."""
+    """Restore a sampling task's split points. Return False if they are needed but missing."""
     step = _step_of_split_points(using.run, wanted.attempt)
     if step is None or not wanted.with_main_part:
         return True
@@ -118,8 +118,10 @@ def _step_of_split_points(run: Run, attempt: AttemptId) -> int | None:
 
 
 def differs(using: Resources, fresh: Finished, spare: AttemptId) -> bool:
-    """True if a task has written other bytes than its entry has. The entry is restored as the
-    attempt `spare`, and deleted again."""
+    """Return whether a task's fresh output differs from its cache entry.
+
+    For the comparison, the entry is temporarily restored as the attempt `spare`.
+    """
     [saved] = using.cache.restore([wanted := Wanted(fresh.fingerprint, spare)])
     if saved is None:
         return False
@@ -146,11 +148,11 @@ def _hashed(blocks: Iterable[bytes]) -> bytes:
     return hashed.digest()
 
 
-# Where a run has the data of an attempt ----------------------------------------------------------
+# Locating an attempt's output --------------------------------------------------------------------
 
 
 def blocks_of(store: Store, attempt: AttemptId, piece: Piece) -> Iterator[bytes]:
-    """Raises `FileNotFoundError` if one is missing."""
+    """Yield the blocks of a piece. Raise `FileNotFoundError` if a block is missing."""
     yield from piece.attached
     for key in store_keys.block_keys(attempt.task.job, piece):
         if (block := store.get(key).value) is None:
@@ -168,6 +170,9 @@ def path_of(run: Run, attempt: AttemptId, part: Part) -> str:
 
 
 def are_remote(run: Run, attempt: AttemptId, parts: Iterable[Part]) -> bool:
-    """True if a master would have to download one of the parts to save it. It does not."""
+    """Return whether a cluster run writes any of the parts to a remote URL.
+
+    Such parts are not cached, because the master would have to download them.
+    """
     paths = (path_of(run, attempt, part) for part in parts if run.files == "store")
     return any(is_url(path) and not path.startswith("file://") for path in paths)

@@ -1,12 +1,14 @@
-"""What fingerprints consist of. Equal fingerprints mean equal results; "" means: never reuse.
+"""Computing the fingerprints of tasks and subjobs from their ingredients.
+
+Equal fingerprints mean equal results. An empty fingerprint is never reused. The ingredients are:
 
     whole subjob   code, options, the user's files, the fingerprints of the subjobs that it needs
     map task       its code, options, the versions of its slices
     reduce task    its code, options, its number, the fingerprints of all maps in order
 
-That of a whole subjob is known before anything runs. That of a map task does not depend on the
-task's number if that can't show in its result, so it stays when a file is added before its split.
-The number of the step counts with the code, in the seed of random numbers.
+A subjob's fingerprint is known before anything runs. A map task's fingerprint omits the task
+number unless that can affect the result, so adding a file before its split does not change it.
+The step number is part of the code's fingerprint, through the random seed.
 """
 
 import hashlib
@@ -34,38 +36,40 @@ HARMLESS = {
     *("reuse", "reuse_despite_changes", "reuse_check", "output", "owner", "arguments"),
     *("series", "submission", "overwrite", "overwrite_partitions", "append", "labels"),
     *("is_attached", "accepts_inline_output", "map_hints", "reduce_hints", "caller"),
-    "skip_bad_records",  # see `is_allowed`
+    "skip_bad_records",  # `is_allowed` checks each cached result against this limit instead.
 }
-"""The fields of a job and its steps that can't change a result. All others count."""
+"""The job and step fields that cannot change a result. All other fields are fingerprinted."""
 IN_CODE = {"name", "code", "files", "modules", "python"}
 IN_CODE.update(options.names(options.StepOptions, is_code=True))
-"""The fingerprints of code cover these, as far as a task can reach them."""
+"""The fields that the code's fingerprint covers, as far as a task can reach them."""
 OF_SPLITS = {"split_bytes", "least_split_bytes", "task_per_file", "combine_files"}
-"""These reach a task only through its split."""
+"""The options that affect a task only by changing its split."""
 _APART = {
     *("inputs", "steps", "reads", "params", "env", "memory_bytes", "depends_on"),
     *("output_format", "merged", "partition_by"),
 }
+"""The fields that need special treatment, and so are not fingerprinted as plain options."""
 
 
 def digest(*values: object) -> str:
-    """Of plain values, whose `repr` is the same in every process."""
+    """Return the SHA-256 digest of values whose `repr` is the same in every process."""
     return hashlib.sha256(ascii(values).encode()).hexdigest()
 
 
 class Recipe(msgspec.Struct, frozen=True):
-    """All that a subjob's results follow from, under names for people."""
+    """Everything that determines a subjob's results, labelled so that changes can be reported."""
 
     code: StepPrints
     of_maps: CodePrint
+    """The digests of the options that affect map tasks."""
     of_reduces: CodePrint
-    """The options that matter to these tasks."""
+    """The digests of the options that affect reduce tasks."""
     of_splits: CodePrint
-    """What is read, and how it is divided."""
+    """The digests of the list of inputs, and of the options that divide it into splits."""
     files: dict[str, str]
-    """The name and the version of each of the user's files."""
+    """The version of each of the user's input files, by name."""
     needs: tuple[str, ...]
-    """The fingerprints of the subjobs that it needs."""
+    """The fingerprints of the subjobs that this subjob depends on."""
 
     @property
     def all_code(self) -> tuple[CodePrint, ...]:
@@ -73,7 +77,7 @@ class Recipe(msgspec.Struct, frozen=True):
 
     @property
     def fingerprint(self) -> str:
-        """That of the whole subjob."""
+        """The fingerprint of the whole subjob, or "" if the subjob cannot be reused."""
         code = self.all_code
         if any(one.never for one in code) or not all((*self.files.values(), *self.needs)):
             return ""
@@ -88,14 +92,15 @@ def recipe(
     files: Mapping[str, FileVersion],
     earlier: Mapping[Subjob, Recipe],
 ) -> Recipe:
-    """`earlier` has the recipes of the subjobs before this one."""
+    """Build a subjob's recipe. `earlier` contains the recipes of the preceding subjobs."""
     spec = run.spec
     step = subjob.step
     fields = asdict(spec) | asdict(spec.steps[step])
     common = _common(run, subjob, fields)
     output = _output(run, step)
     of_writers = common | output | _first_file(run, step, files)
-    # Maps before a reducer may write named outputs, and note column types for a Parquet output.
+    # Output options can affect maps even in a step with reducers, because maps may write named
+    # outputs or record column types for a Parquet output.
     maps_see_output = spec.outputs or _writes_parquet(run, step)
     of_maps = common | output if maps_see_output else common
     read = zip(run.inputs(step), run.plan.input_steps(step))
@@ -118,7 +123,7 @@ def recipe(
 
 
 def _of_input(given: InputSpec, writer: int | None) -> tuple[object, ...]:
-    """All fields count, except a path that was made for this run."""
+    """Return an input's fields for the fingerprint, omitting a path that is unique to this run."""
     is_temporary = writer is not None or given.is_copy
     return writer, *astuple(replace(given, path="") if is_temporary else given)
 
@@ -126,8 +131,10 @@ def _of_input(given: InputSpec, writer: int | None) -> tuple[object, ...]:
 def _with_earlier_code(
     run: Run, step: int, code: StepPrints, earlier: Mapping[Subjob, Recipe]
 ) -> StepPrints:
-    """A mapper depends on the code of the steps that it reads: equal bytes from them may be objects
-    of a class whose methods have changed."""
+    """Add the code of the steps that each mapper reads from to that mapper's fingerprint.
+
+    Identical input bytes may unpickle to objects of a class whose methods have changed.
+    """
     maps = dict(code.maps)
     read = zip(run.inputs(step), run.plan.input_steps(step))
     writers = [(one.mapper, writer) for one, writer in read if writer is not None]
@@ -142,9 +149,10 @@ def _with_earlier_code(
 
 
 def _common(run: Run, subjob: Subjob, fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the labelled options and parameters that affect both maps and reduces."""
     counted = sorted(fields.keys() - HARMLESS - IN_CODE - OF_SPLITS - _APART)
     if subjob.sampling or fields["combiner"] is not None:
-        counted.append("memory_bytes")  # it limits a sample, and decides when a combiner runs
+        counted.append("memory_bytes")  # It limits a sample, and decides when a combiner runs.
     return {
         **{f"the option {name}": fields[name] for name in counted},
         **{f"the parameter {name}": value for name, value in run.spec.params.items()},
@@ -157,7 +165,8 @@ def _common(run: Run, subjob: Subjob, fields: Mapping[str, Any]) -> dict[str, An
 
 def _output(run: Run, step: int) -> dict[str, Any]:
     spec = run.spec
-    output: dict[str, Any] = {"the option merged": spec.merged}  # also for named outputs
+    # `merged` matters in every step, because it also applies to named outputs.
+    output: dict[str, Any] = {"the option merged": spec.merged}
     if step == run.last.step:
         keys = spec.output if spec.output.startswith(KEYS) else ""
         output["the output format"] = spec.output_format, keys
@@ -166,8 +175,10 @@ def _output(run: Run, step: int) -> dict[str, Any]:
 
 
 def _first_file(run: Run, step: int, files: Mapping[str, FileVersion]) -> dict[str, Any]:
-    """A Parquet output may take its column types from there
-    (`mapreduce.engine.tasks.output_types`)."""
+    """Return the first input file as an ingredient, if a Parquet output may copy its types.
+
+    See `mapreduce.engine.tasks.output_types`.
+    """
     if step or not files or not _writes_parquet(run, step):
         return {}
     path, file = next(iter(files.items()))
@@ -187,14 +198,15 @@ def _print(values: Mapping[str, Any]) -> CodePrint:
 
 
 def is_allowed(result: FullResult, run: Run) -> bool:
-    """False if the task has skipped more records than this run lets it."""
+    """Return whether a cached result is within this run's `skip_bad_records` limit."""
     return result.counters.get("skipped_records", 0) <= run.spec.skip_bad_records
 
 
 class TaskPrints:
     """Computes the fingerprints of the tasks of a planned subjob.
 
-    `files` are the user's files. `split_points` are those of the step's total order, or b"".
+    `files` are the user's input files. `split_points` are the encoded key range boundaries of a
+    step with sorted output, or b"".
     """
 
     def __init__(
@@ -220,7 +232,7 @@ class TaskPrints:
         self._reads_some = subjob.sampling or run.spec.steps[subjob.step].max_splits > 0
 
     def matches_files(self) -> bool:
-        """True if the splits were planned from the same files that the recipe names."""
+        """Return whether the splits were planned from the file versions in the recipe."""
         slices = (part for split in self._layout.splits for part in split.slices)
         own = {
             (part.path, part.version, derived_for(part))
@@ -252,7 +264,7 @@ class TaskPrints:
         return [digest(common, index) for index in range(count)]
 
     def _place(self, index: int, split: Split, code: CodePrint) -> tuple[object, ...]:
-        """What a map task knows of its place among the others."""
+        """Return the facts about a map task's position that can affect its result."""
         number = index if code.sees_task or self._is_sampling or not split.name else None
         spec = self._run.spec
         writes = not self._layout.reduce_nodes or spec.outputs
@@ -271,5 +283,5 @@ class TaskPrints:
 
 
 def _extent(part: Slice) -> tuple[object, ...]:
-    """All of a slice but its file, and where that is stored."""
+    """Return a slice's range and planning metadata, without its file's path or location."""
     return part.start, part.stop, part.starts_record, derived_for(part)

@@ -1,4 +1,4 @@
-"""A version for each block of `Items`, so that a change to a list affects only its own tasks."""
+"""Per-block versions of an `Items` input, so that editing an item reruns only its own task."""
 
 import contextlib
 import hashlib
@@ -16,7 +16,10 @@ from mapreduce.engine.runs.run import Run
 
 
 def of_blocks(store: Store, run: Run, path: str) -> dict[int, str]:
-    """By the index of their first items; none if the side file is not the one that was sent."""
+    """Return each block's digest, keyed by the index of the block's first item.
+
+    The result is empty if the side file with the items has changed since it was submitted.
+    """
     count, each, digest = numbers.parsed(path)
     side = next(one.path for one in run.spec.files if one.name == ITEMS_FILE + digest)
     starts = range(0, count, each)
@@ -33,7 +36,7 @@ def of_blocks(store: Store, run: Run, path: str) -> dict[int, str]:
 
 
 def _digests(file: seekable.SeekableFile, count: int) -> tuple[str, list[str]]:
-    """Of the whole file and of its `count` blocks, in one pass."""
+    """Return the digests of the whole file and of its `count` blocks, reading it once."""
     offsets = [file.read(OFFSET_BYTES) for _ in range(count)]
     whole = hashlib.sha256(b"".join(offsets))
     blocks = []

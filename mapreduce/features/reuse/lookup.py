@@ -1,10 +1,10 @@
-"""Finds what a run can reuse: first whole subjobs, later the tasks of each other subjob.
+"""Cache lookups for a run: first of whole subjobs, then of the remaining subjobs' tasks.
 
-A task has an entry in the cache. A subjob that has finished also has a record, which lists its
-tasks with their counters. So it can be reused although its pieces, or the parts that nothing will
-read, are gone. A job has a record of its last run, which tells why something runs again.
+Each task has a cache entry. A finished subjob also has a `Record` that lists its tasks and
+their counters, so the subjob can be reused even if intermediate data that nothing will read
+is gone. Each job has a `LastRun` record, which is used to explain why tasks run again.
 
-All methods block, and change nothing of the run.
+All methods block, and leave it to the caller to advance the run.
 """
 
 import math
@@ -31,50 +31,54 @@ from mapreduce.features.reuse.requests import FingerprintCode, LookAtFiles, Reso
 from mapreduce.features.reuse.rewritten import Rewritten
 
 CHECKED_SHARE = 0.05
+"""The fraction of a stage's cached tasks that `reuse_check` runs again, rounded up."""
 CHECKED_LIMIT = 20
-"""`reuse_check` runs this share of a stage's cached tasks again: at least one, at most so many."""
+"""The maximum number of a stage's cached tasks that `reuse_check` runs again."""
 
 
 class LastRun(msgspec.Struct, frozen=True):
-    """The record of a job's last run that has finished a task. Subjobs are given by `label`."""
+    """The cache record of a job's latest run that finished a task. Dict keys come from `label`."""
 
     recipes: dict[str, Recipe] = {}
     accepted: dict[str, tuple[StepPrints, ...]] = {}
-    """Older code, whose tasks that run has kept despite changes."""
+    """The fingerprints of older code whose results the run kept with `reuse_despite_changes`."""
     paths: tuple[str, ...] = ()
-    """The files that its tasks have read, for a run that keeps these tasks with other code."""
+    """The files that the run's tasks read. A later `reuse_despite_changes` run must check them."""
 
 
 def label(run: Run, subjob: Subjob) -> str:
-    """The same in each run of a job."""
+    """Return the subjob's name without the run ID, so that it is the same in every run."""
     return subjob.name.removeprefix(run.id)
 
 
 class Found(NamedTuple):
-    """What the cache has for the tasks of one planned subjob."""
+    """The result of looking up the tasks of one planned subjob in the cache."""
 
     fingerprints: dict[TaskId, str]
-    """Under these the tasks that run are saved."""
+    """The fingerprint under which each task's result is saved if the task runs."""
     results: dict[TaskId, FullResult]
-    """Those that need not run."""
+    """The cached results of the tasks that need not run."""
     checked: set[TaskId]
-    """Those that run only to be compared with their entries."""
+    """The cached tasks that `reuse_check` runs anyway, to compare them with their entries."""
     accepted: tuple[StepPrints, ...]
-    """The older code that some results are from."""
+    """The fingerprints of older code, if `reuse_despite_changes` kept any of its results."""
     matches_recipe: bool
-    """True if the results will be those that the fingerprint of the whole subjob stands for."""
+    """Whether all results will come from the code and file versions in the subjob's recipe."""
 
 
 class Record(msgspec.Struct, frozen=True):
-    """Of a subjob that has finished."""
+    """The cache record of a finished subjob."""
 
     results: WholeSubjob[FullResult]
     reads: Reads
-    """Of its tasks, and of the subjobs that it needs."""
+    """What was read, besides the input, by this subjob and by the subjobs that it depends on."""
 
 
 def prepared(*, takes: bool) -> Steps["Lookup"]:
-    """Take the fingerprints of the job's code and files. A run that `takes` nothing only saves."""
+    """Fingerprint the job's code and input files, and return a `Lookup`.
+
+    `takes` is false for a run that only saves results, and so need not validate cached reads.
+    """
     code = yield from FingerprintCode()
     lookup = yield from UseCache(lambda using: Lookup(using, code))
     if takes and (paths := lookup.paths_read()):
@@ -83,13 +87,13 @@ def prepared(*, takes: bool) -> Steps["Lookup"]:
 
 
 class Lookup:
-    """The recipes of one run's subjobs, and those of the job's last run."""
+    """Finds a run's cached subjobs and tasks, and explains why the others must run."""
 
     def __init__(self, using: Resources, code: Sequence[StepPrints]) -> None:
         self._using = using
         self._run = run = using.run
         self._listed: Listed = {}
-        """A step that runs may list its inputs again; one that is reused has read these."""
+        """The input listings behind the fingerprints. A reused step keeps them as its own."""
         files = [
             versions.of_step(using.store, run, step, using.began_ns, self._listed)
             for step in range(len(code))
@@ -98,7 +102,7 @@ class Lookup:
         self._files = [self._rewritten.with_first_versions(*one) for one in enumerate(files)]
         self.checker = Checker(using, code)
         self.whole_reads: dict[Subjob, Reads] = {}
-        """Those of the records that were found or written."""
+        """The `Record.reads` of each subjob whose record this run has found or written."""
         self._refusals: dict[Subjob, dict[str, None]] = {one: {} for one in run.subjobs.values()}
         self.recipes: dict[Subjob, Recipe] = {}
         self.fingerprints: dict[Subjob, str] = {}
@@ -118,17 +122,21 @@ class Lookup:
         return reasons.of(self.recipes[subjob], old, name in last.accepted, refusals)
 
     def paths_read(self) -> tuple[str, ...]:
-        """The files whose versions the `checker` needs."""
+        """Return the files that cached tasks have read, which must be checked for changes."""
         older = self.last_run.paths if self._run.spec.reuse_despite_changes else ()
         return tuple(sorted(self.checker.paths.union(older)))
 
     def _holds(self, subjob: str, reads: Reads) -> bool:
+        """Return whether `reads` are unchanged. If not, remember why for `why_it_runs`."""
         changes = dict.fromkeys(self.checker.changes(reads))
         self._refusals[self._run.subjobs[subjob]] |= changes
         return not changes
 
     def _restore(self, wanted: Sequence[Wanted]) -> list[FullResult | None]:
-        """Another run may have replaced an entry by one that has read other files."""
+        """Restore entries, and discard those whose reads have changed.
+
+        The reads are checked again because another run may have replaced an entry meanwhile.
+        """
         results = effects.restore(self._using, wanted)
         for index, (one, result) in enumerate(zip(wanted, results)):
             if result and not self._holds(one.attempt.task.job, result.reads):
@@ -139,8 +147,10 @@ class Lookup:
     # Whole subjobs -------------------------------------------------------------------------------
 
     def whole(self, number: int | None) -> dict[Subjob, WholeSubjob[FullResult]]:
-        """The subjobs of which no task has to run. Their results are restored as the attempts with
-        this number; with None nothing is changed."""
+        """Return the results of the subjobs that can be reused without running any task.
+
+        The results are restored with the attempt number `number`. None makes this a dry run.
+        """
         run = self._run
         whole = {}
         read = {self._run.last}
@@ -168,7 +178,7 @@ class Lookup:
         saved = record.by_task(subjob.name)
         if not all(ingredients.is_allowed(result, self._run) for result in saved.values()):
             return None
-        # All entries are asked for, so that they don't expire while the job stays the same.
+        # Request even unneeded entries, so that they don't expire while the job stays the same.
         wanted = [
             Wanted(result.reused_as, AttemptId(task, number or 0), False, is_read)
             for task, result in saved.items()
@@ -195,7 +205,10 @@ class Lookup:
     # Single tasks --------------------------------------------------------------------------------
 
     def own(self, subjob: Subjob, layout: Layout, done: Mapping[TaskId, FullResult]) -> Found:
-        """Only the fingerprints, for a subjob that has begun with the tasks `done`."""
+        """Fingerprint a started subjob's tasks for saving, without looking them up.
+
+        `done` contains the results of the tasks that have finished so far.
+        """
         prints = self._task_prints(subjob, layout)
         code = self.recipes[subjob].code
         maps = _by_task(subjob, "map", prints.maps(code))
@@ -206,8 +219,11 @@ class Lookup:
         return Found(maps | reduces, {}, set(), accepted, prints.matches_files() and not is_mixed)
 
     def tasks(self, subjob: Subjob, layout: Layout, number: int | None, salt: object) -> Found:
-        """The tasks that need not run; `number` is as for `whole`. `salt` decides which of them are
-        checked."""
+        """Look up a subjob's tasks, and restore the results of those that need not run.
+
+        `number` is the attempt number for restored results, or None for a dry run. `salt` seeds
+        the choice of the tasks that `reuse_check` runs again.
+        """
         prints = self._task_prints(subjob, layout)
         codes = self.recipes[subjob].code, *self._older_code(subjob)
         found = Found({}, {}, set(), (), True)
@@ -232,7 +248,10 @@ class Lookup:
         number: int | None,
         salt: object,
     ) -> None:
-        """Add one stage to `found`. `choices` has fingerprints for each code, own ones first."""
+        """Look up the tasks of one stage, and add the hits to `found`.
+
+        `choices` has the tasks' fingerprints for each accepted code version, the current first.
+        """
         using = self._using
         own = choices[0]
         found.fingerprints.update(own)
@@ -263,7 +282,7 @@ class Lookup:
                     found.results[task] = replace(result, despite_changes=left[task] != own[task])
 
     def _older_code(self, subjob: Subjob) -> tuple[StepPrints, ...]:
-        """The code whose tasks are kept despite changes, the latest first."""
+        """Return the older code versions that `reuse_despite_changes` accepts, newest first."""
         name = label(self._run, subjob)
         last = self.last_run.recipes.get(name)
         own = self.recipes[subjob].code
@@ -279,8 +298,10 @@ class Lookup:
         return TaskPrints(self._run, subjob, layout, self.recipes[subjob], files, points)
 
     def is_code_unchanged(self) -> bool:
-        """False if a local file of the job was edited during the run: then nobody knows which
-        version a task has used."""
+        """Return whether the job's local modules and files are unchanged since the run began.
+
+        After an edit, it is unknown which version a task used, so its result must not be saved.
+        """
         began_ns = self._using.began_ns
         prints = (code for recipe in self.recipes.values() for code in recipe.all_code)
         paths: set[str] = set()
@@ -292,7 +313,7 @@ class Lookup:
 
 
 def _has_data(task: TaskId, result: FullResult, is_read: bool) -> bool:
-    """True if the run needs more of a task than its counters."""
+    """Return whether the run needs a cached task's output, and not just its counters."""
     is_output = is_read and (task.kind == "reduce" or bool(result.parts))
     return is_output or not all(is_main(part.name) for part in result.parts)
 

@@ -11,7 +11,7 @@ from mapreduce.features.reuse.requests import Resources, UseCache
 
 
 def preview(run: Run) -> Steps[list[str]]:
-    """A line for each step of a run that has not begun."""
+    """Return one line per step that says what a run would reuse."""
     lookup = yield from prepared(takes=True)
     return (yield from UseCache(lambda using: _lines(using, lookup)))
 
@@ -36,7 +36,7 @@ def _partly(using: Resources, lookup: Lookup, subjob: Subjob) -> str:
     why = lookup.why_it_runs(subjob)
     if using.run.spec.reuse_check:
         why = f"a sample is checked; besides that, {why}"
-    if subjob.needs:  # its splits follow from files that only a real run has
+    if subjob.needs:  # Its splits depend on earlier subjobs' output, which a dry run lacks.
         return f"some or all tasks would run: {why}"
     found = lookup.tasks(subjob, effects.plan_splits(using.store, using.run, subjob), None, 0)
     counts = []

@@ -1,11 +1,11 @@
-"""What tasks have read besides their input, and whether that is still the same.
+"""Validation of a cached task's *reads*: the files and context values used besides its input.
 
-It is known only when a task has run, so it is not in the task's fingerprint, but in its result. A
-result is reused only if all its reads would give the same now. That of a reduce task also has the
-reads of the maps, and the record of a whole subjob those of the subjobs that it needs.
+Reads are known only after a task has run, so they are stored in its result instead of its
+fingerprint. A result is reused only if all its reads are unchanged. A reduce task's reads
+include the maps' reads, and a subjob's reads include those of the subjobs that it depends on.
 
-The files are where tasks run. So each code has a record of the paths that its tasks have used, and
-one task looks at all of these before anything is looked up.
+The files exist on the machines where tasks run. So the cache records the paths that each
+version of the code has used, and one task fetches all their versions before any lookup.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -22,20 +22,22 @@ from mapreduce.features.reuse.requests import Resources
 from mapreduce.features.skipping.selection import LIMITS, limits_of
 
 MOST_PATHS = 100_000
-"""Of one code's record. Tasks that have read other files run again."""
+"""The maximum number of read paths in a `Paths` record. Tasks that read others run again."""
 
 
 class Paths(msgspec.Struct, frozen=True):
-    """The record of the files that the tasks of one code have used."""
+    """The cache record of the files that tasks have used with one version of the code."""
 
     read: tuple[str, ...] = ()
     written: dict[str, str] = {}
-    """A path -> its entry in `CodePrint.named` before a task first wrote it, or "". That stays its
-    version, so that a log which the code names never counts as changed."""
+    """For each written path, its version in `CodePrint.named` before the first write, or "".
+
+    The path keeps that version, so a log file named in the code does not invalidate the cache.
+    """
 
 
 class Total:
-    """The reads of several tasks together."""
+    """An accumulator for the combined `Reads` of several tasks."""
 
     def __init__(self, reads: Iterable[Reads] = ()) -> None:
         self._files: dict[str, str] = {}
@@ -47,7 +49,7 @@ class Total:
 
     def add(self, reads: Reads) -> None:
         for path, version in reads.files.items():
-            # No file is the same as two different ones.
+            # If tasks saw different versions of a file, store "", which matches no version.
             self._files[path] = version if self._files.get(path, version) == version else ""
         self._written.update(reads.written)
         self._context |= reads.context
@@ -63,7 +65,10 @@ class Total:
 
 
 class Checker:
-    """Tells one run whether reads still hold. `code` is that of its steps."""
+    """Checks whether the files and context values that cached tasks read are unchanged.
+
+    `code` contains the code fingerprints of the run's steps.
+    """
 
     def __init__(self, using: Resources, code: Sequence[StepPrints]) -> None:
         self._using = using
@@ -72,7 +77,7 @@ class Checker:
         self._keys = [[self._load(one) for one in step.all] for step in code]
         self._modules = {path for step in code for one in step.all for path in one.files}
         self.versions: Mapping[str, str] = {}
-        """What `LookAtFiles` has returned for the `paths`."""
+        """The current versions of the files in `paths`, as returned by `LookAtFiles`."""
 
     def _load(self, code: CodePrint) -> str:
         key = digest("paths", code.digest, sorted(self._using.run.spec.params.items()))
@@ -90,7 +95,7 @@ class Checker:
         return {path for record in self._records.values() for path in record.written}
 
     def with_named_files(self, step: int) -> StepPrints:
-        """The code of a step, with the files that it names among its ingredients."""
+        """Return a step's code fingerprints, extended with the files that the code names."""
 
         def completed(code: CodePrint) -> CodePrint:
             named = code.named | self._records[self._load(code)].written
@@ -102,8 +107,11 @@ class Checker:
         return StepPrints(maps, completed(code.reduce) if code.reduce.ingredients else code.reduce)
 
     def settled(self, step: int, reads: Reads) -> Reads:
-        """The reads of a task as they are saved. Modules that count as code are left out. What
-        another process has read of the context is not known, so all counts that the code names."""
+        """Return a task's reads in the form in which they are cached.
+
+        Modules that the code's fingerprint covers are omitted. If the context was copied to
+        another process, every context attribute that the code mentions is assumed to be read.
+        """
         run = self._using.run
         context = dict(reads.context)
         if context.pop(COPIED, None) is not None:
@@ -129,13 +137,13 @@ class Checker:
                 self._records[key] = new
 
     def renew(self) -> None:
-        """Keep the records for as long as the entries that need them."""
+        """Rewrite the `Paths` records, so that they last as long as the entries that need them."""
         for key, record in self._records.items():
             if record != Paths():
                 effects.write_record(self._using, key, record, None)
 
     def changes(self, reads: Reads) -> Iterator[str]:
-        """Why a result with these reads can't be reused, for people."""
+        """Yield a message for each reason why a result with these reads cannot be reused."""
         if reads.never:
             yield reads.never
         now = _context(self._using.run)

@@ -1,4 +1,4 @@
-"""Why tasks run again: the differences between the recipes of two runs, for people."""
+"""Explanations of why tasks run again, found by comparing a run with the previous run."""
 
 from collections.abc import Iterable
 
@@ -9,8 +9,11 @@ SHOWN = 3
 
 
 def of(new: Recipe, old: Recipe | None, had_older_code: bool, of_reads: Iterable[str] = ()) -> str:
-    """Why not all tasks of a subjob are in the cache. The next two arguments describe the job's
-    last run. `of_reads` says why entries were refused."""
+    """Explain why some of a subjob's tasks were not found in the cache.
+
+    `old` and `had_older_code` describe the job's previous run. `of_reads` lists the changed
+    reads for which cache entries were rejected.
+    """
     changes = dict.fromkeys([*(_changes(new, old) if old else []), *of_reads])
     if reasons := _never(new) or list(changes):
         more = f", and {len(reasons) - SHOWN:,} more" if len(reasons) > SHOWN else ""
@@ -45,5 +48,6 @@ def _changes(new: Recipe, old: Recipe) -> list[str]:
         one.sees_task for one in new.code.maps.values()
     ):
         changes.append("later tasks have new numbers, which code with the word `task` may read")
-    # The list of inputs also changes with the files of an upload, which say more.
+    # Uploading changed files also changes the list of inputs. Naming the files is more useful,
+    # so the list is reported only if nothing else has changed.
     return list(dict.fromkeys(changes)) or new.of_splits.changes(old.of_splits)

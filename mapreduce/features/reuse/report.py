@@ -1,4 +1,4 @@
-"""What users read about reuse."""
+"""The messages and statistics about reuse in a run's summary."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -14,7 +14,7 @@ CONTINUE = "to continue, run the job again with --reuse (in Python: reuse=True)"
 
 
 class Savings(NamedTuple):
-    """See these fields of `mapreduce.features.report.summary.StageSummary`."""
+    """A stage's reuse statistics, for the `StageSummary` fields of the same names."""
 
     reused: int
     saved_seconds: float
@@ -29,12 +29,12 @@ def savings(results: Sequence[FullResult]) -> Savings:
 
 @dataclass
 class Report:
-    """What the summary of a subjob tells about reuse."""
+    """The data for the reuse notes in a subjob's summary."""
 
     why: str = ""
-    """Why some of its tasks were not in the cache."""
+    """Why some of the subjob's tasks were not in the cache."""
     checked: int = 0
-    """How many of its tasks run only to be compared with the cache."""
+    """How many cached tasks `reuse_check` runs again for comparison."""
 
     def notes(self, subjob: Subjob) -> Iterator[Note]:
         total = len(subjob.layout.splits) + subjob.reducers
@@ -59,7 +59,7 @@ class Report:
 
 
 def kept(seconds: float, reuses: bool) -> str:
-    """The last line of a run that has not succeeded.
+    """Return the message that says how much of a failed run's work was cached.
 
     >>> kept(95, reuses=False)[:56]
     '1 min 35 s of finished work is kept for a day: to contin'
@@ -78,7 +78,8 @@ def difference(task: TaskId, step: int) -> str:
 
 
 def tasks(count: int, what: str = "") -> str:
-    """
+    """Format a number of tasks, with an optional adjective.
+
     >>> tasks(1), tasks(1200, "map")
     ('1 task', '1,200 map tasks')
     """

@@ -1,4 +1,4 @@
-"""What reuse asks of a run's driver. The run continues without reuse if one of these fails."""
+"""The requests that reuse makes to a run's driver. If one fails, the run goes on without reuse."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -14,19 +14,21 @@ T = TypeVar("T")
 
 
 class FingerprintCode(Request[tuple[StepPrints, ...]]):
-    """Run the task of `effects.fingerprinting` where the job's tasks run, and return the
-    `code_prints` of its result."""
+    """A request for the code fingerprints of each step.
+
+    The driver runs the task from `effects.fingerprinting` where the job's tasks run.
+    """
 
 
 @dataclass(eq=False)
 class LookAtFiles(Request[dict[str, str]]):
-    """Run that task for these paths, and return the files of its `reads`."""
+    """A request for the current versions of `paths`, as seen where the job's tasks run."""
 
     paths: tuple[str, ...]
 
 
 class Resources(NamedTuple):
-    """What a driver has for the requests of one run."""
+    """The cache, store and run that a driver passes to a `UseCache` effect."""
 
     cache: Cache
     store: Store
@@ -37,6 +39,6 @@ class Resources(NamedTuple):
 
 @dataclass(eq=False)
 class UseCache(Request[T], Generic[T]):
-    """Return `effect(resources)`, which blocks, and changes nothing of the run."""
+    """A request to call `effect`, which may block but must not modify the run, for its result."""
 
     effect: Callable[[Resources], T]

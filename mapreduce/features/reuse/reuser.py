@@ -1,7 +1,7 @@
-"""The hooks (`mapreduce.engine.runs.hooks`) with which a run takes and saves finished work.
+"""The run hooks (`mapreduce.engine.runs.hooks`) that restore and save finished tasks.
 
-A run that reuses saves its tasks while it goes on. Any other run only remembers them, and saves
-them if it fails after much work. A cache that fails never fails a run.
+A run with reuse saves its tasks as they finish. Any other run only tracks them, and saves
+them if it fails after substantial work. A cache error never fails a run.
 """
 
 import contextlib
@@ -27,28 +27,29 @@ from mapreduce.features.reuse.reads import Paths, Total
 from mapreduce.features.reuse.requests import Resources, UseCache
 
 WORTH_KEEPING_S = 60.0
+"""A failed run without reuse is cached only if its finished tasks took longer than this in all."""
 BATCH_S = 1.0
-"""Tasks are saved once they have taken so long together."""
+"""Finished tasks are saved in a batch once their total running time reaches this."""
 
 
 @dataclass
 class _Work:
-    """What a subjob has done under this leader. It stays when the subjob has finished."""
+    """A subjob's finished tasks as this leader knows them, kept even after the subjob ends."""
 
     layout: Layout
     spare_number: int
-    """No attempt that runs has this number."""
+    """The attempt number for restored results. No real attempt uses it."""
     found: Found | None = None
     winners: dict[TaskId, AttemptWon] = field(default_factory=dict)
     unsaved: dict[TaskId, AttemptWon] = field(default_factory=dict)
     is_published: bool = False
     reads: Total = field(default_factory=Total)
-    """Of all attempts that have won."""
+    """The combined reads of all winning attempts."""
     of_maps: Total = field(default_factory=Total)
 
 
 class Reuser(Hooks):
-    """Reuse in one run."""
+    """The hooks that restore one run's tasks from the cache, and save its new results."""
 
     def __init__(self, run: Run) -> None:
         self._run = run
@@ -59,17 +60,17 @@ class Reuser(Hooks):
         self._lookup: Lookup | None = None
         self._work: dict[Subjob, _Work] = {}
         self._exact: set[Subjob] = set()
-        """The finished subjobs whose results are those that their fingerprints stand for."""
+        """The finished subjobs whose results come from exactly the fingerprinted code and input."""
         self._unsaved_s = self._saved_s = 0.0
         self._difference = ""
-        """What `reuse_check` has found."""
+        """The error message if `reuse_check` has found a differing result, or ""."""
         self._ttl_s = None if run.spec.reuses else KEPT_S
         self._recorded: tuple[set[str], tuple[str, ...]] | None = None
-        """The keys of `LastRun.accepted` and its paths, once the job's record is of this run."""
+        """The `accepted` keys and `paths` of the `LastRun` that this run last wrote, if any."""
         self._is_busy = False
-        """True while it waits for the fingerprints of code, or saves."""
+        """Whether fingerprinting or saving is in progress."""
 
-    # Taking --------------------------------------------------------------------------------------
+    # Restoring -----------------------------------------------------------------------------------
 
     def _prepare(self) -> Procedure:
         """Take the fingerprints of the job's code and files."""
@@ -162,11 +163,11 @@ class Reuser(Hooks):
 
     @property
     def is_worth_keeping(self) -> bool:
-        """True if a run that does not succeed should `keep` its work."""
+        """Whether the finished tasks should be cached if the run does not succeed."""
         return self._run.spec.reuses or self._unsaved_s > WORTH_KEEPING_S
 
     def _save_all(self) -> Procedure:
-        """Save all tasks that have won so far. Call it only if it is not busy."""
+        """Save all tasks that have finished so far. `_is_busy` must be false."""
         self._is_busy = True
         self._unsaved_s = 0.0
         for subjob, work in list(self._work.items()):
@@ -179,8 +180,11 @@ class Reuser(Hooks):
         self._is_busy = False
 
     def subjob_is_done(self, subjob: Subjob) -> Procedure:
-        """Save the rest of a subjob whose tasks are all done. Raises `JobError` if a check has
-        found a difference."""
+        """Save a finished subjob's remaining tasks and its record.
+
+        Raises:
+            JobError: `reuse_check` found a result that differs from the cache.
+        """
         if self._run.spec.reuses and subjob in self._work:
             yield lambda: not self._is_busy
             yield from self._save_all()
@@ -191,7 +195,7 @@ class Reuser(Hooks):
             yield from self._record_run()
 
     def keep(self) -> Steps[str]:
-        """Save what a run has finished, which will not succeed. Returns how to continue, or ""."""
+        """Save a failing run's finished tasks, and return advice on how to resume, or ""."""
         if not self._run.spec.reuses:
             yield from self._prepare()
         yield from self._save_all()
@@ -199,7 +203,7 @@ class Reuser(Hooks):
             if work.is_published and subjob not in self._exact:
                 yield from self._record_whole(subjob)
         if (caller := self._run.spec.caller) and not caller.keeps_cache:
-            return ""  # the work serves only a retry within this `mapreduce cluster`
+            return ""  # The cache ends with this `mapreduce cluster` command, so give no advice.
         return report.kept(self._saved_s, self._run.spec.reuses) if self._saved_s else ""
 
     def _save(self, lookup: Lookup, subjob: Subjob, work: _Work) -> Procedure:
@@ -224,7 +228,8 @@ class Reuser(Hooks):
             for task, won in batch.items()
             if found.fingerprints[task] and _has_data(subjob, won.result)
         ]
-        # The next run skips the others with their whole step.
+        # Tasks whose output is already deleted also count as saved work, because the next run
+        # skips their whole step.
         deleted = (won.result for won in batch.values() if not _has_data(subjob, won.result))
         self._saved_s += sum(result.busy_seconds for result in deleted)
         for one in finished:
@@ -254,6 +259,7 @@ class Reuser(Hooks):
             self._difference = report.difference(fresh.attempt.task, subjob.step)
 
     def _record_whole(self, subjob: Subjob) -> Procedure:
+        """Write the record that lets later runs skip the subjob, if it matches its recipe."""
         work = self._work[subjob]
         lookup = self._lookup
         found = work.found
@@ -281,12 +287,15 @@ class Reuser(Hooks):
             if lookup.is_code_unchanged():
                 effects.write_record(using, key, Record(record, reads), ttl_s)
 
-        with contextlib.suppress(Exception):  # its tasks are still found one by one
+        with contextlib.suppress(Exception):  # Without the record, tasks are still reused singly.
             yield from UseCache(write)
 
     def _record_run(self) -> Procedure:
-        """Make this run the job's last one. That waits until it has finished a task, so that a run
-        which is stopped at once does not hide the one before from `reuse_despite_changes`."""
+        """Write the job's `LastRun` record.
+
+        This is called only once a task has finished, so that a run which is stopped at once
+        does not hide the previous run from `reuse_despite_changes`.
+        """
         run = self._run
         lookup = self._lookup
         accepted = {
@@ -313,7 +322,7 @@ class Reuser(Hooks):
 
 
 def _has_data(subjob: Subjob, result: FullResult) -> bool:
-    """False if the run has deleted some of what the task wrote, as no step needs it any more."""
+    """Return whether all of a task's output still exists. The run deletes unneeded data."""
     has_file = any(is_main(part.name) for part in result.parts)
     return (subjob.has_pieces or not result.pieces) and (subjob.has_files or not has_file)
 

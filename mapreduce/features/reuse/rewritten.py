@@ -1,8 +1,9 @@
 """Lets a local file keep its version when a job writes it again with the same bytes.
 
 A job replaces all files of its output, even if it has reused every task. Without this, the jobs
-that read the output would always run again. The digest is taken from the file itself, so an edit by
-hand is noticed, and only after the file has changed, so a large table is not read by every run.
+that read the output would always run again. The digest is computed from the file itself, so
+manual edits are noticed. It is recomputed only when the file's metadata changes, so that not
+every run has to read a large table.
 """
 
 from collections.abc import Mapping
@@ -23,7 +24,7 @@ class Seen(NamedTuple):
 
 
 class Rewritten:
-    """Keeps a record for each list of inputs, with what was `Seen` at each path."""
+    """Tracks the content digests of input files that jobs wrote, in a record per input list."""
 
     def __init__(self, using: Resources) -> None:
         self._using = using
@@ -32,7 +33,7 @@ class Rewritten:
     def with_first_versions(
         self, step: int, files: Mapping[str, FileVersion]
     ) -> dict[str, FileVersion]:
-        """The `files` of a step. Outputs of jobs get the first version that had their bytes."""
+        """Return `files`, giving each job output the earliest version with the same content."""
         run = self._using.run
         found = dict(files)
         if outputs := {path: one for path, one in files.items() if one.is_output and one.version}:
@@ -48,7 +49,7 @@ class Rewritten:
     def _seen(self, path: str, version: str, old: Seen) -> Seen:
         if old.last == version:
             return old
-        if not self._using.run.spec.reuses:  # it has failed, and should end soon
+        if not self._using.run.spec.reuses:  # The run has failed, so don't delay it by hashing.
             return Seen(first=version)
         path = versions.located(self._using.run, path)
         content = versions.content_digest(path)

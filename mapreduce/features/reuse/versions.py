@@ -1,10 +1,11 @@
-"""The versions of input files: texts that differ whenever the content may differ.
+"""The versions of input files: strings that differ whenever the content may differ.
 
-A slice has a version too, which protects one run against a file that changes under it. Reuse needs
-more: a file may be rewritten between two runs with the same size and the same modification time.
+`Slice.version` only protects a run against a file that changes while it is read. Reuse needs
+more, because a file may be rewritten between runs with the same size and modification time.
 
-In a store, other people may change a file during a run, and put it back. So its version must be
-that of a sealed file (`dynamo.files`): a task reads the bytes that it stands for, or fails.
+In a shared store, another user could change a file during a run and then change it back. So
+only sealed files (`dynamo.files`) have versions there: reading one returns exactly the
+versioned bytes, or fails.
 """
 
 import functools
@@ -34,25 +35,28 @@ _UPLOADED = re.compile(r"^/uploads/\w+/")
 
 
 class FileVersion(NamedTuple):
-    """One of the user's files, at the start of a run."""
+    """The state of one of the user's input files at the start of a run."""
 
     name: str
-    """For people."""
+    """The file's name as shown in messages."""
     version: str
-    """Includes the path, which user code can see. "" if a change would not show."""
+    """The version, or "" if changes can't be detected. It includes the path, which code can see."""
     planned: str
-    """The `version` of its slices, unless it has changed since."""
+    """The `Slice.version` that the file's slices have unless the file has changed since."""
     blocks: Mapping[int, str] = {}
-    """For `Items`: the start of a slice -> a version of that slice alone."""
+    """For an `Items` input, the version of each slice, keyed by the slice's start."""
     is_output: bool = False
     """True for a local file that a job has written: see `mapreduce.features.reuse.rewritten`."""
     derived: frozenset[str] = frozenset()
-    """`derived_for` its slices."""
+    """The planning metadata of the file's slices, as returned by `derived_for`."""
 
 
 def derived_for(part: Slice) -> str:
-    """What planning tells a task about a file, such as the types of its partition columns. That may
-    follow from files which are not read. All fields count but the slice's place and version."""
+    """Return the metadata that planning attached to a slice, such as partition column types.
+
+    The metadata may depend on files that the task does not read. It consists of all fields
+    except the slice's location and version.
+    """
     uncut = replace(part, start=0, stop=0, starts_record=True)
     return ascii(astuple(replace(uncut, path="", version="", nodes=(), input=0, in_ranges=False)))
 
@@ -60,19 +64,19 @@ def derived_for(part: Slice) -> str:
 def of_step(
     store: Store, run: Run, step: int, began_ns: int | None, ahead: Listed
 ) -> dict[str, FileVersion]:
-    """The user's files that a step reads, by path. Raises `InputMissing`.
+    """Return the versions of the user's files that a step reads, by path.
 
-    Local files that were changed after the time `began_ns` have no version. For `ahead` see
-    `Listings.of`.
+    Local files changed after `began_ns` get an empty version. `ahead` is passed to
+    `Listings.of`. A missing input raises `InputMissing`.
     """
     read = zip(run.inputs(step), run.plan.input_steps(step))
     own = [one for one, writer in read if writer is None]
     if not own:
         return {}
-    # Files that a step with `max_splits` does not read count too: they can move its borders.
+    # With `max_splits`, list even the unread files, because they can move split boundaries.
     is_in_layout = not (run.plan.needs(step) or run.spec.steps[step].max_splits)
     splits = run.of_step(step).layout.splits if is_in_layout else ()
-    if not any(split.slices for split in splits):  # it is not planned yet, or no longer
+    if not any(split.slices for split in splits):  # No planned splits are available.
         keeps_empty = run.spec.task_per_file or not run.spec.combine_files
         splits = inputs.plan(
             run.files,
@@ -110,7 +114,7 @@ def of_step(
 
 
 def _is_sealed(part: Slice) -> bool:
-    """True if a writer of the store can't change what the slice's version stands for."""
+    """Return whether the slice's version pins its content, even against the store's writers."""
     match part.source:
         case "store":
             return part.version.startswith(SEALED) or not uploads.is_stored(part.missing)
@@ -120,7 +124,7 @@ def _is_sealed(part: Slice) -> bool:
 
 
 def _stamp(part: Slice) -> str:
-    """What the server of a URL tells besides the size."""
+    """Return the change marker in a URL slice's version, which follows the file's size."""
     return part.version.partition(":")[2]
 
 
@@ -131,7 +135,7 @@ def _of_file(given: InputSpec, part: Slice, began_ns: int | None) -> FileVersion
         return FileVersion(name, f"{name} {content}", part.version)
     name = _UPLOADED.sub("", part.path).encode(errors="backslashreplace").decode()
     if part.source == "scan":
-        stamp = ""  # nothing shows that its keys are unchanged
+        stamp = ""  # There is no way to tell whether the scanned keys are unchanged.
     elif local := _local_path(part):
         stamp = change_stamp(str(Path(given.folder, local)), began_ns)
     elif part.source == "url":
@@ -142,7 +146,7 @@ def _of_file(given: InputSpec, part: Slice, began_ns: int | None) -> FileVersion
 
 
 def _local_path(part: Slice) -> str:
-    """The local file that has the slice, also within an archive; "" if there is none."""
+    """Return the path of the local file or archive that contains the slice, or ""."""
     if part.source == "local":
         return part.path
     outermost = re.sub("^(file|local)://", "", links(part.path)[-1])
@@ -150,13 +154,15 @@ def _local_path(part: Slice) -> str:
 
 
 def located(run: Run, path: str) -> str:
-    """Where the run's driver finds a local path of the job."""
+    """Resolve a local path against the folder from which the job was submitted, if known."""
     return str(Path(run.spec.caller.folder, path)) if run.spec.caller else path
 
 
 def change_stamp(path: str, began_ns: int | None) -> str:
-    """A local file's inode and its time of change (ctime), which programs can't set back. "" if the
-    file is gone, or was changed after `began_ns`."""
+    """Return a stamp made of a local file's inode and ctime, which programs cannot set back.
+
+    Return "" if the file is missing or was changed after `began_ns`.
+    """
     try:
         status = Path(path).stat()
     except OSError:

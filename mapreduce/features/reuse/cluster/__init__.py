@@ -1,9 +1,9 @@
 """The cluster's cache of finished work (docs/guides/reuse.md). Only masters write it.
 
-entries       its keys and values in the store
-store_cache   what one run finds, restores and saves
-eviction      what is listed, cleared and evicted
-keeper        when the leading master evicts
+entries       the cache's keys and values in the store; read this first
+store_cache   finds, restores and saves results for one run
+eviction      lists, clears and evicts entries
+keeper        schedules eviction on the leading master
 fingerprinting
-              how it gets fingerprints from a worker
+              asks a worker for the fingerprints of a job's code
 """

@@ -1,13 +1,13 @@
 """The keys and values of the cache. Only servers can write keys that begin with `piece:`.
 
-    piece:cache:entry:OWNER:FINGERPRINT   an `CacheEntry`
+    piece:cache:entry:OWNER:FINGERPRINT   a `CacheEntry`
     piece:cache:use:RUN:RANDOM            a `Use`; it is deleted after the run
     piece:cache:run:RUN                   the run has saved or used entries, so its own pieces are
                                           deleted by `eviction`, not with the run
 
 Only parts at file:// are copied. Pieces stay at the keys of the run that wrote them, and parts keep
-their chunks; entries and uses only name them. What nothing names is deleted: pieces by `eviction`,
-chunks by the store's collector (docs/internals/collector.md).
+their chunks; entries and uses only refer to them. Unreferenced pieces are deleted by `eviction`,
+and unreferenced chunks by the store's collector (docs/internals/collector.md).
 """
 
 import contextlib
@@ -33,35 +33,35 @@ Value = TypeVar("Value")
 
 
 class Limits(NamedTuple):
-    """The size of all entries, and the time for which each is kept after its last use."""
+    """The cache's maximum total size, and how long an entry is kept after its last use."""
 
     size_bytes: int = CACHE_MB << 20
     age_s: float = CACHE_DAYS * DAY_S
 
 
 class CacheEntry(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of a task, or a record, as the run `run` of a job of `owner` has saved it."""
+    """A cached task result or record. `run` is the run that saved it, and `owner` its user."""
 
     run: str
     owner: str
     used_at: float
-    """In seconds since 1970."""
+    """When the entry was last saved or restored, as a Unix timestamp."""
     ttl_s: float | None
-    """Set if the run has failed, and its user had not asked for reuse."""
+    """A shorter lifetime, set if the entry was saved by a failed run without reuse."""
     size_bytes: int
     origin: str = ""
-    """That of its stored pieces, if it has any."""
+    """The `store_keys.origin` of the attempt that stored the entry's pieces, or ""."""
     uploads: tuple[str, ...] = ()
-    """Those that have the chunks of its parts, or of the record."""
+    """The IDs of the uploads whose chunks hold the entry's parts or record."""
     content: bytes
-    """msgpack: a `FullResult`, or the manifest of a record."""
+    """A `FullResult`, or the manifest of a record, encoded with msgpack."""
 
     def is_expired(self, limits: Limits, now: float) -> bool:
         return now - self.used_at > min(limits.age_s, self.ttl_s or limits.age_s)
 
 
 class Use(msgspec.Struct, frozen=True):
-    """The keys of some entries that a run has restored, and what these named then."""
+    """A pin that protects restored entries, and their pieces and chunks, until `run` ends."""
 
     run: str
     keys: list[str]
@@ -78,7 +78,8 @@ def new_use_key(run: str) -> str:
 
 
 def job_of(run: str) -> str:
-    """
+    """Return the job name in a run ID.
+
     >>> job_of("my-job-1a2b")
     'my-job'
     """
@@ -86,12 +87,12 @@ def job_of(run: str) -> str:
 
 
 def has_cached(store: Store, run: str) -> bool:
-    """True if entries may name pieces of the run."""
+    """Return whether cache entries may refer to the run's pieces."""
     return bool(store.get(RUNS + run).values)
 
 
 def read(store: Store, keys: Iterable[str], kind: type[Value]) -> Iterator[tuple[str, Value]]:
-    """The values of those keys that have one. Damaged ones count as missing."""
+    """Yield each key with its decoded value, skipping missing and damaged values."""
     decoder = msgspec.msgpack.Decoder(kind)
     for key, reading in calls.read_all(store, keys):
         with contextlib.suppress(*UNDECODABLE):

@@ -1,7 +1,7 @@
-"""Lists the cache, removes entries, and deletes the pieces that nothing names any more.
+"""Listing and removing the cluster's cache entries, and deleting unreferenced pieces.
 
-An entry stays while the run that saved it, or one that uses it, is running. Any master may do this
-at any time, also one that no longer leads: see `StoreCache._use`.
+An entry is not removed while a run that saved or restored it is running. Eviction is safe on
+any master at any time, even on a former leader: see `StoreCache._use`.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -18,7 +18,7 @@ from mapreduce.features.reuse.cluster.entries import ENTRIES, RUNS, USES, CacheE
 
 
 class Usage(msgspec.Struct, frozen=True):
-    """What the runs of one job have saved."""
+    """A summary of the cache entries that one job's runs have saved."""
 
     job: str
     owner: str
@@ -26,7 +26,7 @@ class Usage(msgspec.Struct, frozen=True):
     size_bytes: int
     used_at: float
     in_use: bool
-    """True if a running job needs some of them."""
+    """Whether a running job needs any of these entries."""
 
 
 class Cleared(msgspec.Struct, frozen=True):
@@ -39,15 +39,15 @@ class Cleared(msgspec.Struct, frozen=True):
 
 class _Contents(NamedTuple):
     entries: dict[str, CacheEntry]
-    """By key, without their contents."""
+    """All entries by key, with their `content` left empty."""
     in_use: set[str]
-    """Keys of entries."""
+    """The keys of the entries that running jobs need."""
     garbage: list[str]
-    """The keys of damaged entries, and of the uses of runs that have ended."""
+    """The keys of damaged entries, and of `Use` pins whose runs have ended."""
 
 
 def usage(store: Store) -> list[Usage]:
-    """By job, the one that was used last first."""
+    """Return the cache usage of each job, most recently used first."""
     contents = _read(store)
     by_job: dict[tuple[str, str], dict[str, CacheEntry]] = {}
     for key, entry in contents.entries.items():
@@ -75,8 +75,10 @@ def clear(store: Store, chosen: Callable[[CacheEntry], bool]) -> Cleared:
 
 
 def forget_job(store: Store, job: str, *, only_unasked: bool = False) -> None:
-    """Remove what the runs of a job have saved; with `only_unasked`, what they have kept because
-    they failed."""
+    """Remove a job's cache entries.
+
+    With `only_unasked`, remove only the entries that failed runs without reuse have saved.
+    """
 
     def is_chosen(entry: CacheEntry) -> bool:
         return entries.job_of(entry.run) == job and (entry.ttl_s is not None or not only_unasked)
@@ -86,7 +88,7 @@ def forget_job(store: Store, job: str, *, only_unasked: bool = False) -> None:
 
 
 def evict(store: Store, limits: Limits, now: float) -> None:
-    """Remove the entries that are too old, and then those used longest ago until the rest fits."""
+    """Remove expired entries, then the least recently used, until the cache fits its limit."""
     contents = _read(store)
     excess_bytes = _size_bytes(contents.entries.values()) - limits.size_bytes
     unused = [(key, one) for key, one in contents.entries.items() if key not in contents.in_use]
@@ -113,10 +115,10 @@ def _read(store: Store) -> _Contents:
 
 
 def _remove(store: Store, keys: Iterable[str]) -> None:
-    """Delete entries and uses, and then the unnamed pieces of runs that have ended.
+    """Delete entries and `Use` pins, and then the unreferenced pieces of ended runs.
 
-    A piece is named by its run, then by an entry, then by a use. They are read in this order, so a
-    name that passes from one to the next is not missed.
+    The reference to a piece passes from its run to an entry, and from there to a `Use`.
+    Reading them in the same order ensures that a reference is not missed while it moves.
     """
     _delete(store, keys)
     runs = {key.removeprefix(RUNS) for key in store.list(RUNS)}

@@ -1,6 +1,7 @@
 """Gets the fingerprints of a job's code from a worker.
 
-They need the loaded code, which never runs in a master, and the versions of the workers' libraries.
+A master cannot compute them, because it never loads user code, and because they include the
+versions of the workers' libraries.
 """
 
 import functools
@@ -15,13 +16,13 @@ from mapreduce.features.reuse import effects
 
 
 class Vault(Protocol):
-    """See `mapreduce.cluster.master.vault`."""
+    """The interface to `mapreduce.cluster.master.vault`, which hides secrets in fingerprints."""
 
     def hidden(self, code: CodePrint, owner: str) -> CodePrint: ...
 
 
 class Errands(Protocol):
-    """See `mapreduce.cluster.master.errands`."""
+    """The interface to `mapreduce.cluster.master.errands`, which runs auxiliary tasks."""
 
     def new_name(self, run: str) -> str: ...
 
@@ -31,7 +32,7 @@ class Errands(Protocol):
 
 
 class Fingerprinter:
-    """Used in the hub."""
+    """Runs fingerprinting tasks on workers. Use it only in the master's gevent thread."""
 
     def __init__(self, errands: Errands, vault: Vault) -> None:
         self._errands = errands
@@ -48,7 +49,7 @@ class Fingerprinter:
     def look_at(
         self, run: Run, paths: tuple[str, ...], gives_up: Callable[[], bool]
     ) -> dict[str, str]:
-        """The same for the versions of files, as one of the workers has them."""
+        """Return the current versions of `paths`, as one of the workers sees them."""
         return self._result(run, paths, gives_up).reads.files
 
     def _result(self, run: Run, paths: tuple[str, ...], gives_up: Callable[[], bool]) -> FullResult:

@@ -1,5 +1,4 @@
-"""Keeps the cluster's cache (`mapreduce.features.reuse.cluster`) within its limits, during one
-term."""
+"""Background eviction, with which the leading master keeps the cache within its limits."""
 
 import logging
 import time
@@ -23,19 +22,22 @@ log = logging.getLogger("mapreduce.master")
 
 ROUND_S = 600.0
 FIRST_ROUND_S = 20.0
-"""A new leader first continues the jobs."""
+"""The delay before a new leader's first eviction, which lets it resume running jobs first."""
 TIME_SHARE = 0.05
-"""A round reads all entries. Rounds take at most this part of the time."""
+"""The maximum fraction of time spent on eviction rounds, each of which reads all entries."""
 
 
 class Threads(Protocol):
-    """See `mapreduce.cluster.master.threads`."""
+    """The interface to `mapreduce.cluster.master.threads`, which runs blocking calls."""
 
     def call(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T: ...
 
 
 class CacheKeeper:
-    """Evicts from time to time, and after each run that has used the cache. Used in the hub."""
+    """Evicts cache entries periodically, and after each run that has used the cache.
+
+    Use it only in the master's gevent thread.
+    """
 
     def __init__(self, store: Store, threads: Threads, limits: Limits) -> None:
         self.limits = limits
@@ -54,7 +56,7 @@ class CacheKeeper:
         }
 
     def clear(self, patterns: Sequence[str], owner: str | None) -> Cleared:
-        """Remove what the jobs with matching names have saved; with `owner`, only that person's."""
+        """Remove the entries of jobs that match `patterns`, and belong to `owner` if given."""
 
         def is_chosen(entry: CacheEntry) -> bool:
             matches = any(fnmatchcase(job_of(entry.run), pattern) for pattern in patterns)

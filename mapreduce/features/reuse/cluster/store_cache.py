@@ -1,4 +1,4 @@
-"""The cache as one run sees it: see `mapreduce.features.reuse.contract`."""
+"""The implementation of `mapreduce.features.reuse.contract.Cache` on a cluster's store."""
 
 import threading
 import time
@@ -26,7 +26,7 @@ from mapreduce.features.reuse.effects import are_remote, folder_of, path_of
 
 
 class StoreCache:
-    """The entries of the owner of `run`. `clock` returns seconds since 1970."""
+    """One run's access to its owner's cache entries. `clock` returns a Unix timestamp."""
 
     def __init__(
         self, store: Store, run: Run, limits: Limits, clock: Callable[[], float] = time.time
@@ -36,9 +36,9 @@ class StoreCache:
         self._limits = limits
         self._clock = clock
         self._room_bytes = limits.size_bytes
-        """A run that saved more than this would only evict its own entries."""
+        """How many more bytes this run may save. Saving more would only evict its own entries."""
         self._progress_lock = threading.Lock()
-        """Steps that run side by side restore their tasks in a thread each."""
+        """Guards `Run.verified_bytes`, because parallel steps restore in separate threads."""
         self.has_written = False
 
     # Results of tasks ----------------------------------------------------------------------------
@@ -65,7 +65,10 @@ class StoreCache:
     def _present(
         self, wanted: Wanted, entry: CacheEntry, listed: Callable[[str], set[str]]
     ) -> FullResult | None:
-        """What is wanted of an entry, if its pieces exist. `listed` returns keys by prefix."""
+        """Return an entry's result with only the wanted data, or None if it is unusable.
+
+        `listed` returns the store's keys with a prefix, to check that the pieces still exist.
+        """
         if (result := _result(entry)) is None:
             return None
         has_pieces = wanted.with_pieces and result.pieces
@@ -79,8 +82,10 @@ class StoreCache:
         return replace(result, pieces=pieces, parts=tuple(parts)) if is_usable else None
 
     def _are_intact(self, parts: Sequence[Part]) -> bool:
-        """True if the chunks have what the task wrote: every user can overwrite them. This reads
-        all of the parts, but gives up when the run is killed."""
+        """Verify cached parts by reading them in full, because any user can overwrite chunks.
+
+        Return False if a part is damaged or not sealed, or if the run is ending.
+        """
         left_bytes = sum(part.size_bytes for part in parts)
         try:
             for manifest in map(_manifest, parts):
@@ -96,7 +101,7 @@ class StoreCache:
         return True
 
     def _count(self, done: int = 0, total: int = 0) -> None:
-        """Add bytes to the progress that the run's users see."""
+        """Add bytes to the verification progress that the job's status shows."""
         with self._progress_lock:
             done_before, total_before = self._run.verified_bytes
             self._run.verified_bytes = done_before + done, total_before + total
@@ -122,13 +127,16 @@ class StoreCache:
         return len(new)
 
     def _in_store(self, attempt: AttemptId, part: Part) -> Part:
-        """The part, or a copy if it is on a shared disk: there the commit gives it to the user."""
+        """Return the part as a file in the store, copying it if it is on a shared disk.
+
+        The cache needs its own copy because the commit hands the original to the user.
+        """
         if not is_url(path_of(self._run, attempt, part)):
             return part
         return _copied(part, attempt, folder_of(self._store, self._run, attempt, part), self._parts)
 
     def _with_parts_in_place(self, attempt: AttemptId, result: FullResult) -> FullResult:
-        """Copy those parts of an entry that belong on a shared disk."""
+        """Copy cached parts out of the store if their destination is on a shared disk."""
         parts = (
             _copied(part, attempt, self._parts, folder_of(self._store, self._run, attempt, part))
             if is_url(path_of(self._run, attempt, part))
@@ -139,7 +147,7 @@ class StoreCache:
 
     @property
     def _parts(self) -> Output:
-        """Reads and writes parts in the store. They get no names, so any folder will do."""
+        """An output for cached parts in the store. They are never published, so any folder works."""
         return self._run.open_output(self._store, f"/{RUNS}")
 
     # Records -------------------------------------------------------------------------------------
@@ -185,17 +193,20 @@ class StoreCache:
         }
 
     def _add(self, new: Mapping[str, CacheEntry], manifests: Sequence[Manifest]) -> None:
-        """The marks keep the run's cleanup, and a purge of its output, from deleting the chunks."""
+        """Store new entries, after marking their chunks as shared.
+
+        The markers keep the run's cleanup, or a purge of its output, from deleting the chunks.
+        """
         if new:
             self._register()
             sharing.mark(self._store, manifests)
             self._put(new)
 
     def _use(self, found: Mapping[str, CacheEntry]) -> dict[str, CacheEntry]:
-        """Protect what the entries name until the run has ended. Returns those that are protected.
+        """Pin and renew entries for this run, and return those that were pinned in time.
 
-        This writes the use and then reads the entry; eviction deletes the entry and then reads the
-        uses. So one of the two sees the other.
+        This method writes a `Use` and then rereads the entry, whereas eviction deletes the entry
+        and then reads the uses. So in a race, at least one side sees the other's write.
         """
         if not found:
             return {}
@@ -240,7 +251,8 @@ def _result(entry: CacheEntry) -> FullResult | None:
 
 
 def _size_bytes(result: FullResult) -> int:
-    """A piece knows only its size before compression; the counter has what was stored."""
+    """Return the stored size of a result's pieces and parts."""
+    # Prefer the counter, because a piece records only its uncompressed size.
     pieces = result.counters.get("shuffle_bytes") or sum(one.size_bytes for one in result.pieces)
     return (pieces if result.pieces else 0) + sum(part.size_bytes for part in result.parts)
 

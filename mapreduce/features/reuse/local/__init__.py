@@ -1,1 +1,1 @@
-"""The cache of the runners on one machine, and how they get fingerprints."""
+"""The reuse cache in a local folder, for runs on one machine. Read `cache.py` first."""

@@ -1,4 +1,4 @@
-"""The cache of the runners on one machine (`mapreduce.features.reuse.contract`).
+"""The implementation of `mapreduce.features.reuse.contract.Cache` on a local folder.
 
 An entry is one file: the task's result, the blocks of its pieces, then the bytes of its parts. A
 run copies what it reuses, and checks it on the way. So it notices damage before any task depends on
@@ -25,7 +25,7 @@ _decoder = msgspec.msgpack.Decoder(FullResult)
 
 
 class LocalCache:
-    """Copies between `folder` and a run, whose pieces are in `store`."""
+    """A cache that copies results between `folder` and a run whose pieces are in `store`."""
 
     def __init__(self, folder: CacheFolder, store: Store, run: Run) -> None:
         self._folder = folder

@@ -4,9 +4,9 @@
     frame  := length checksum bytes
     length, checksum := 4 bytes each, big-endian; the CRC-32 covers the file's name and the bytes
 
-The first frame has the name of the job. A file's modification time is when it expires, and its time
-of change when it was last used. Files appear by renaming and never change, so processes need no
-locks. Nothing waits for the disk: after a power loss a file is intact, or counts as missing.
+The first frame contains the job's name. A file's mtime is its expiry time, and its ctime is
+its last use. Files are renamed into place and never modified, so processes need no locks.
+Nothing is synced to disk, because a file damaged by a power loss is treated as missing.
 """
 
 import contextlib
@@ -28,21 +28,21 @@ _HEAD = struct.Struct(">II")
 _WRITING = "writing-"
 _DAY_S = 24 * 3600.0
 _SPARED_BYTES = 1 << 30
-"""The cache leaves so much of its disk free, or a twentieth if that is less."""
+"""The disk space that the cache leaves free, or a twentieth of the disk if that is less."""
 
 
 class Damaged(OSError):
-    """A file of the cache is cut off, or has other bytes than were written."""
+    """A cache file is truncated or fails its checksum."""
 
 
 class Limits(NamedTuple):
     size_bytes: int = 10 << 30
     age_s: float = 14 * _DAY_S
-    """Since the last use."""
+    """How long a file is kept after its last use."""
 
 
 class Usage(NamedTuple):
-    """What the cache has of one job. `used_at` is in seconds since 1970."""
+    """A summary of one job's cache files. `used_at` is a Unix timestamp."""
 
     job: str
     entries: int
@@ -51,9 +51,9 @@ class Usage(NamedTuple):
 
 
 class CacheFolder:
-    """Files of frames, by name. It creates the folder with the first file.
+    """A size-limited folder of checksummed cache files. The first write creates the folder.
 
-    For room it removes the files that were used longest ago, but none that this object has used.
+    To free space it removes the least recently used files, except those that this object used.
     """
 
     def __init__(self, path: Path, limits: Limits) -> None:
@@ -66,14 +66,17 @@ class CacheFolder:
 
     @classmethod
     def default(cls) -> Self:
-        """The user's cache. Raises `JobError` for invalid limits in the environment."""
+        """Return the user's cache. Raise `JobError` if the environment sets invalid limits."""
         size_bytes = _setting("MAPREDUCE_CACHE_MIB", 1 << 20, Limits().size_bytes)
         age_s = _setting("MAPREDUCE_CACHE_DAYS", _DAY_S, Limits().age_s)
         return cls(cache_home() / "reuse", Limits(int(size_bytes), age_s))
 
     def read(self, name: str) -> Iterator[bytes]:
-        """The frames that were written. Raises `OSError` if the file is missing or damaged. Once
-        the first is read, the others can be read whoever removes the file."""
+        """Return an iterator over a file's frames, after the frame with the job's name.
+
+        The file stays open, so it can be read to the end even if another process removes it.
+        A missing or damaged file raises `OSError`.
+        """
         frames = self._frames(name)
         next(frames, None)
         return frames
@@ -82,7 +85,7 @@ class CacheFolder:
         seed = crc32(name.encode())
         with (self.path / name).open("rb") as file:
             status = os.fstat(file.fileno())
-            # Results are pickles, which can run code.
+            # Ignore other users' files, because results are pickles, which can run code.
             if status.st_uid != os.geteuid() or self._is_expired(status):
                 raise FileNotFoundError(name)
             while head := file.read(_HEAD.size):
@@ -95,7 +98,7 @@ class CacheFolder:
     def write(
         self, name: str, job: str, frames: Iterable[bytes], size_bytes: int, ttl_s: float | None
     ) -> bool:
-        """Add or replace a file of about `size_bytes`. Returns False if there is no room."""
+        """Add or replace a file of about `size_bytes`. Return False if it does not fit."""
         if self._others is None:
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
             self.trim()
@@ -115,7 +118,7 @@ class CacheFolder:
         return True
 
     def touch(self, name: str) -> None:
-        """Count a file as new."""
+        """Mark a file as just used, and renew its lifetime."""
         self._used.add(name)
         with contextlib.suppress(OSError):
             self._set_expiry(str(self.path / name), None)
@@ -135,7 +138,7 @@ class CacheFolder:
         return bool(self._used)
 
     def trim(self) -> None:
-        """Remove what has expired, and what exceeds the limit of size."""
+        """Remove expired files, then the least recently used, until the cache fits its limit."""
         files = sorted(self._files(), key=lambda file: -file[1].st_ctime_ns)
         self._others = [(name, status.st_size) for name, status in files]
         self._size_bytes = sum(size_bytes for _, size_bytes in self._others)
@@ -152,7 +155,7 @@ class CacheFolder:
         return True
 
     def _files(self) -> Iterator[tuple[str, os.stat_result]]:
-        """Those that are complete. Removes expired ones, and what killed processes have left."""
+        """Yield each cache file's name and status, removing expired and abandoned files."""
         for name in os.listdir(self.path) if self.path.is_dir() else ():  # noqa: PTH208 - faster
             with contextlib.suppress(FileNotFoundError):
                 status = (self.path / name).stat()
@@ -170,7 +173,7 @@ class CacheFolder:
     # For `mapreduce cache` -----------------------------------------------------------------------
 
     def usage(self) -> list[Usage]:
-        """By the name of the job that has saved the files; "" for damaged ones."""
+        """Return the cache usage of each job. Damaged files are listed under the name ""."""
         jobs: dict[str, Usage] = {}
         for name, status in self._files():
             job = self._job_of(name)
