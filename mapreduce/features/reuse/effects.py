@@ -38,9 +38,9 @@ def fingerprinting(
     """Build a subjob whose only task fingerprints the code, or the files `look_at` if given."""
     subjob = SubjobSpec(name=name, spec=run.spec, run=run.id, code=run.code)
     attempt = AttemptId(TaskId(name, "map", 0), 1)
-    return subjob, LookTask(attempt=attempt, paths=look_at) if look_at else FingerprintTask(
-        attempt=attempt
-    )
+    if look_at:
+        return subjob, LookTask(attempt=attempt, paths=look_at)
+    return subjob, FingerprintTask(attempt=attempt)
 
 
 def read_record(using: Resources, key: str, kind: type[T]) -> T | None:
@@ -63,9 +63,9 @@ def split_points(using: Resources, step: int) -> bytes:
 
 def save(using: Resources, finished: Sequence[Finished], ttl_s: float | None) -> int:
     """Cache finished tasks, with a sampling task's split points, and return how many fitted."""
-    for one in finished:
-        if (step := _step_of_split_points(using.run, one.attempt)) is not None:
-            key = digest("split points", one.fingerprint)
+    for task in finished:
+        if (step := _step_of_split_points(using.run, task.attempt)) is not None:
+            key = digest("split points", task.fingerprint)
             using.cache.write_record(key, split_points(using, step), ttl_s)
     return using.cache.save(finished, ttl_s)
 
@@ -74,8 +74,8 @@ def restore(using: Resources, wanted: Sequence[Wanted]) -> list[FullResult | Non
     """Restore the wanted results from the cache, with None for each task that has to run."""
     results = using.cache.restore(wanted) if wanted else []
     return [
-        as_reused(result, one) if result and _restore_split_points(using, one) else None
-        for one, result in zip(wanted, results, strict=True)
+        as_reused(result, request) if result and _restore_split_points(using, request) else None
+        for request, result in zip(wanted, results, strict=True)
     ]
 
 

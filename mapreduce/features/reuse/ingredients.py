@@ -79,10 +79,10 @@ class Recipe(msgspec.Struct, frozen=True):
     def fingerprint(self) -> str:
         """The fingerprint of the whole subjob, or "" if the subjob cannot be reused."""
         code = self.all_code
-        if any(one.never for one in code) or not all((*self.files.values(), *self.needs)):
+        if any(part.never for part in code) or not all((*self.files.values(), *self.needs)):
             return ""
         prints = *code, self.of_maps, self.of_reduces, self.of_splits
-        return digest("whole", [one.digest for one in prints], self.files, self.needs)
+        return digest("whole", [part.digest for part in prints], self.files, self.needs)
 
 
 def recipe(
@@ -105,7 +105,7 @@ def recipe(
     of_maps = common | output if maps_see_output else common
     read = zip(run.inputs(step), run.plan.input_steps(step))
     of_splits = {f"the option {name}": fields[name] for name in sorted(OF_SPLITS)}
-    of_splits["the list of inputs"] = [_of_input(one, writer) for one, writer in read]
+    of_splits["the list of inputs"] = [_of_input(source, writer) for source, writer in read]
     of_splits["the layout of the input, such as the type of a partition column,"] = [
         sorted(file.derived) for file in files.values()
     ]
@@ -122,10 +122,10 @@ def recipe(
     )
 
 
-def _of_input(given: InputSpec, writer: int | None) -> tuple[object, ...]:
+def _of_input(source: InputSpec, writer: int | None) -> tuple[object, ...]:
     """Return an input's fields for the fingerprint, omitting a path that is unique to this run."""
-    is_temporary = writer is not None or given.is_copy
-    return writer, *astuple(replace(given, path="") if is_temporary else given)
+    is_temporary = writer is not None or source.is_copy
+    return writer, *astuple(replace(source, path="") if is_temporary else source)
 
 
 def _with_earlier_code(
@@ -137,13 +137,13 @@ def _with_earlier_code(
     """
     maps = dict(code.maps)
     read = zip(run.inputs(step), run.plan.input_steps(step))
-    writers = [(one.mapper, writer) for one, writer in read if writer is not None]
+    writers = [(source.mapper, writer) for source, writer in read if writer is not None]
     writers += itertools.product(maps, run.spec.steps[step].broadcast)
     for mapper, writer in writers:
         own = maps[mapper]
         theirs = earlier[run.of_step(writer)].all_code
-        added = {f"the code of step {writer + 1}": digest([one.digest for one in theirs])[:32]}
-        never = f"step {writer + 1} can't be reused" if any(one.never for one in theirs) else ""
+        added = {f"the code of step {writer + 1}": digest([part.digest for part in theirs])[:32]}
+        never = f"step {writer + 1} can't be reused" if any(part.never for part in theirs) else ""
         maps[mapper] = replace(own, ingredients=own.ingredients | added, never=own.never or never)
     return replace(code, maps=maps)
 
@@ -156,7 +156,7 @@ def _common(run: Run, subjob: Subjob, fields: Mapping[str, Any]) -> dict[str, An
     return {
         **{f"the option {name}": fields[name] for name in counted},
         **{f"the parameter {name}": value for name, value in run.spec.params.items()},
-        **{f"{one.name} of depends_on": one.version for one in run.spec.depends_on},
+        **{f"{source.name} of depends_on": source.version for source in run.spec.depends_on},
         "the environment": variables.fingerprint(run.spec.env),
         "the sampling": subjob.sampling,
         "the runner": run.can_skip_tasks,
@@ -182,7 +182,7 @@ def _first_file(run: Run, step: int, files: Mapping[str, FileVersion]) -> dict[s
     if step or not files or not _writes_parquet(run, step):
         return {}
     path, file = next(iter(files.items()))
-    names = [one.format for one in run.inputs(step)]
+    names = [source.format for source in run.inputs(step)]
     may_be_parquet = any(name.startswith("parquet") for name in (*names, format_of(path)))
     first = file.version, sorted(file.derived), names
     return {"the first input file": first} if may_be_parquet else {}
@@ -234,26 +234,29 @@ class TaskPrints:
     def matches_files(self) -> bool:
         """Return whether the splits were planned from the file versions in the recipe."""
         slices = (part for split in self._layout.splits for part in split.slices)
-        own = {
+        planned = {
             (part.path, part.version, derived_for(part))
             for part in slices
             if self._writers[part.input] is None
         }
         files = self._files.items()
-        listed = {(path, file.planned, one) for path, file in files for one in file.derived}
-        return own <= listed if self._reads_some else own == listed
+        listed = {(path, file.planned, info) for path, file in files for info in file.derived}
+        return planned <= listed if self._reads_some else planned == listed
 
     def maps(self, code: StepPrints) -> list[str]:
         common = digest("map", self._recipe.of_maps.digest, self._shared)
-        digests = {mapper: "" if one.never else one.digest for mapper, one in code.maps.items()}
+        digests = {
+            mapper: "" if part_code.never else part_code.digest
+            for mapper, part_code in code.maps.items()
+        }
         prints = []
         for index, split in enumerate(self._layout.splits):
-            given = self._inputs[split.slices[0].input if split.slices else 0]
+            source = self._inputs[split.slices[0].input if split.slices else 0]
             versions = [self._version(part) for part in split.slices]
-            place = self._place(index, split, code.maps[given.mapper])
-            read = given.format, versions, list(map(_extent, split.slices))
-            is_known = digests[given.mapper] and all(versions)
-            prints.append(digest(common, digests[given.mapper], place, read) if is_known else "")
+            place = self._place(index, split, code.maps[source.mapper])
+            read = source.format, versions, list(map(_extent, split.slices))
+            is_known = digests[source.mapper] and all(versions)
+            prints.append(digest(common, digests[source.mapper], place, read) if is_known else "")
         return prints
 
     def reduces(self, code: StepPrints, maps: Sequence[str]) -> list[str]:

@@ -20,9 +20,9 @@ def of_blocks(store: Store, run: Run, path: str) -> dict[int, str]:
 
     The result is empty if the side file with the items has changed since it was submitted.
     """
-    count, each, digest = numbers.parsed(path)
-    side = next(one.path for one in run.spec.files if one.name == ITEMS_FILE + digest)
-    starts = range(0, count, each)
+    count, items_per_block, digest = numbers.parsed(path)
+    side = next(sent.path for sent in run.spec.files if sent.name == ITEMS_FILE + digest)
+    starts = range(0, count, items_per_block)
     with contextlib.ExitStack() as stack:
         if run.files == "local":
             file = seekable.of_file(stack.enter_context(Path(side).open("rb")))

@@ -99,11 +99,11 @@ class Lookup:
             for step in range(len(code))
         ]
         self._rewritten = Rewritten(using)
-        self._files = [self._rewritten.with_first_versions(*one) for one in enumerate(files)]
+        self._files = [self._rewritten.with_first_versions(*pair) for pair in enumerate(files)]
         self.checker = Checker(using, code)
         self.whole_reads: dict[Subjob, Reads] = {}
         """The `Record.reads` of each subjob whose record this run has found or written."""
-        self._refusals: dict[Subjob, dict[str, None]] = {one: {} for one in run.subjobs.values()}
+        self._refusals: dict[Subjob, dict[str, None]] = {job: {} for job in run.subjobs.values()}
         self.recipes: dict[Subjob, Recipe] = {}
         self.fingerprints: dict[Subjob, str] = {}
         for subjob in run.subjobs.values():
@@ -138,9 +138,9 @@ class Lookup:
         The reads are checked again because another run may have replaced an entry meanwhile.
         """
         results = effects.restore(self._using, wanted)
-        for index, (one, result) in enumerate(zip(wanted, results)):
-            if result and not self._holds(one.attempt.task.job, result.reads):
-                run_effects.delete(self._using.store, self._run, [(one.attempt, result)])
+        for index, (request, result) in enumerate(zip(wanted, results)):
+            if result and not self._holds(request.attempt.task.job, result.reads):
+                run_effects.delete(self._using.store, self._run, [(request.attempt, result)])
                 results[index] = None
         return results
 
@@ -158,8 +158,8 @@ class Lookup:
             self.checker.renew()
             self._rewritten.save()
         for subjob in () if run.spec.reuse_check else reversed(run.subjobs.values()):
-            if found := self._whole(subjob, number, is_read=subjob in read):
-                whole[subjob] = found
+            if results := self._whole(subjob, number, is_read=subjob in read):
+                whole[subjob] = results
                 run.listings.keep(subjob.step, self._listed)
             else:
                 read.update(subjob.needs, map(run.of_step, run.plan.needs(subjob.step)))
@@ -184,20 +184,22 @@ class Lookup:
             for task, result in saved.items()
         ]
         needed = {task for task, result in saved.items() if _has_data(task, result, is_read)}
-        there = using.cache.find(saved[task].reused_as for task in needed)
-        if not all(saved[task].reused_as in there for task in needed):
+        cached = using.cache.find(saved[task].reused_as for task in needed)
+        if not all(saved[task].reused_as in cached for task in needed):
             return None
         if number is None:
             return record
         restored = dict(zip(saved, self._restore(wanted)))
         if not all(restored[task] for task in needed):
-            unused = [(AttemptId(task, number), one) for task, one in restored.items() if one]
+            unused = [
+                (AttemptId(task, number), result) for task, result in restored.items() if result
+            ]
             run_effects.delete(using.store, self._run, unused)
             return None
         effects.write_record(using, key, stored, None)
         results = [
-            restored[task] or effects.as_reused(replace(result, parts=()), one)
-            for (task, result), one in zip(saved.items(), wanted)
+            restored[task] or effects.as_reused(replace(result, parts=()), request)
+            for (task, result), request in zip(saved.items(), wanted)
         ]
         maps = len(record.maps)
         return record._replace(maps=tuple(results[:maps]), reduces=tuple(results[maps:]))
@@ -257,14 +259,14 @@ class Lookup:
         found.fingerprints.update(own)
         for prints in choices:
             left = {task: key for task, key in prints.items() if key and task not in found.results}
-            there = using.cache.find(left.values())
+            cached = using.cache.find(left.values())
             hits = [
                 task
                 for task, key in left.items()
-                if key in there
-                and ingredients.is_allowed(there[key], self._run)
+                if key in cached
+                and ingredients.is_allowed(cached[key], self._run)
                 and task not in found.checked
-                and self._holds(task.job, there[key].reads)
+                and self._holds(task.job, cached[key].reads)
             ]
             if prints is own and self._run.spec.reuse_check:
                 found.checked.update(_sample(hits, salt))
@@ -273,7 +275,7 @@ class Lookup:
             ]
             wanted = [Wanted(left[task], AttemptId(task, number or 0)) for task in taken]
             results: Sequence[FullResult | None] = (
-                [effects.as_reused(there[one.fingerprint], one) for one in wanted]
+                [effects.as_reused(cached[request.fingerprint], request) for request in wanted]
                 if number is None
                 else self._restore(wanted)
             )
@@ -321,7 +323,7 @@ def _has_data(task: TaskId, result: FullResult, is_read: bool) -> bool:
 def _by_task(
     subjob: Subjob, kind: Literal["map", "reduce"], prints: Sequence[str]
 ) -> dict[TaskId, str]:
-    return {TaskId(subjob.name, kind, index): one for index, one in enumerate(prints)}
+    return {TaskId(subjob.name, kind, index): key for index, key in enumerate(prints)}
 
 
 def _sample(tasks: Sequence[TaskId], salt: object) -> list[TaskId]:

@@ -44,8 +44,8 @@ class Total:
         self._written: set[str] = set()
         self._context: dict[str, str] = {}
         self._never = ""
-        for one in reads:
-            self.add(one)
+        for task_reads in reads:
+            self.add(task_reads)
 
     def add(self, reads: Reads) -> None:
         for path, version in reads.files.items():
@@ -74,8 +74,8 @@ class Checker:
         self._using = using
         self._code = code
         self._records: dict[str, Paths] = {}
-        self._keys = [[self._load(one) for one in step.all] for step in code]
-        self._modules = {path for step in code for one in step.all for path in one.files}
+        self._keys = [[self._load(part) for part in step.all] for step in code]
+        self._modules = {path for step in code for part in step.all for path in part.files}
         self.versions: Mapping[str, str] = {}
         """The current versions of the files in `paths`, as returned by `LookAtFiles`."""
 
@@ -99,11 +99,11 @@ class Checker:
 
         def completed(code: CodePrint) -> CodePrint:
             named = code.named | self._records[self._load(code)].written
-            there = {path: version for path, version in named.items() if version}
-            return replace(code, ingredients=code.ingredients | there)
+            existing = {path: version for path, version in named.items() if version}
+            return replace(code, ingredients=code.ingredients | existing)
 
         code = self._code[step]
-        maps = {mapper: completed(one) for mapper, one in code.maps.items()}
+        maps = {mapper: completed(part) for mapper, part in code.maps.items()}
         return StepPrints(maps, completed(code.reduce) if code.reduce.ingredients else code.reduce)
 
     def settled(self, step: int, reads: Reads) -> Reads:
@@ -121,7 +121,7 @@ class Checker:
         maps = self._code[step].maps.values()
         if context.pop("task", None) and not all(code.sees_task for code in maps):
             never = "the code reads `context.task` by a computed name"
-        files = {path: one for path, one in reads.files.items() if path not in self._modules}
+        files = {path: stamp for path, stamp in reads.files.items() if path not in self._modules}
         return Reads(files, context=context, never=never)
 
     def note(self, step: int, used: Paths, ttl_s: float | None) -> None:
@@ -130,8 +130,10 @@ class Checker:
             old = self._records[key]
             read = tuple(dict.fromkeys([*used.read, *old.read]))[:MOST_PATHS]
             added = [path for path in used.written if path not in old.written]
-            room = max(0, MOST_READ - len(old.written))
-            new = Paths(read, old.written | {one: code.named.get(one, "") for one in added[:room]})
+            capacity = max(0, MOST_READ - len(old.written))
+            new = Paths(
+                read, old.written | {path: code.named.get(path, "") for path in added[:capacity]}
+            )
             if code.ingredients and (set(read) != set(old.read) or new.written != old.written):
                 effects.write_record(self._using, key, new, ttl_s)
                 self._records[key] = new

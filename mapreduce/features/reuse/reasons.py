@@ -30,7 +30,7 @@ def of(new: Recipe, old: Recipe | None, had_older_code: bool, of_reads: Iterable
 def _never(recipe: Recipe) -> list[str]:
     unknown = (name for name, version in recipe.files.items() if not version)
     return [
-        *dict.fromkeys(one.never for one in recipe.all_code if one.never),
+        *dict.fromkeys(code.never for code in recipe.all_code if code.never),
         *(f"a change of {name} would not be noticed" for name in unknown),
     ]
 
@@ -45,7 +45,7 @@ def _changes(new: Recipe, old: Recipe) -> list[str]:
     ]
     changes = [change for own, other in pairs for change in own.changes(other)]
     if new.files.keys() != old.files.keys() and any(
-        one.sees_task for one in new.code.maps.values()
+        code.sees_task for code in new.code.maps.values()
     ):
         changes.append("later tasks have new numbers, which code with the word `task` may read")
     # Uploading changed files also changes the list of inputs. Naming the files is more useful,

@@ -232,13 +232,14 @@ class Reuser(Hooks):
         # skips their whole step.
         deleted = (won.result for won in batch.values() if not _has_data(subjob, won.result))
         self._saved_s += sum(result.busy_seconds for result in deleted)
-        for one in finished:
-            if one.attempt.task in found.checked:
-                yield from self._check(subjob, one, work.spare_number)
+        for entry in finished:
+            if entry.attempt.task in found.checked:
+                yield from self._check(subjob, entry, work.spare_number)
         if finished and not self._difference:
             count = yield from UseCache(partial(_saved, lookup, finished, self._ttl_s))
             remote = sum(
-                effects.are_remote(self._run, one.attempt, one.result.parts) for one in finished
+                effects.are_remote(self._run, entry.attempt, entry.result.parts)
+                for entry in finished
             )
             if remote:
                 remedy = "to reuse them, write to the store or to file://"
@@ -246,7 +247,7 @@ class Reuser(Hooks):
             if count + remote < len(finished):
                 self._warn("some tasks were not saved", "the cache has no room for them")
             self._saved_s += (
-                sum(one.result.busy_seconds for one in finished) * count / len(finished)
+                sum(entry.result.busy_seconds for entry in finished) * count / len(finished)
             )
             yield from self._record_run()
         work.unsaved = {
@@ -306,7 +307,7 @@ class Reuser(Hooks):
         if lookup is None or self._recorded == (set(accepted), paths := lookup.paths_read()):
             return
         self._recorded = set(accepted), paths
-        recipes = {label(run, one): own for one, own in lookup.recipes.items()}
+        recipes = {label(run, subjob): recipe for subjob, recipe in lookup.recipes.items()}
         record = LastRun(recipes, accepted, paths)
         with contextlib.suppress(Exception):
             yield from UseCache(

@@ -35,16 +35,16 @@ class Rewritten:
     ) -> dict[str, FileVersion]:
         """Return `files`, giving each job output the earliest version with the same content."""
         run = self._using.run
-        found = dict(files)
-        if outputs := {path: one for path, one in files.items() if one.is_output and one.version}:
-            key = digest("rewritten", [one.path for one in run.plan.files(step)])
+        updated = dict(files)
+        if outputs := {path: f for path, f in files.items() if f.is_output and f.version}:
+            key = digest("rewritten", [source.path for source in run.plan.files(step)])
             old = effects.read_record(self._using, key, dict[str, Seen]) or {}
             new = self._records.setdefault(key, {})
             for path, file in outputs.items():
                 name = ascii(path)
                 new[name] = self._seen(path, file.version, new.get(name) or old.get(name, Seen()))
-                found[path] = file._replace(version=new[name].first)
-        return found
+                updated[path] = file._replace(version=new[name].first)
+        return updated
 
     def _seen(self, path: str, version: str, old: Seen) -> Seen:
         if old.last == version:

@@ -70,7 +70,7 @@ def of_step(
     `Listings.of`. A missing input raises `InputMissing`.
     """
     read = zip(run.inputs(step), run.plan.input_steps(step))
-    own = [one for one, writer in read if writer is None]
+    own = [spec for spec, writer in read if writer is None]
     if not own:
         return {}
     # With `max_splits`, list even the unread files, because they can move split boundaries.
@@ -93,15 +93,15 @@ def of_step(
         derived[part.path].add(derived_for(part))
 
     @functools.cache
-    def is_shared(given: InputSpec, source: Source) -> bool:
-        return bool(provenance.shared_store(store, run.spec.owner, given.path, source))
+    def is_shared(spec: InputSpec, source: Source) -> bool:
+        return bool(provenance.shared_store(store, run.spec.owner, spec.path, source))
 
     @functools.cache
     def is_output(folder: Path) -> bool:
-        has_mark = os.path.lexists(folder / SUCCESS)
-        return has_mark or (folder != folder.parent and is_output(folder.parent))
+        has_marker = os.path.lexists(folder / SUCCESS)
+        return has_marker or (folder != folder.parent and is_output(folder.parent))
 
-    found = {}
+    by_path = {}
     for path, part in slices.items():
         file = _of_file(own[part.input], part, began_ns)._replace(derived=frozenset(derived[path]))
         if part.source == "range" and path.startswith(ITEMS):
@@ -109,8 +109,8 @@ def of_step(
         elif part.source == "local" and not own[part.input].is_copy:
             file = file._replace(is_output=is_output(Path(located(run, path)).parent))
         is_safe = _is_sealed(part) or not is_shared(own[part.input], part.source)
-        found[path] = file if is_safe else file._replace(version="")
-    return found
+        by_path[path] = file if is_safe else file._replace(version="")
+    return by_path
 
 
 def _is_sealed(part: Slice) -> bool:
@@ -128,8 +128,8 @@ def _stamp(part: Slice) -> str:
     return part.version.partition(":")[2]
 
 
-def _of_file(given: InputSpec, part: Slice, began_ns: int | None) -> FileVersion:
-    if given.is_copy and (part.source == "local" or part.version.startswith(SEALED)):
+def _of_file(spec: InputSpec, part: Slice, began_ns: int | None) -> FileVersion:
+    if spec.is_copy and (part.source == "local" or part.version.startswith(SEALED)):
         name = Path(part.path).name
         content = content_digest(part.path) if part.source == "local" else part.version
         return FileVersion(name, f"{name} {content}", part.version)
@@ -137,7 +137,7 @@ def _of_file(given: InputSpec, part: Slice, began_ns: int | None) -> FileVersion
     if part.source == "scan":
         stamp = ""  # There is no way to tell whether the scanned keys are unchanged.
     elif local := _local_path(part):
-        stamp = change_stamp(str(Path(given.folder, local)), began_ns)
+        stamp = change_stamp(str(Path(spec.folder, local)), began_ns)
     elif part.source == "url":
         stamp = _stamp(part)
     else:

@@ -62,16 +62,16 @@ def usage(store: Store) -> list[Usage]:
         )
         for job_and_owner, own in by_job.items()
     )
-    return sorted(listed, key=lambda one: -one.used_at)
+    return sorted(listed, key=lambda job: -job.used_at)
 
 
 def clear(store: Store, chosen: Callable[[CacheEntry], bool]) -> Cleared:
     """Remove the `chosen` entries, unless they are in use."""
     contents = _read(store)
-    found = {key: entry for key, entry in contents.entries.items() if chosen(entry)}
-    removed = {key: entry for key, entry in found.items() if key not in contents.in_use}
+    matching = {key: entry for key, entry in contents.entries.items() if chosen(entry)}
+    removed = {key: entry for key, entry in matching.items() if key not in contents.in_use}
     _remove(store, [*removed, *contents.garbage])
-    return Cleared(len(removed), _size_bytes(removed.values()), len(found) - len(removed))
+    return Cleared(len(removed), _size_bytes(removed.values()), len(matching) - len(removed))
 
 
 def forget_job(store: Store, job: str, *, only_unasked: bool = False) -> None:
@@ -91,7 +91,7 @@ def evict(store: Store, limits: Limits, now: float) -> None:
     """Remove expired entries, then the least recently used, until the cache fits its limit."""
     contents = _read(store)
     excess_bytes = _size_bytes(contents.entries.values()) - limits.size_bytes
-    unused = [(key, one) for key, one in contents.entries.items() if key not in contents.in_use]
+    unused = [(key, entry) for key, entry in contents.entries.items() if key not in contents.in_use]
     unused.sort(key=lambda item: (not item[1].is_expired(limits, now), item[1].used_at))
     evicted = []
     for key, entry in unused:
@@ -104,14 +104,14 @@ def evict(store: Store, limits: Limits, now: float) -> None:
 
 def _read(store: Store) -> _Contents:
     keys = list(store.list(ENTRIES))
-    found = _heads(store, keys)
+    heads = _heads(store, keys)
     uses = _uses(store)
-    running = _running(store, {one.run for one in found.values()} | {u.run for u in uses.values()})
-    in_use = {key for key, entry in found.items() if entry.run in running}
+    running = _running(store, {e.run for e in heads.values()} | {u.run for u in uses.values()})
+    in_use = {key for key, entry in heads.items() if entry.run in running}
     in_use.update(key for use in uses.values() if use.run in running for key in use.keys)
-    garbage = [key for key in keys if key not in found]
+    garbage = [key for key in keys if key not in heads]
     garbage += [key for key, use in uses.items() if use.run not in running]
-    return _Contents(found, in_use, garbage)
+    return _Contents(heads, in_use, garbage)
 
 
 def _remove(store: Store, keys: Iterable[str]) -> None:
@@ -124,13 +124,13 @@ def _remove(store: Store, keys: Iterable[str]) -> None:
     runs = {key.removeprefix(RUNS) for key in store.list(RUNS)}
     ended = runs - _running(store, runs)
     kept = _heads(store, store.list(ENTRIES))
-    named = {entry.origin for entry in kept.values()}
-    named.update(origin for use in _uses(store).values() for origin in use.origins)
+    referenced = {entry.origin for entry in kept.values()}
+    referenced.update(origin for use in _uses(store).values() for origin in use.origins)
     with_entries = {entry.run for entry in kept.values()}
     for run in sorted(ended):
         blocks = list(store.list(store_keys.pieces(run)))
-        unnamed = (key for key in blocks if store_keys.origin_of(key) not in named)
-        piece_deletion.delete(store, unnamed)
+        unreferenced = (key for key in blocks if store_keys.origin_of(key) not in referenced)
+        piece_deletion.delete(store, unreferenced)
         if run not in with_entries and not (
             blocks and any(store.list(store_keys.pieces(run), limit=1))
         ):
@@ -138,8 +138,8 @@ def _remove(store: Store, keys: Iterable[str]) -> None:
 
 
 def _heads(store: Store, keys: Iterable[str]) -> dict[str, CacheEntry]:
-    found = entries.read(store, keys, CacheEntry)
-    return {key: msgspec.structs.replace(entry, content=b"") for key, entry in found}
+    stored = entries.read(store, keys, CacheEntry)
+    return {key: msgspec.structs.replace(entry, content=b"") for key, entry in stored}
 
 
 def _uses(store: Store) -> Mapping[str, Use]:
@@ -155,5 +155,5 @@ def _delete(store: Store, keys: Iterable[str]) -> None:
         store.multi_delete(batch)
 
 
-def _size_bytes(found: Iterable[CacheEntry]) -> int:
-    return sum(entry.size_bytes for entry in found)
+def _size_bytes(cached: Iterable[CacheEntry]) -> int:
+    return sum(entry.size_bytes for entry in cached)

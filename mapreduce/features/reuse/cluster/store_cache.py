@@ -44,22 +44,23 @@ class StoreCache:
     # Results of tasks ----------------------------------------------------------------------------
 
     def find(self, fingerprints: Iterable[str]) -> dict[str, FullResult]:
-        results = {one: _result(entry) for one, entry in self._entries(fingerprints).items()}
-        return {one: result for one, result in results.items() if result}
+        results = {key: _result(entry) for key, entry in self._entries(fingerprints).items()}
+        return {key: result for key, result in results.items() if result}
 
     def restore(self, wanted: Sequence[Wanted]) -> list[FullResult | None]:
-        found = self._use(self._entries(one.fingerprint for one in wanted))
+        pinned = self._use(self._entries(request.fingerprint for request in wanted))
         listed = cache(lambda prefix: set(self._store.list(prefix)))
-        results = [
-            self._present(one, found[one.fingerprint], listed) if one.fingerprint in found else None
-            for one in wanted
-        ]
-        self._count(total=sum(part.size_bytes for one in results if one for part in one.parts))
+        results: list[FullResult | None] = []
+        for request in wanted:
+            entry = pinned.get(request.fingerprint)
+            results.append(None if entry is None else self._present(request, entry, listed))
+        parts = (part for result in results if result for part in result.parts)
+        self._count(total=sum(part.size_bytes for part in parts))
         return [
-            self._with_parts_in_place(one.attempt, result)
+            self._with_parts_in_place(request.attempt, result)
             if result and self._are_intact(result.parts)
             else None
-            for one, result in zip(wanted, results)
+            for request, result in zip(wanted, results)
         ]
 
     def _present(
@@ -185,7 +186,7 @@ class StoreCache:
         )
 
     def _entries(self, fingerprints: Iterable[str]) -> dict[str, CacheEntry]:
-        wanted = {self._key(one): one for one in fingerprints}
+        wanted = {self._key(fingerprint): fingerprint for fingerprint in fingerprints}
         return {
             wanted[key]: entry
             for key, entry in entries.read(self._store, wanted, CacheEntry)
@@ -202,25 +203,25 @@ class StoreCache:
             sharing.mark(self._store, manifests)
             self._put(new)
 
-    def _use(self, found: Mapping[str, CacheEntry]) -> dict[str, CacheEntry]:
+    def _use(self, cached: Mapping[str, CacheEntry]) -> dict[str, CacheEntry]:
         """Pin and renew entries for this run, and return those that were pinned in time.
 
         This method writes a `Use` and then rereads the entry, whereas eviction deletes the entry
         and then reads the uses. So in a race, at least one side sees the other's write.
         """
-        if not found:
+        if not cached:
             return {}
         self._register()
-        for batch in calls.in_batches(found):
-            origins = [found[one].origin for one in batch]
-            uploads = [upload for one in batch for upload in found[one].uploads]
+        for batch in calls.in_batches(cached):
+            origins = [cached[key].origin for key in batch]
+            uploads = [upload for key in batch for upload in cached[key].uploads]
             use = Use(self._run.id, list(map(self._key, batch)), origins, uploads)
             self._store.put(entries.new_use_key(self._run.id), msgspec.msgpack.encode(use))
         now = self._clock()
         renewed = {
-            one: replace(entry, used_at=now, ttl_s=None)
-            for one, entry in self._entries(found).items()
-            if (entry.run, entry.content) == (found[one].run, found[one].content)
+            key: replace(entry, used_at=now, ttl_s=None)
+            for key, entry in self._entries(cached).items()
+            if (entry.run, entry.content) == (cached[key].run, cached[key].content)
         }
         self._put(renewed)
         return renewed
@@ -253,7 +254,7 @@ def _result(entry: CacheEntry) -> FullResult | None:
 def _size_bytes(result: FullResult) -> int:
     """Return the stored size of a result's pieces and parts."""
     # Prefer the counter, because a piece records only its uncompressed size.
-    pieces = result.counters.get("shuffle_bytes") or sum(one.size_bytes for one in result.pieces)
+    pieces = result.counters.get("shuffle_bytes") or sum(p.size_bytes for p in result.pieces)
     return (pieces if result.pieces else 0) + sum(part.size_bytes for part in result.parts)
 
 

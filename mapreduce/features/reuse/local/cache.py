@@ -33,11 +33,11 @@ class LocalCache:
         self._run = run
 
     def find(self, fingerprints: Iterable[str]) -> dict[str, FullResult]:
-        found = {}
+        results = {}
         for fingerprint in fingerprints:
             with contextlib.suppress(OSError, *UNDECODABLE):
-                found[fingerprint] = _decoder.decode(_next(self._folder.read(fingerprint)))
-        return found
+                results[fingerprint] = _decoder.decode(_next(self._folder.read(fingerprint)))
+        return results
 
     def restore(self, wanted: Sequence[Wanted]) -> list[FullResult | None]:
         return list(map(self._restore, wanted))
@@ -84,11 +84,13 @@ class LocalCache:
 
     def save(self, finished: Sequence[Finished], ttl_s: float | None = None) -> int:
         saved = 0
-        for one in finished:
-            size_bytes = sum(part.size_bytes for part in one.result.parts)
-            size_bytes += one.result.counters.get("shuffle_bytes", 0) if one.result.pieces else 0
+        for task in finished:
+            size_bytes = sum(part.size_bytes for part in task.result.parts)
+            size_bytes += task.result.counters.get("shuffle_bytes", 0) if task.result.pieces else 0
             name = self._run.spec.name
-            saved += self._folder.write(one.fingerprint, name, self._frames(one), size_bytes, ttl_s)
+            saved += self._folder.write(
+                task.fingerprint, name, self._frames(task), size_bytes, ttl_s
+            )
         return saved
 
     def _frames(self, finished: Finished) -> Iterator[bytes]:

@@ -111,7 +111,7 @@ class CacheFolder:
         handle, writing = tempfile.mkstemp(prefix=_WRITING, dir=self.path)
         with atomic.replacing(self.path / name, Path(writing)):
             with os.fdopen(handle, "wb") as file:
-                for data in (one for some in ([job.encode()], frames) for one in some):
+                for data in (frame for group in ([job.encode()], frames) for frame in group):
                     file.writelines((_HEAD.pack(len(data), crc32(data, seed)), data))
                 self._size_bytes += file.tell()
             self._set_expiry(writing, ttl_s)
