@@ -16,7 +16,7 @@ from mapreduce.engine.scheduling import reservations
 from mapreduce.engine.scheduling.stages import Person, ScheduledSubjob
 from mapreduce.engine.scheduling.workers import Workers
 
-LEAST_PRIORITY = 1e-3
+MIN_PRIORITY = 1e-3
 SHORT_S = 1.0
 """A stage's tasks are short if the latest took less than this, including its wait at the worker."""
 
@@ -99,4 +99,4 @@ def has_less(job: ScheduledSubjob, other: ScheduledSubjob) -> bool:
 
 def share(job: ScheduledSubjob) -> float:
     """Return the job's slot count divided by its priority."""
-    return job.slots / (job.options.priority or LEAST_PRIORITY)
+    return job.slots / (job.options.priority or MIN_PRIORITY)

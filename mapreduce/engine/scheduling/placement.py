@@ -30,7 +30,7 @@ Free = Callable[[], Iterator[Worker]]
 Avoids = Callable[[Task, Worker], bool]
 """A predicate that says whether a task should decline a worker and wait for another."""
 
-TRIED = 8
+LOOKAHEAD = 8
 """How many tasks at the head of a queue are offered to a worker.
 
 A task declines a worker on which it has failed. If all these tasks decline, the rest of the
@@ -53,19 +53,19 @@ def choose(
     workers: Workers,
     now: float,
     policy: Policy,
-    least_idle: float,
+    min_idle: float,
     reserved: reservations.Reserved,
 ) -> Pair | None:
     """Return the next task of `stage` and its worker, or None if no task should start now.
 
-    Only workers with at least `least_idle` idle slots are considered.
+    Only workers with at least `min_idle` idle slots are considered.
     """
     if not len(stage.waiting) or not workers.any_free:
         return None
-    free: Free = partial(workers.by_freedom, (), least_idle)
+    free: Free = partial(workers.most_idle_first, (), min_idle)
     if job.excluded or job.options.request or reserved:
         # Filter the workers only once, because there may be many.
-        free = partial(iter, reservations.with_room(job, workers, reserved, least_idle))
+        free = partial(iter, reservations.with_room(job, workers, reserved, min_idle))
     first = next(free(), None)
     if first is None:
         return None
@@ -129,7 +129,7 @@ def _choose_on_host(
 def _choose_anywhere(waiting: PendingTasks, free: Free, avoids: Avoids, now: float) -> Pair | None:
     tasks = waiting.for_any_worker(now)
     if tasks and (tasks[0].failed_on or tasks[0].unread_on):
-        tasks = waiting.for_any_worker(now, TRIED)
+        tasks = waiting.for_any_worker(now, LOOKAHEAD)
     for task in tasks:
         for worker in free():
             if not avoids(task, worker):
@@ -138,7 +138,7 @@ def _choose_anywhere(waiting: PendingTasks, free: Free, avoids: Avoids, now: flo
 
 
 def _first(queue: Queue | None) -> Iterable[Task]:
-    return islice(queue.values(), TRIED) if queue else ()
+    return islice(queue.values(), LOOKAHEAD) if queue else ()
 
 
 def avoids_worker(

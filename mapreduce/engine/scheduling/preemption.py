@@ -33,7 +33,7 @@ def choose(
     """Return the next preemption among the running `jobs`, or None."""
     max_slots = max((job.person.slots for job in jobs.values()), default=0)
     for job in fairness.in_turn(job for job in jobs.values() if job.person.slots + 2 <= max_slots):
-        for task in job.current.waiting.for_any_worker(now, placement.TRIED):
+        for task in job.current.waiting.for_any_worker(now, placement.LOOKAHEAD):
             if now - task.waiting_since < policy.preempt_after_s:
                 continue
             usable = (

@@ -39,7 +39,7 @@ def capable(job: ScheduledSubjob, workers: Workers) -> list[Worker]:
 
 
 def with_room(
-    job: ScheduledSubjob, workers: Workers, reserved: Reserved, least_idle: float
+    job: ScheduledSubjob, workers: Workers, reserved: Reserved, min_idle: float
 ) -> list[Worker]:
     """Return the workers that can accept a task of `job` now, most idle slots first.
 
@@ -50,7 +50,7 @@ def with_room(
         return sorted(fitting, key=lambda worker: (-worker.idle, worker.name))
     return [
         worker
-        for worker in workers.by_freedom(job.excluded, least_idle)
+        for worker in workers.most_idle_first(job.excluded, min_idle)
         if not (kept := reserved.get(worker.name, NOTHING).slots) or worker.idle > kept
     ]
 

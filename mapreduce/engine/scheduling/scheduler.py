@@ -442,22 +442,22 @@ class Scheduler(SchedulerTables):
         reserved: reservations.Reserved = {}
         not_prefetched = fairness.not_prefetched(jobs, self._workers.slots)
         for job in fairness.reserving(jobs, self._workers, reserved):
-            least_idle = 1 if job in not_prefetched else -math.inf
-            if chosen := self._choose(job, job.current, reserved, least_idle):
+            min_idle = 1 if job in not_prefetched else -math.inf
+            if chosen := self._choose(job, job.current, reserved, min_idle):
                 return job, *chosen
         for job in jobs:
             if slow_start.may_start(job, jobs):
                 if job.reduces.started_at is None:
                     self._open(job.reduces)
-                if chosen := self._choose(job, job.reduces, reserved, least_idle=1):
+                if chosen := self._choose(job, job.reduces, reserved, min_idle=1):
                     return job, *chosen
         return None
 
     def _choose(
-        self, job: ScheduledSubjob, stage: Stage, reserved: reservations.Reserved, least_idle: float
+        self, job: ScheduledSubjob, stage: Stage, reserved: reservations.Reserved, min_idle: float
     ) -> tuple[Task, Worker] | None:
         return placement.choose(
-            job, stage, self._workers, self._now, self.policy, least_idle, reserved
+            job, stage, self._workers, self._now, self.policy, min_idle, reserved
         )
 
     def _preempt(self) -> None:

@@ -12,7 +12,7 @@ from mapreduce.engine.scheduling.events import AttemptId, JobStarted, JobState, 
 from mapreduce.engine.scheduling.pending_tasks import PendingTasks
 from mapreduce.engine.scheduling.task_table import Attempt, AttemptState, Task
 
-REMEMBERED = 200
+RECENT_TASKS = 200
 """How many of the last finished tasks are used to estimate durations and rates."""
 
 LATEST = 500
@@ -46,9 +46,9 @@ class Stage:
         """How many attempts were killed to give another user their fair share."""
         self.localities: Counter[str] = Counter()
         """The number of winning attempts at each level of data locality."""
-        self.durations: deque[float] = deque(maxlen=REMEMBERED)
+        self.durations: deque[float] = deque(maxlen=RECENT_TASKS)
         """Durations of the last winning attempts, in seconds."""
-        self.completion_times: deque[float] = deque(maxlen=REMEMBERED)
+        self.completion_times: deque[float] = deque(maxlen=RECENT_TASKS)
         self.latest: deque[Attempt] = deque(maxlen=LATEST)
         """The last attempts that have ended."""
 

@@ -18,7 +18,7 @@ from mapreduce.engine.scheduling.workers import Workers
 
 RATE_WINDOW_S = 10.0
 """The period over which a stage's task completion rate is measured."""
-PEOPLE_NAMED = 3
+MAX_USERS_NAMED = 3
 """How many of the users who occupy slots are named in the status of a waiting job."""
 
 
@@ -289,8 +289,8 @@ class StatusViews:
         for other in fairness.reserving(jobs, self._workers, reserved):
             if other is job:
                 break
-        least_idle = 1 if job in fairness.not_prefetched(jobs, self._workers.slots) else -math.inf
-        return bool(reservations.with_room(job, self._workers, reserved, least_idle))
+        min_idle = 1 if job in fairness.not_prefetched(jobs, self._workers.slots) else -math.inf
+        return bool(reservations.with_room(job, self._workers, reserved, min_idle))
 
     def _worker_statuses(self, workers: Iterable[Worker], gone: bool = False) -> list[WorkerStatus]:
         return [
@@ -346,8 +346,8 @@ def _holders(job: ScheduledSubjob, people: Iterable[Person]) -> str:
     }
     held[f"other jobs of {job.person.name}".removesuffix(" of ")] = job.person.slots - job.slots
     ranked = [name for name in sorted(held, key=lambda name: (-held[name], name)) if held[name]]
-    named = [f"{held[name]:,} by {name}" for name in ranked[:PEOPLE_NAMED]]
-    if rest := sum(held[name] for name in ranked[PEOPLE_NAMED:]):
+    named = [f"{held[name]:,} by {name}" for name in ranked[:MAX_USERS_NAMED]]
+    if rest := sum(held[name] for name in ranked[MAX_USERS_NAMED:]):
         named.append(f"{rest:,} by others")
     return f"; slots in use: {' and '.join(named)}" if named else ""
 

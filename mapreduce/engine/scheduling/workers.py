@@ -145,15 +145,15 @@ class Workers:
     def any_free(self) -> bool:
         return bool(self._by_idle_slots)
 
-    def by_freedom(
-        self, barred: Collection[str] = (), least_idle: float = -math.inf
+    def most_idle_first(
+        self, barred: Collection[str] = (), min_idle: float = -math.inf
     ) -> Iterator[Worker]:
-        """Yield the free workers with at least `least_idle` idle slots, most idle first.
+        """Yield the free workers with at least `min_idle` idle slots, most idle first.
 
         Workers named in `barred` are skipped.
         """
         for idle in sorted(self._by_idle_slots, reverse=True):
-            if idle < least_idle:
+            if idle < min_idle:
                 return
             for name, worker in self._by_idle_slots[idle].items():
                 if name not in barred:
@@ -161,7 +161,7 @@ class Workers:
 
     def most_idle(self, barred: Collection[str]) -> Worker | None:
         """Return the free worker outside `barred` with the most idle slots, or None."""
-        return next(self.by_freedom(barred), None)
+        return next(self.most_idle_first(barred), None)
 
     def reindex(self, worker: Worker) -> None:
         """Update the index after a change of the worker's idle slots."""
