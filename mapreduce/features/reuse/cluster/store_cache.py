@@ -148,7 +148,7 @@ class StoreCache:
 
     @property
     def _parts(self) -> Output:
-        """An output for cached parts in the store. They are never published, so any folder works."""
+        """The store output for cached parts. They are never published, so any folder works."""
         return self._run.open_output(self._store, f"/{RUNS}")
 
     # Records -------------------------------------------------------------------------------------
