@@ -1,18 +1,19 @@
-"""What the results of a job's tasks depend on besides their input, as a task's process sees it.
+"""Fingerprints of a job's code, and of all else besides the input that affects its results.
 
-Everything of the user's counts: modules by their syntax trees, and all names by their values. A
-stage loses only the definitions that others use and that it does not mention. So a mistake costs a
-run, not a wrong result. Nothing here looks at the instructions of a version of Python.
+They are computed in a task process. All user code is included: modules by their syntax trees,
+and globals by their values. A stage omits only definitions that are used elsewhere and that it
+never mentions, so a mistake causes a rerun rather than a wrong result. Bytecode is never
+interpreted, because it differs between Python versions.
 
-task, steps   the entry: the fingerprints of a loaded program
-messages      the kinds of tasks that ask for them
-reach         what one stage uses
-unclaimed     what counts for all stages, as it is not shown to belong to some
+task, steps   the entry points, which fingerprint a loaded program; read `steps` first
+messages      the task types that request fingerprints
+reach         finds the code and values that one stage uses
+unclaimed     collects the rest, which goes into every stage's fingerprint
 statements, mentions, values
-              a module's syntax; the names and texts in code; the digest of any value
+              a module's syntax; the names and strings in code; the digest of any value
 origins, libraries, sent, settings
-              the user's modules, libraries, side files and executables, the process
+              the user's modules; libraries; side files and executables; process settings
 named, watching, files
-              the files and variables that code names, those that a task reads, and their versions
-dependencies  what a job declares with `depends_on`
+              the files and variables that code names; the files that a task opens; file versions
+dependencies  the paths and values that a job declares with `depends_on`
 """

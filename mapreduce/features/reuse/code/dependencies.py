@@ -1,6 +1,6 @@
 """`depends_on`: the paths and values that a job declares, because reuse can't see them.
 
-A path counts twice: as the program sees it that starts the job, and as its tasks do.
+A path is checked twice: on the machine that submits the job, and where the job's tasks run.
 """
 
 import glob
@@ -18,7 +18,7 @@ from mapreduce.features.reuse.code.values import Digests
 
 
 def of(given: Any) -> tuple[Dependency, ...]:
-    """The dependencies as they are now. `given` is one, or a list or a dict of them."""
+    """Return the current versions of `depends_on`, which is a single value, a list or a dict."""
     if not isinstance(given, Mapping):
         listed = given if isinstance(given, list | tuple) else [given]
         given = {f"number {number}": one for number, one in enumerate(listed, 1)}
@@ -26,7 +26,11 @@ def of(given: Any) -> tuple[Dependency, ...]:
 
 
 def _dependency(name: str, value: Any) -> Dependency:
-    """A text is a path too if there is such a file, or if it is absolute. Others are not stored."""
+    """Digest one declared dependency.
+
+    A string is also treated as a path if it is absolute or matches a file. Of any other
+    string only the digest is stored.
+    """
     if not isinstance(value, str | os.PathLike):
         return Dependency(name, _digest(name, value))
     text = os.fsdecode(value)
@@ -41,7 +45,7 @@ def _digest(name: str, value: Any) -> str:
         raise JobError(f"depends_on has the function {value.__name__}: give its result")
     try:
         return Digests(_name_of).of("", value)
-    except Exception as error:  # an object's own methods may raise any error
+    except Exception as error:  # Digesting calls the object's methods, which may raise anything.
         raise JobError(
             f"{name} of depends_on can't be compared with an earlier run ({error}): give a path, "
             "or plain data such as a version"
@@ -53,8 +57,7 @@ def _name_of(code: Any) -> str:
 
 
 def version(path: str) -> str:
-    """Of a file, of all files below a folder, or of those that match a pattern; "" if there are
-    none here. They are compared as other files that tasks read (`files.version`)."""
+    """Return one version for a file, folder tree or glob pattern, or "" if nothing matches."""
     path = os.path.expanduser(path)  # noqa: PTH111 - it raises nothing
     tops = [path] if os.path.lexists(path) else glob.glob(path, recursive=True)  # noqa: PTH207
     found = sorted({file for top in tops for file in _files(top)})
@@ -71,6 +74,6 @@ def _files(top: str) -> Iterable[str]:
 
 
 def ingredients(dependencies: Iterable[Dependency]) -> dict[str, str]:
-    """The paths that exist where tasks run."""
+    """Return the versions of the declared paths that exist on this task's machine."""
     versions = ((one.path, version(one.path)) for one in dependencies if one.path)
     return {f"{path} of depends_on": found for path, found in versions if found}

@@ -9,18 +9,21 @@ from mapreduce.engine.usercode.shipping.ownership import is_own_file
 
 MISSING = "missing"
 COMPARED_BYTES = 16 << 20
-"""A larger file is not read for its version."""
+"""The size up to which files are compared by content. Larger files are compared by `stamp`."""
 _NO_DATA = ("/dev/", "/proc/", "/sys/")
 
 
 def is_data(path: str) -> bool:
-    """False for an absolute path of a device, or in an installed package."""
+    """Return whether an absolute path is outside system folders and installed packages."""
     is_of_system = f"{path}/".startswith(_NO_DATA) and not path.startswith("/dev/shm/")
     return not is_of_system and is_own_file.__wrapped__(path)
 
 
 def stamp(path: str) -> str:
-    """Changes with each write. Copies on other machines have other stamps."""
+    """Return a string of file metadata that changes with every write.
+
+    Copies of the file on other machines have different stamps.
+    """
     try:
         status = Path(path).stat()
     except (OSError, ValueError):
@@ -29,8 +32,11 @@ def stamp(path: str) -> str:
 
 
 def version(path: str) -> str:
-    """The digest of a folder's names or of a file's content. It is the stamp if the file is large,
-    or private: others may read the cache, and could confirm a guess of a secret."""
+    """Return the digest of a file's content or of a folder's listing.
+
+    A large or private file gets its `stamp` instead. Other users may read the cache, and
+    could use a private file's digest to confirm a guessed secret.
+    """
     try:
         status = Path(path).stat()
         if stat.S_ISDIR(status.st_mode):
@@ -50,7 +56,7 @@ def _is_compared(status: os.stat_result) -> bool:
 
 
 def is_within(path: str, folder: str) -> bool:
-    """True also for the folder itself. Both are absolute.
+    """Return whether `path` is `folder` or lies inside it. Both must be absolute.
 
     >>> is_within("/a/b", "/a"), is_within("/a", "/a"), is_within("/ab", "/a")
     (True, True, False)
@@ -59,9 +65,10 @@ def is_within(path: str, folder: str) -> bool:
 
 
 def absolute(path: str) -> str:
-    return os.path.abspath(path)  # noqa: PTH100 - links stay, as they may be changed
+    # Symbolic links are not resolved, because their targets may change between runs.
+    return os.path.abspath(path)  # noqa: PTH100
 
 
 def is_printable(path: str) -> bool:
-    """False for a name that is not UTF-8, which messages can't carry."""
+    """Return whether a path is valid UTF-8, so that it can be sent in a message."""
     return path == path.encode(errors="replace").decode()

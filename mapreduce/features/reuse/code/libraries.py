@@ -21,8 +21,9 @@ _REQUIRED = re.compile(r"[\w.-]+(?!.*\bextra\s*==)")
 
 
 def versions_of(modules: Iterable[str], *, with_requirements: bool = False) -> dict[str, str]:
-    """Distribution -> version, for the installed distributions that have these top-level modules,
-    and `with_requirements` for all that they need. Nothing is imported.
+    """Return the version of each installed distribution that provides one of `modules`.
+
+    `with_requirements` adds their transitive dependencies. Nothing is imported.
 
     >>> list(versions_of(["json", "click", "no_such_module"]))
     ['click']
@@ -33,7 +34,7 @@ def versions_of(modules: Iterable[str], *, with_requirements: bool = False) -> d
 
 
 def ingredients(modules: Iterable[str]) -> dict[str, str]:
-    """The versions that a task depends on if its code uses these top-level modules of libraries."""
+    """Return the versions of Python, this package and the libraries that provide `modules`."""
     modules = sorted(set(modules) - sys.stdlib_module_names - set(OURS))
     names = [*versions_of(modules, with_requirements=True), *_OF_FORMATS]
     loose = (name for name in modules if name not in _distributions(tuple(sys.path)))
@@ -46,7 +47,7 @@ def ingredients(modules: Iterable[str]) -> dict[str, str]:
 
 
 def file_digest(path: str | Path) -> str:
-    """The SHA-256 of a file."""
+    """Return a file's SHA-256 digest in hexadecimal."""
     with Path(path).open("rb") as file:
         return hashlib.file_digest(file, "sha256").hexdigest()
 
@@ -67,7 +68,10 @@ def _installed(
 
 
 def _build(distribution: importlib.metadata.Distribution) -> str:
-    """The version. All commits of a repository may have the same, so their origin counts too."""
+    """Return a distribution's version, plus a digest of its files if it came from a URL.
+
+    The digest is needed because all commits of a repository may have the same version.
+    """
     origin = distribution.read_text("direct_url.json")
     if origin is None:
         return distribution.version
@@ -78,12 +82,12 @@ def _build(distribution: importlib.metadata.Distribution) -> str:
 
 @functools.lru_cache(maxsize=1)
 def _distributions(path: tuple[str, ...]) -> Mapping[str, list[str]]:
-    """Top-level module -> its distributions, while `sys.path` is `path`."""
+    """Map top-level modules to their distributions. `path` is `sys.path`, as the cache key."""
     return importlib.metadata.packages_distributions()
 
 
 def _digest_of_module(name: str) -> str:
-    """For a module that no installer knows."""
+    """Return a digest of the source of a module that belongs to no installed distribution."""
     with contextlib.suppress(ImportError, ValueError):
         if (spec := importlib.util.find_spec(name)) is not None:
             return _digest_of_code(spec.submodule_search_locations or [spec.origin or ""])
@@ -92,7 +96,7 @@ def _digest_of_module(name: str) -> str:
 
 @functools.cache
 def _own_version() -> str:
-    """A digest of our code, as a checkout has the same version number after each edit."""
+    """Digest this package's source, because editing a checkout does not change its version."""
     return _digest_of_code(Path(location_of(sys.modules[name]) or "").parent for name in OURS)
 
 

@@ -1,5 +1,7 @@
-"""The names and texts that occur in code. Code from a notebook or a pickle has no source, so they
-come from the tables that each code object has."""
+"""Finding the names and string literals that occur in code.
+
+They are read from code objects, because code from a notebook or a pickle has no source.
+"""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -12,17 +14,17 @@ _WORD = re.compile(r"[^\W\d]\w*")
 
 
 class Mentions(NamedTuple):
-    """What occurs in some code, also in the functions inside it."""
+    """The names, string literals and imports in some code, including its nested functions."""
 
     names: frozenset[str] = frozenset()
-    """Of globals, attributes and imported modules, but not of local variables."""
+    """The names of globals, attributes and imported modules, but not of local variables."""
     texts: frozenset[str] = frozenset()
     imports: frozenset[str] = frozenset()
-    """The full names of the modules that it may import."""
+    """The full names of the modules that the code may import."""
 
 
 def of_code(code: CodeType, docstring: object = None) -> Mentions:
-    """What this code mentions outside its `docstring`.
+    """Return the names and string literals in a code object, except its `docstring`.
 
     >>> found = of_code((lambda rows: rows.query("size > @LEAST")).__code__)
     >>> sorted(found.names), sorted(words_in(found.texts))
@@ -35,7 +37,7 @@ def of_code(code: CodeType, docstring: object = None) -> Mentions:
 
 
 def possible_imports(code: CodeType, package: str) -> frozenset[str]:
-    """For code of `package` without a source, in which any name may be that of a module."""
+    """Guess the imports of code in `package` without source, by treating any name as a module."""
     names = {name for one in codes_in(code) for name in one.co_names}
     packages = list(with_packages(package)) if package else []
     modules = {*names, *packages, *(f"{a}.{b}" for a in packages for b in names)}

@@ -5,14 +5,14 @@ from mapreduce.engine.plan.specs import Task
 MOST_READ = 5000
 TOO_MANY = f"the code opens more than {MOST_READ:,} files, which are not compared"
 COPIED = "copied"
-"""In `Reads.context`: another process has got the context."""
+"""A key of `Reads.context` that means the task's context was copied to another process."""
 
 
 class FingerprintTask(Task, frozen=True, kw_only=True):
-    """Read no input, and only return the fingerprints of the job's code."""
+    """A task that reads no input, and only returns the fingerprints of the job's code."""
 
 
 class LookTask(Task, frozen=True, kw_only=True):
-    """Return the versions of these files as the job's tasks see them, in `Reads.files`."""
+    """A task that returns, in `Reads.files`, the versions of `paths` on its machine."""
 
     paths: tuple[str, ...]

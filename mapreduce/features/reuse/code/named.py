@@ -1,6 +1,7 @@
-"""The files and environment variables whose names are texts in the code.
+"""Finding the files and environment variables that string literals in the code refer to.
 
-A library in C opens files without Python's knowledge, and nothing tells which variables are read.
+They cannot all be observed at run time: C libraries open files without telling Python, and
+reading a variable raises no audit event.
 """
 
 import contextlib
@@ -20,27 +21,29 @@ from mapreduce.features.reuse.code import files
 from mapreduce.features.reuse.code.mentions import words_in
 
 MOST_FILES = 1000
-"""A folder or a pattern with more files does not count."""
+"""A folder or glob pattern with more files than this is left out of the fingerprint."""
 _LEVELS = 3
-"""How many folders of a path may each be a text of their own."""
+"""How many folder levels of a path may be separate string literals, as in `root / "a" / "b"`."""
 _PATH = re.compile(r"[\w~*./-]*[./][\w*./-]*\w")
-"""A path in a longer text, such as a query."""
+"""Matches a path inside a longer string, such as an SQL query."""
 _FILE = re.compile(r"[\w*][\w*./-]*\.\w+")
 _PATTERN = re.compile(r"[\w~./-]*\*[\w*./-]*\.\w+|[\w~.-]*/[\w./-]*\w[\w./-]*\*")
 _LOGS = ("-wal", ".wal")
-"""SQLite and DuckDB keep the latest changes of a database in a file with such an ending."""
+"""The suffixes of the write-ahead logs in which SQLite and DuckDB keep their latest changes."""
 _SETTINGS = (".sql", ".json", ".yaml", ".yml", ".toml", ".ini", ".cfg")
 _SETTINGS_BYTES = 64 << 10
 _BEGINNING = re.compile(r"[\w./-]*\w[\w./-]*[/_=.-]$|[\w.-]*/[\w./-]*\w$")
 _ENDING = re.compile(r"[\w-]*\.[a-z]\w*")
 _NUMBERED = re.compile(r"([\w./-]+)($|[{%])")
-"""What may stand before a number, as in `f"ck{n}"` or `"ck%d"`."""
+"""Matches a path prefix that a number may follow, as in `f"ck{n}"` or `"ck%d"`."""
 _EXPANDED = re.compile(r"\$\{?(\w+)")
 
 
 def variables(texts: Collection[str], scripts: str) -> dict[str, str]:
-    """The ingredients for the variables that are set, and are named by one of the `texts` of Python
-    code, or by a word in the `scripts` of executables."""
+    """Return a digest of each environment variable that is set and that the code names.
+
+    `texts` are the string literals of Python code, and `scripts` is the source of executables.
+    """
     found = _values(texts, scripts)
     return {f"the variable {name}": _digest(value) for name, value in found.items()}
 
@@ -62,12 +65,15 @@ class Files:
         own = (spec.output, *(one.path for one in spec.inputs))
         self._busy = [str(Path.cwd()), tempfile.gettempdir(), str(cache_home())]
         self._busy += [files.absolute(path.removeprefix("file://")) for path in own]
-        """A folder with one of these in it is no data, but only the start of other paths."""
+        """Working paths. A folder that contains one is treated as a path prefix, not as data."""
         self._version = functools.cache(files.version)
 
     def versions(self, texts: Collection[str], code: Iterable[str]) -> dict[str, str]:
-        """Path -> version, for the files that exist. `code` are the files of code. A path may also
-        be the value of a named variable, or stand in a named query or configuration."""
+        """Return the version of each existing file that the string literals `texts` refer to.
+
+        Paths are also taken from the environment variables, SQL files and configuration files
+        that the strings name. `code` lists the job's source files, which are left out.
+        """
         code = {files.absolute(path) for path in code}
         found = self._named([*texts, *filter(os.path.exists, _values(texts).values())], code)
         quoted = [path for file in found for path in _paths_in(Path(file))]
@@ -89,7 +95,7 @@ class Files:
         return found
 
     def _files(self, path: str, code: Collection[str]) -> list[str]:
-        """The file with this path, those in the folder, or those that match the pattern."""
+        """Expand a file, folder or glob pattern into a list of data files."""
         if os.path.isfile(path):  # noqa: PTH113 - it raises nothing
             return with_logs(path)
         if _PATTERN.fullmatch(path):
@@ -113,9 +119,11 @@ class Files:
 
 
 def _origins(code: Iterable[str]) -> list[str]:
-    """Where code may begin a path without naming it: in the current folder or its own, up to two
-    levels above these, or at home. The root has the system's folders, so it counts only as one of
-    the first two.
+    """Return the folders from which code may build a path without naming them.
+
+    These are the current folder, the folders of the source files `code`, two levels above
+    each, and the home folder. The root contains the system's folders, so it is included only
+    if it is the current folder or directly contains a source file.
 
     >>> [("/" in _origins([file])) for file in ("/job.py", "/app/job.py")]
     [True, False]
@@ -128,7 +136,7 @@ def _origins(code: Iterable[str]) -> list[str]:
 
 
 def _folders(texts: Collection[str], code: Iterable[str]) -> list[str]:
-    """The folders that texts name, alone or together, as in `root / "data" / "rates"`."""
+    """Return the folders that strings name, alone or joined as in `root / "data" / "rates"`."""
     names = {name for text in texts for name in text.split("/")}
     found = sorted(filter(os.path.isdir, texts))
     level = [*found, *_origins(code)]
@@ -147,7 +155,10 @@ def _subfolders(folder: str, names: Collection[str]) -> list[str]:
 
 
 def _distinct(paths: Iterable[str]) -> list[str]:
-    """The first spelling of each path. A relative one also holds in a copy of the project."""
+    """Remove duplicate paths, keeping the first spelling of each.
+
+    Relative paths stay relative, so that they are also valid in a copy of the project.
+    """
     first: dict[str, str] = {}
     for path in paths:
         first.setdefault(files.absolute(path), os.path.normpath(path))
@@ -155,7 +166,7 @@ def _distinct(paths: Iterable[str]) -> list[str]:
 
 
 def completions(texts: Iterable[str], code: Iterable[str]) -> Iterator[str]:
-    """The paths of which a text may be a part, as in `root / "data" / f"rates_{year}.parquet"`."""
+    """Yield existing paths that code may build from `texts`, as in `f"rates_{year}.parquet"`."""
     texts = list(filter(_may_be_path, texts))
     yield from (folders := _folders(texts, map(files.absolute, code)))
     yield from itertools.islice(_numbered(texts, folders), 10 * MOST_FILES)
@@ -167,8 +178,10 @@ def completions(texts: Iterable[str], code: Iterable[str]) -> Iterator[str]:
 
 
 def _numbered(texts: Iterable[str], folders: Iterable[str]) -> Iterator[str]:
-    """The paths in which a digit follows a text. Each word of a long list is such a text, so a
-    folder is listed once for all of them."""
+    """Yield the existing paths that begin with one of `texts` followed by a digit.
+
+    Each folder is listed only once, because every word of a long word list is a candidate.
+    """
     stems = {os.path.split(found[1]) for found in map(_NUMBERED.match, texts) if found}
     for folder, inner in itertools.product(["", *folders], {inner for inner, _ in stems}):
         with contextlib.suppress(OSError):
@@ -183,7 +196,7 @@ def _matches(folder: str, pattern: str) -> Iterator[str]:
 
 
 def with_logs(file: str) -> list[str]:
-    """A file, and if it is a database, the files with its latest changes."""
+    """Return a file's path, and the paths of its write-ahead logs if it is a database."""
     return [file, *(file + log for log in _LOGS if _has_content(file + log))]
 
 
@@ -195,8 +208,11 @@ def _has_content(path: str) -> bool:
 
 
 def _paths_in(file: Path) -> list[str]:
-    """The paths of data in a small file of queries or settings. It may also name logs and folders
-    for results, which change all the time: so only paths with another ending count."""
+    """Return the data file paths in a small SQL or configuration file.
+
+    Paths with no suffix or with ".log" are skipped, because output folders and logs change
+    all the time.
+    """
     with contextlib.suppress(OSError):
         if file.suffix in _SETTINGS and file.stat().st_size <= _SETTINGS_BYTES:
             paths = _PATH.findall(file.read_text(errors="replace"))

@@ -25,7 +25,7 @@ _HEAP_TYPE = 1 << 9
 
 
 class Module:
-    """A namespace of the user's. `job` is the name of the job in the job's file."""
+    """One of the user's modules. `job` is the name of the job's variable in the job file."""
 
     def __init__(self, space: Namespace, job: str | None) -> None:
         self.space = space
@@ -35,9 +35,9 @@ class Module:
         self.path = file if file and space["__spec__"].loader is not None else ""
         self.is_compiled = file.endswith(tuple(EXTENSION_SUFFIXES))
         self.source = statements.read(_source_of(space, file), self.package)
-        """Empty if the module has not run here, but has come in a pickle or is the main program."""
+        """The parsed source. It is empty for the main program and for modules sent in a pickle."""
         self.is_imported = bool(file)
-        """False if only its own functions can get at its names."""
+        """Whether code other than the module's own functions can access its globals."""
         self.imports = {name for one in self.source.statements for name in one.mentions.imports}
         defined = {name for one in self.source.statements for name in one.defines}
         self.names = names_in([*space, *defined])
@@ -46,10 +46,12 @@ class Module:
             for name in space.keys() - defined
             if "__path__" in space and sys.modules.get(f"{self.name}.{name}", self) is space[name]
         }
-        """The names that a package has only because somebody has imported these parts of it. A
-        program may have far more of them than its job needs."""
+        """The attributes that a package has only because these submodules were imported.
+
+        A program may have imported far more submodules than its job needs.
+        """
         self.job_names = {name for name in self.names if file and _is_of_job(space.get(name))}
-        """The names that describe the job. What they give a stage counts there, by its value."""
+        """The globals that define the job. A stage fingerprints only its own part of them."""
         self.job_names.update([job] if job and self.name == MODULE else [])
 
 
@@ -68,7 +70,8 @@ class Modules:
 
 
 def _is_of_job(value: Any) -> bool:
-    """True for jobs, datasets, steps and inputs. The first two are in a layer above."""
+    """Return whether a value is a job, dataset, step or input, or a list of steps or inputs."""
+    # `Job` and `Dataset` are matched by name, because this layer must not import them.
     kind = type(value)
     if kind in (list, tuple):
         return bool(value) and all(type(one) in (Step, Input) for one in value)
@@ -77,8 +80,10 @@ def _is_of_job(value: Any) -> bool:
 
 
 def _location(name: str) -> str | None:
-    """The file of the user's module with this name, or its folder if it has none. "" for a library,
-    None if there is no such module. Nothing is imported."""
+    """Return the file or folder of a user module, without importing it.
+
+    Return "" for a library module, and None if there is no such module.
+    """
     package, _, last = name.rpartition(".")
     if not last.isidentifier() or name in ("__main__", MODULE):
         return None
@@ -95,7 +100,7 @@ def _location(name: str) -> str | None:
 
 
 def folder_of(location: str | None) -> str:
-    """The folder of the package at a location; "" if that is no package."""
+    """Return the folder of the package at `location`, or "" if it is not a package."""
     path = Path(location or "")
     if path.name.startswith("__init__."):
         return str(path.parent)
@@ -103,7 +108,7 @@ def folder_of(location: str | None) -> str:
 
 
 def loaded_with(module: Module) -> Iterator[Namespace]:
-    """The user's modules that may have run because this one has: its packages and its imports."""
+    """Yield the namespaces of the loaded user modules that `module` imports or belongs to."""
     names = (module.name, *module.imports) if module.source.statements else ()
     for name in sorted({one for full in names for one in with_packages(full)}):
         if name != "__main__" and sys.modules.get(name) is not None and is_own(name):
@@ -111,13 +116,13 @@ def loaded_with(module: Module) -> Iterator[Namespace]:
 
 
 def is_users(space: Namespace) -> bool:
-    """False for the namespace of an installed module."""
+    """Return whether a namespace belongs to the user's code rather than to a library."""
     name = space.get("__name__") or ""
     return is_own(name) or vars(sys.modules[name]) is not space
 
 
 def is_of_library(code: Any) -> bool:
-    """True if a library has this function or class under its name."""
+    """Return whether a function or class can be found under its own name in a library."""
     if isinstance(code, type) and not code.__flags__ & _HEAP_TYPE:
         return code.__module__ not in sys.modules or not is_own(code.__module__)
     if is_own(str(code.__module__)):
@@ -130,13 +135,16 @@ def is_of_library(code: Any) -> bool:
 
 
 def is_of_python(value: Any) -> bool:
-    """True for a function of the standard library."""
+    """Return whether a value is a function from the standard library."""
     is_function = type(value) in (FunctionType, BuiltinFunctionType)
     return is_function and value.__module__ in sys.stdlib_module_names
 
 
 def space_of(kind: type) -> Namespace:
-    """The module of a class. If both came in a pickle, only its methods know that module."""
+    """Return the globals of the module that defines a class.
+
+    The methods' globals are preferred, because a pickled module is reachable only that way.
+    """
     spaces = (one.__globals__ for one in vars(kind).values() if isinstance(one, FunctionType))
     own = (space for space in spaces if space.get("__name__") == kind.__module__)
     module = sys.modules.get(kind.__module__)
@@ -144,7 +152,7 @@ def space_of(kind: type) -> Namespace:
 
 
 def place(space: Namespace) -> str:
-    """A module for people, the same in every folder and run."""
+    """Return a readable name for a module that is the same in every folder and run."""
     name = str(space.get("__name__"))
     if name == "__main__":
         return "the main program"
@@ -154,7 +162,7 @@ def place(space: Namespace) -> str:
 
 
 def _file_of(space: Namespace) -> str:
-    """The file that has run as this module in this process, or ""."""
+    """Return the file from which this process imported the module, or ""."""
     module = sys.modules.get(space.get("__name__") or "")
     has_run = module is not None and vars(module) is space and space["__name__"] != "__main__"
     has_run &= not isinstance(module, SentModule)
@@ -162,9 +170,10 @@ def _file_of(space: Namespace) -> str:
 
 
 def _source_of(space: Namespace, file: str) -> bytes:
-    """The text of the module's file; empty if it has none."""
+    """Return the module's source code, or b"" if it has none."""
     if not file:
         return b""
-    if space["__spec__"].loader is None:  # the job's source, which has no file here
-        return ("#\n#\n" + "".join(linecache.getlines(file))).encode()  # hides a coding line
+    if space["__spec__"].loader is None:  # The job file was sent as source, and is not on disk.
+        # Two extra lines disable any encoding declaration, since the text is now UTF-8.
+        return ("#\n#\n" + "".join(linecache.getlines(file))).encode()
     return Path(file).read_bytes() if file.endswith(".py") else b""

@@ -1,4 +1,4 @@
-"""What functions, classes and other objects consist of, for `values` to digest."""
+"""Splitting functions, classes and other objects into the parts that `values` digests."""
 
 import copyreg
 import dataclasses
@@ -25,23 +25,23 @@ _CODE_PARTS = (
     *("co_name", "co_code", "co_consts", "co_names", "co_varnames", "co_freevars", "co_cellvars"),
     *("co_flags", "co_argcount", "co_posonlyargcount", "co_kwonlyargcount", "co_exceptiontable"),
 )
-"""All but the file and the lines. They are compared, never interpreted."""
+"""The attributes of a code object that are digested. File names and line numbers are not."""
 _OF_PYTHON = {
     *("__builtins__", "__cached__", "__file__", "__loader__", "__path__", "__spec__", "__doc__"),
     *("__dict__", "__weakref__", "__slotnames__", "__firstlineno__", "_abc_impl", "__name__"),
     *("__warningregistry__", "__annotations__", "__annotate__", "__annotate_func__", "__package__"),
     *("__annotations_cache__", "__conditional_annotations__", "__classdict__"),
 }
-"""What Python itself notes in modules, classes and closures."""
+"""Python's own bookkeeping names in modules, classes and closures, which are skipped."""
 _OF_PYDANTIC = {
     *("__pydantic_core_schema__", "__pydantic_validator__", "__pydantic_serializer__"),
     *("__pydantic_parent_namespace__", "__pydantic_setattr_handlers__", "__signature__"),
 }
-"""What pydantic derives from the rest of a class. It has addresses in it."""
+"""Attributes that pydantic derives from a class. They are skipped as they contain addresses."""
 
 
 class Prose(str):
-    """A docstring: it counts, but its words mean no variables and no files."""
+    """A docstring or name that is digested, but not searched for variable and file names."""
 
     __slots__ = ()
 
@@ -69,7 +69,7 @@ _PARTS: Mapping[type, Callable[[Any], object]] = {
     threading.local: vars,
     **dict.fromkeys((type(threading.Lock()), type(threading.RLock())), lambda lock: None),
 }
-"""The parts of objects that can't be pickled, or whose pickle has only a name."""
+"""Functions that return the parts of objects that can't be pickled, or are pickled by name."""
 _OF_LIBRARIES: Mapping[str, Callable[[Any], object]] = {
     "numba ReduceMixin": lambda one: {**one._reduce_states(), "uuid": None},
     "pydantic Decorator": lambda one: (one.cls_var_name, one.func, one.shim, one.info),
@@ -81,11 +81,11 @@ _OF_LIBRARIES: Mapping[str, Callable[[Any], object]] = {
         ["typing ForwardRef", "annotationlib ForwardRef"], lambda one: one.__forward_arg__
     ),
 }
-"""The same by package and class, for objects that have no pickle, or another in each process."""
+"""Like `_PARTS`, keyed by "package Class", for library objects without a reproducible pickle."""
 
 
 def names_in(space: Iterable[str]) -> list[str]:
-    """The names in a module or a class that are not Python's."""
+    """Return the sorted names in a module or class, without Python's bookkeeping names."""
     return sorted(name for name in set(space) - _OF_PYTHON if isinstance(name, str))
 
 
@@ -94,7 +94,7 @@ def of_code(code: types.CodeType) -> tuple[Any, ...]:
 
 
 def of_function(function: types.FunctionType) -> object:
-    """Without its globals and annotations."""
+    """Return the parts of a function to digest, except its globals and annotations."""
     cells = zip(function.__code__.co_freevars, function.__closure__ or ())
     return (
         *(function.__code__, Prose(function.__name__), Prose(function.__doc__)),
@@ -104,23 +104,25 @@ def of_function(function: types.FunctionType) -> object:
 
 
 def of_class(kind: type) -> object:
-    """Without its annotations."""
+    """Return the parts of a class to digest, except its annotations."""
     derived = _OF_PYDANTIC if "__pydantic_fields__" in vars(kind) else ()
     names = [
         (Prose(name), vars(kind)[name]) for name in names_in(vars(kind)) if name not in derived
     ]
     docstring = Prose(vars(kind).get("__doc__"))
     if dataclasses.is_dataclass(kind) and docstring.startswith(f"{kind.__name__}("):
-        docstring = Prose()  # Python has made it of the defaults, with their addresses
-    if issubclass(kind, msgspec.Struct):  # it keeps these outside of its namespace
+        docstring = Prose()  # A generated docstring may contain the addresses of default values.
+    if issubclass(kind, msgspec.Struct):  # These attributes are missing from `vars(kind)`.
         hidden = ("__struct_defaults__", "__struct_encode_fields__", "__struct_config__")
         names += ((Prose(name), getattr(kind, name)) for name in hidden)
     return type(kind), kind.__bases__, docstring, names
 
 
 def annotations(code: Any) -> dict[str, Any]:
-    """Those of a function or a class. From Python 3.14 on they are computed late, and may have
-    names that don't exist."""
+    """Return the annotations of a function or class.
+
+    Python 3.14 evaluates them lazily, so undefined names are returned as forward references.
+    """
     if sys.version_info < (3, 14):
         return inspect.get_annotations(code)
     library = importlib.import_module("annotationlib")
@@ -135,7 +137,7 @@ def texts_in_annotations(hints: Iterable[Any]) -> Iterator[str]:
 
 
 def of_object(value: Any) -> object:
-    """What an object consists of, besides its class."""
+    """Return the parts of an object to digest, except its class."""
     kind = type(value)
     if kind in _PARTS:
         return _PARTS[kind](value)
@@ -147,13 +149,14 @@ def of_object(value: Any) -> object:
         ):
             return of_library(value)
     if isinstance(value, io.IOBase) and (value.closed or _is_log(value)):
-        return None  # as `with open(...) as file` at the top of a module leaves it
+        return None  # A top-level `with open(...) as file` leaves a closed file in a global.
     if is_own(kind.__module__):
-        # Its own way to pickle may leave out attributes, and tasks may get it without a pickle.
+        # Also digest the raw attributes: the class's pickling methods may omit some, and tasks
+        # may obtain the object without pickling.
         return _reduced(value), object.__getstate__(value)
     if isinstance(value, PurePath):
         return str(value)
-    # The pickle of a wrapper may have only the name of the function in it.
+    # Also digest a wrapper's attributes, because its pickle may only name the wrapped function.
     package = str(kind.__module__).partition(".")[0]
     is_wrapper = callable(value) and package not in sys.stdlib_module_names
     return _reduced(value), getattr(value, "__dict__", None) if is_wrapper else None
@@ -166,7 +169,7 @@ def _is_log(file: io.IOBase) -> bool:
 def _reduced(value: Any) -> object:
     reduce = copyreg.dispatch_table.get(type(value))
     reduced: Any = reduce(value) if reduce else value.__reduce_ex__(5)
-    if isinstance(reduced, str):  # a name in a module: a function in C, or a wrapper of a function
+    if isinstance(reduced, str):  # Pickled by name: a C function, or a function wrapper.
         module = sys.modules.get(getattr(value, "__module__", None) or "")
         wrapped = getattr(value, "__dict__", None) if hasattr(value, "__wrapped__") else None
         is_found = module and not is_own(module.__name__) and vars(module).get(reduced) is value
@@ -179,13 +182,13 @@ def _reduced(value: Any) -> object:
 
 
 def _is_wrapped(referent: Any) -> bool:
-    """True for what an object in C may call, as that of `numpy.frompyfunc` does."""
+    """Return whether a C object may call this referent, as a `numpy.frompyfunc` ufunc does."""
     return callable(referent) and not isinstance(referent, type)
 
 
 def _name_in_library(value: Any) -> str | None:
-    """The name of an object that belongs to a library, such as `sys.stderr` or `os.environ`."""
-    for stream in ("stdin", "stdout", "stderr"):  # programs replace these
+    """Return the name of a library's global object, such as `os.environ`, or None."""
+    for stream in ("stdin", "stdout", "stderr"):  # Not cached, because programs replace them.
         if getattr(sys, stream) is value:
             return f"sys.{stream}"
     names = (_objects_in(module).get(id(value)) for module in ("sys", type(value).__module__))

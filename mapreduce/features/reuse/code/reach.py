@@ -1,8 +1,8 @@
-"""What one stage uses: the values that its code reaches, and every definition whose name occurs in
-these, as a variable, as an attribute or in a text.
+"""Finding and digesting the code and values that one stage can use.
 
-Code of the user is followed. Code of a library stands for itself by its name, and the library is
-noted. A class counts with all its methods.
+This covers all values reachable from the stage's code, and every definition whose name occurs
+in them as a variable, as an attribute or inside a string. User code is followed, and a class
+is included with all its methods. For library code, only its name and library are recorded.
 """
 
 import functools
@@ -25,44 +25,47 @@ _LOOKS_UP = {
     *("getattr", "eval", "exec", "globals", "vars", "dir", "attrgetter", "methodcaller"),
     *("getmembers", "__dict__", "__getattribute__", "__globals__", "__subclasses__", "f_globals"),
 }
-"""With these, code can reach names that it does not spell out."""
+"""Reflection functions and attributes, through which code can use globals without naming them."""
 _IMPORTS = {"__import__", "import_module", "spec_from_file_location", "run_path", "run_module"}
 
 
 class Reach:
-    """Give it a stage's code with `add`, then call `follow_values` and `follow_sources`."""
+    """The code and values that are reachable from one stage, and their digests.
+
+    Pass the stage's code to `add`, then call `follow_values` and `follow_sources`.
+    """
 
     def __init__(self, modules: Modules) -> None:
         self.ingredients: dict[str, str] = {}
-        """A name for people -> a digest."""
+        """The digest of each reached definition or value, by a label that users can read."""
         self.never = ""
-        """Why no fingerprint can tell whether the code has changed."""
+        """The reason why this code can never be reused, or "" if it can."""
         self.libraries: set[str] = set()
-        """The top-level modules that are not the user's."""
+        """The top-level library modules that the code uses."""
         self.words = {"__getattr__"}
-        """All names and words that occur."""
+        """All names in the reached code, and all words in its strings."""
         self.texts: set[str] = set()
         self.functions: list[FunctionType] = []
-        """The user's functions that it reaches."""
+        """The user's functions that the stage can reach."""
         self.all_functions: list[FunctionType] = []
-        """These, and the wrappers that libraries have made."""
+        """The user's reached functions, plus the wrappers that library decorators have made."""
         self.imports: set[str] = set()
-        """The modules that its code may import."""
+        """The modules that the reached code may import."""
         self.names_in_functions: set[str] = set()
-        """The names in the functions that the stage's values lead to."""
+        """The names used by functions that tasks may call, as opposed to import-time code."""
         self.looks_up = False
         self.modules: dict[int, Module] = {}
         """The user's modules that code comes from or imports, by the id of their namespace."""
         self.paths: list[str] = []
-        """The files of these, and of those that tasks may import."""
+        """The files of `modules`, and of the user modules that tasks may import later."""
         self.code_files: set[str] = set()
-        """The files in which its functions were written."""
+        """The source files of the reached functions."""
         self.counted: set[tuple[int, str]] = set()
-        """The globals that count: the id of a namespace, and a name."""
+        """The globals included in the fingerprint, as (id of the namespace, name)."""
         self.factories: set[tuple[int, str]] = set()
-        """The globals that have made functions or classes, which count by their values."""
+        """The globals whose nested functions or classes are included, keyed like `counted`."""
         self.classes: list[type] = []
-        """The classes that count by their parts, in an order that follows from the ingredients."""
+        """The classes that were digested by content, in a reproducible order."""
         self._known = modules
         self._with_sources = False
         self._in_texts: set[str] = set()
@@ -71,17 +74,17 @@ class Reach:
         self._labels: dict[object, str] = {}
         self._counts: Counter[str] = Counter()
         self._kept: list[Any] = []
-        """The objects whose ids are in `_labels`."""
+        """References that keep objects alive, so that their ids in `_labels` stay valid."""
         self._todo: deque[tuple[str, Callable[[], Any]]] = deque()
         self._digests = Digests(self._refer, self._note_text)
 
     @property
     def objects(self) -> list[Any]:
-        """The objects in the values that it reaches."""
+        """The objects contained in the reached values."""
         return self._digests.objects
 
     def add(self, name: str, value: Any) -> None:
-        """Make a value an ingredient, with all that it reaches."""
+        """Include a value, and everything reachable from it, in the fingerprint."""
         self._ingredient(name, name, lambda: value)
 
     def add_module(self, space: Namespace) -> Module:
@@ -95,7 +98,7 @@ class Reach:
         return self.modules[id(space)]
 
     def add_name(self, module: Module, name: str) -> None:
-        """Let a global count, by its value and by the statements that define it."""
+        """Include a global's value, and the statements that define it, in the fingerprint."""
         key = id(module.space), name
         if key not in self.counted:
             self.counted.add(key)
@@ -117,13 +120,13 @@ class Reach:
         self._add_words(found.texts)
 
     def _add_words(self, texts: Iterable[str]) -> None:
-        """A query or an annotation may name a global."""
+        """Record the words in strings, because a query or an annotation may name a global."""
         words = mentions.words_in(texts)
         self.words |= words
         self._in_texts |= words
 
     def follow_values(self) -> None:
-        """Digest what running tasks can reach. What can't be digested sets `never`."""
+        """Digest everything that running tasks can reach, and set `never` if that fails."""
         size = -1
         while self._todo or size < self._size():
             size = self._size()
@@ -138,8 +141,11 @@ class Reach:
         return len(self.counted) + len(self._statements) + texts + self.looks_up
 
     def follow_sources(self) -> None:
-        """Add the statements that define these values, and what they mention. Those have run
-        already, so a value that only they use need not have a digest."""
+        """Add the statements that define the reached globals, and everything they mention.
+
+        These statements have already run, so a value that only they use does not prevent
+        reuse if it cannot be digested.
+        """
         self._with_sources = True
         self.follow_values()
 
@@ -147,12 +153,12 @@ class Reach:
         space = module.space
         for name in module.names:
             if name in module.submodules and self._with_sources:
-                continue  # sources name their imports
+                continue  # A submodule that the source uses is found by its import statement.
             if name in module.job_names:
                 is_used = name in self.names_in_functions and name in module.source.in_functions
             elif module.is_imported:
                 is_used = self.looks_up or name in self.words or self._has(space.get(name))
-            else:  # `_follow_code` adds the names in its own functions
+            else:  # `_follow_code` adds the globals that the module's own functions use.
                 is_used = name in self._in_texts
             if is_used:
                 self.add_name(module, name)
@@ -166,7 +172,7 @@ class Reach:
     def _digest(self, label: str, parts: Callable[[], Any]) -> None:
         try:
             digest = self._digests.of(label, parts())
-        except Exception as error:  # an object's own methods may raise any error
+        except Exception as error:  # Digesting calls objects' methods, which may raise anything.
             digest = "unknown"
             self._refuse(
                 f"{label} can't be compared with an earlier run ({type(error).__name__}: {error}); "
@@ -179,7 +185,7 @@ class Reach:
             self.never = self.never or reason
 
     def _ingredient(self, key: object, name: str, parts: Callable[[], Any]) -> str:
-        """The unique label of an ingredient, which is digested later if it is new."""
+        """Return an ingredient's unique label, and queue it for digesting if it is new."""
         if key not in self._labels:
             self._counts[name] += 1
             label = name if self._counts[name] == 1 else f"{name} (number {self._counts[name]})"
@@ -189,7 +195,7 @@ class Reach:
         return self._labels[key]
 
     def _note_text(self, text: str) -> None:
-        """A text in a value may be a path or a query. A single word is data."""
+        """Record a string value as a possible path, and its words if it may be a query."""
         self.texts.add(text)
         if " " in text or "@" in text:
             self._add_words([text])
@@ -197,12 +203,13 @@ class Reach:
     # References ----------------------------------------------------------------------------------
 
     def _refer(self, code: Any) -> str:
-        """The text that stands for a function, a class or a module inside a value."""
+        """Return the label that represents a function, class or module in a value's digest."""
         if code is hash:
             self.names_in_functions.add("hash")
             return "hash"
         if isinstance(code, ModuleType):
-            if origins.is_users(vars(code)):  # any code may get it, also that of a library
+            # A module used as a value may be passed to any code, so include all its globals.
+            if origins.is_users(vars(code)):
                 self._add_all_of(self.add_module(vars(code)))
             return self._module(code)
         if origins.is_of_library(code):
@@ -260,8 +267,10 @@ class Reach:
         return found
 
     def _function(self, function: FunctionType) -> object:
-        """Of a library's function, such as the wrapper that a decorator returns, only the closure
-        can lead to the user's code."""
+        """Return a function's parts, and follow its globals if it is user code.
+
+        A library function, such as a decorator's wrapper, reaches user code only by its closure.
+        """
         self.all_functions.append(function)
         if origins.is_users(function.__globals__):
             self.functions.append(function)
@@ -301,7 +310,10 @@ class Reach:
         return {*possible, *(f"{package}.{name}" for package in packages for name in names)}
 
     def _follow_imports(self) -> None:
-        """Nothing is imported here: a library may take seconds, and a guess may be a script."""
+        """Include the modules that the code may import, without importing them.
+
+        Importing a library may take seconds, and a guessed name may belong to a script.
+        """
         while wanted := sorted(self.imports - self._tried):
             self._tried.update(wanted)
             for name in wanted:
@@ -314,14 +326,14 @@ class Reach:
                     self._add_file(name, location)
 
     def _add_file(self, name: str, path: str) -> None:
-        """A module that has not run has no values, so all its statements count."""
+        """Include all statements of a module that is not imported yet, and so has no values."""
         self.paths.append(path)
         is_package = bool(origins.folder_of(path))
         label = place({"__name__": name} | ({"__path__": ""} if is_package else {}))
         try:
             package = name if is_package else name.rpartition(".")[0]
             source = statements.read(Path(path).read_bytes(), package)
-        except (SyntaxError, ValueError):  # it is compiled, or importing it fails
+        except (SyntaxError, ValueError):  # The module is compiled, or its source is invalid.
             self.ingredients[label] = file_digest(path)
             return
         self.ingredients[label] = source.digest

@@ -1,4 +1,4 @@
-"""The ingredients that are files: side files, data files of sent modules, and executables."""
+"""Digests of a job's side files, its executables, and the data files of the modules it sends."""
 
 import ast
 import contextlib
@@ -23,7 +23,7 @@ from mapreduce.features.reuse.code import statements
 from mapreduce.features.reuse.code.libraries import file_digest
 
 _SCRIPT_BYTES = 1 << 20
-"""A larger file is not read as a script."""
+"""The maximum size of a side file that is searched as a script."""
 _WORD = re.compile(r"[\w./+-]+")
 
 
@@ -39,11 +39,14 @@ class SentFiles:
         self._files = {one.name: one for one in files if not one.name.startswith(OUR_FILES)}
         self._find = find
         self._scripts = self._named(" ".join(one.__name__ for one in executables))
-        """The files that a command names. They count only for the tasks that may use them."""
+        """The side files that commands name. Only stages that may use them depend on them."""
         self._digest = functools.cache(self._digest_of)
 
     def ingredients(self, executables: Collection[Executable], opens_files: bool) -> dict[str, str]:
-        """For tasks that run these executables, and whose Python code may open side files."""
+        """Return the digests of the side files and programs that a stage may use.
+
+        `opens_files` says whether the stage's Python code may open any side file.
+        """
         text = self.text(executables)
         unused = set() if opens_files else self._scripts - self._mentioned(text)
         files = (name for name in sorted(self._files) if name not in unused)
@@ -53,7 +56,7 @@ class SentFiles:
         }
 
     def text(self, executables: Collection[Executable]) -> str:
-        """The commands, with all scripts that they mention, and that those mention."""
+        """Return the commands joined with the source of all scripts they mention, transitively."""
         text = " ".join(one.__name__ for one in executables)
         read: set[str] = set()
         while new := self._mentioned(text) - read:
@@ -62,7 +65,7 @@ class SentFiles:
         return text
 
     def imports(self, executables: Collection[Executable]) -> set[str]:
-        """The top-level modules that their Python scripts import, except other side files."""
+        """Return the top-level modules that the commands' scripts import, except side files."""
         modules: set[str] = set()
         for name in self._mentioned(self.text(executables)):
             with contextlib.suppress(SyntaxError, ValueError):
@@ -71,7 +74,7 @@ class SentFiles:
         return modules - {Path(name).stem for name in self._files}
 
     def code_in_items(self, path: str) -> list[Any]:
-        """The classes and functions that the `Items` with this path have by name."""
+        """Return the classes and functions that the pickled `Items` at `path` refer to by name."""
         found: dict[tuple[str, str], Any] = {}
 
         class Unpickler(pickle.Unpickler):
@@ -88,12 +91,12 @@ class SentFiles:
         return {Path(word).name for word in _WORD.findall(text)} & self._files.keys()
 
     def _mentioned(self, text: str) -> set[str]:
-        """The files whose name is in a text, or without its extension, as in an import."""
+        """Return the side files that `text` names, even without a suffix as in an import."""
         stems = {name: re.escape(Path(name).stem) for name in self._files}
         return {name for name, stem in stems.items() if re.search(rf"(?<!\w){stem}(?!\w)", text)}
 
     def _script(self, name: str) -> str:
-        """The text of a side file without its comment lines, which may mention anything."""
+        """Return a side file's text without its comment lines, which may mention anything."""
         path = self._find(name)
         text = path.read_text(errors="replace") if path.stat().st_size <= _SCRIPT_BYTES else ""
         return re.sub(r"(?m)^\s*#(?!!|\s*include).*", "", text)
@@ -106,8 +109,10 @@ class SentFiles:
         return self._files[name].digest or file_digest(self._find(name))
 
     def _programs(self, executables: Collection[Executable]) -> Iterator[tuple[str, str]]:
-        """The installed programs that commands and their scripts name, and the files that commands
-        name by an absolute path."""
+        """Yield a label and digest for each installed program that commands or scripts name.
+
+        Files that are passed to a command by absolute path are included too.
+        """
         text = " ".join(one.__name__ for one in executables)
         for name in sorted(self._named(text)):
             script = self._script(name)
@@ -128,7 +133,7 @@ def _interpreter(script: str) -> str:
 
 
 def module_data() -> dict[str, str]:
-    """The data files in the job's sent modules, which code finds by `__file__`."""
+    """Digest the data files sent with the job's modules, which code finds through `__file__`."""
     folders = [Path(folder) for folder in sys.path if Path(folder).parent.name == ".modules"]
     return {
         f"the file {file.relative_to(folder)}": file_digest(file)
@@ -139,10 +144,12 @@ def module_data() -> dict[str, str]:
 
 
 def loaded_modules(except_files: Iterable[str]) -> dict[str, str]:
-    """All modules of the user in this process: a pickle may have their classes. Those that a task
-    imports count as files that it reads."""
+    """Digest all loaded user modules, because pickled data may use their classes.
+
+    Modules that a task imports later are tracked as files that the task reads.
+    """
     known = {Path(file).resolve() for file in except_files}
-    main = "__main__", "__mp_main__"  # multiprocessing gives it a second name
+    main = "__main__", "__mp_main__"  # The second is multiprocessing's alias for the first.
     own = {name: one for name, one in list(sys.modules.items()) if name not in main}
     files = {name: Path(location_of(one) or "") for name, one in own.items() if is_own(name)}
     return {

@@ -21,10 +21,10 @@ _NO_LIBRARIES = sys.stdlib_module_names | {"dynamo", "mapreduce"}
 
 
 def ingredients(reach: Reach, *, has_executables: bool) -> dict[str, str]:
-    """The settings of this process, for tasks that run the reached code."""
+    """Return the process settings, such as time zone and locale, that can affect results."""
     context = decimal.getcontext()
     locales = [locale.getencoding(), *map(locale.setlocale, _CATEGORIES)]
-    if has_executables:  # the order of `sort` depends on these
+    if has_executables:  # Programs such as `sort` depend on the locale variables.
         variables = sorted(os.environ.items())
         locales += (
             f"{name}={text}" for name, text in variables if name.startswith(("LANG", "LC_"))
@@ -39,16 +39,22 @@ def ingredients(reach: Reach, *, has_executables: bool) -> dict[str, str]:
 
 
 def _hash_seed(reach: Reach) -> str:
-    """Task processes all have one seed. With the runner "inline" each program has its own, which
-    counts if the code calls `hash`: a key must not go to two partitions."""
+    """Return the fingerprint ingredient for the seed of `hash`.
+
+    Task processes share one seed, but with the inline runner each program has its own. The
+    exact seed matters if the code calls `hash`, because a key must not go to two partitions.
+    """
     if reach.names_in_functions & {"hash", "__hash__"}:
         return str(hash("seed"))
     return "any" if sys.flags.hash_randomization else "that of task processes"
 
 
 def _of_libraries(libraries: Collection[str]) -> dict[str, str]:
-    """With the runner "inline", tasks have what the main program has set in these libraries: by a
-    call without a result, such as `numpy.seterr(...)`, or by an assignment to an attribute."""
+    """Digest the main program's statements that configure `libraries`.
+
+    With the inline runner these affect tasks too. They are assignments to attributes, and
+    calls whose result is unused, such as `numpy.seterr(...)`.
+    """
     main = vars(import_module("__main__"))
     path = main.get("__file__", "")
     if not (libraries and path and is_own_file(path)):
@@ -70,7 +76,7 @@ def _of_libraries(libraries: Collection[str]) -> dict[str, str]:
 
 
 def _library_of(used: ast.expr, space: Mapping[str, Any]) -> str:
-    """The top-level module at which a chain of attributes and calls begins; "" if it is unknown."""
+    """Return the top-level module at the start of a chain of attributes and calls, or ""."""
     while isinstance(used, ast.Call | ast.Attribute):
         used = used.func if isinstance(used, ast.Call) else used.value
     first = space.get(used.id) if isinstance(used, ast.Name) else None

@@ -1,4 +1,4 @@
-"""A module as the statements at its top level, each with the digest of its syntax tree."""
+"""Parsing a module into its top-level statements, each with a digest of its syntax tree."""
 
 import ast
 import functools
@@ -22,30 +22,32 @@ Kind = Literal["import", "literal", "function", "other"]
 
 
 class Running(NamedTuple):
-    """What some code does when it runs."""
+    """The calls and possible side effects of a piece of code."""
 
     calls: frozenset[str]
-    """The last names of what it calls."""
+    """The unqualified names of the functions that the code calls: "b" for `a.b()`."""
     changes_library: bool
-    """True if it may change something that was imported, as `os.environ["TZ"] = zone` does. That
-    shows in no value of the user's."""
+    """Whether the code may modify something imported, as `os.environ["TZ"] = zone` does.
+
+    Such a change is not visible in any of the user's values.
+    """
 
 
 class Statement(NamedTuple):
-    """An import of several names is one statement for each."""
+    """A top-level statement of a module. An import of several names is split into several."""
 
     defines: tuple[str, ...]
-    """The names that it binds, if it does nothing else."""
+    """The names that the statement binds, if it is a definition, import or plain assignment."""
     kind: Kind
     title: str
-    """For people: its first name, or its beginning."""
+    """A label for messages: the first name that the statement defines, or its first line."""
     digest: str
     mentions: Mentions
     at_import: Running
     when_called: Running
-    """For a function or a class."""
+    """The effects of calling the function or class that the statement defines."""
     subject: str
-    """The name with which it begins, if it is a call or an assignment to a part of an object."""
+    """The variable that the statement acts on: "a" for `a.b()` or `a[k] = v`; otherwise ""."""
 
 
 class Source(NamedTuple):
@@ -53,9 +55,9 @@ class Source(NamedTuple):
 
     statements: tuple[Statement, ...] = ()
     in_main_block: frozenset[str] = frozenset()
-    """The names in what never runs in a task, such as `if __name__ == "__main__":`."""
+    """The variables in blocks that tasks never run, such as `if __name__ == "__main__":`."""
     in_functions: frozenset[str] = frozenset()
-    """The variables in all its functions, as opposed to attributes."""
+    """The variable names, but not attribute names, that the module's functions use."""
 
     @property
     def digest(self) -> str:
@@ -64,13 +66,13 @@ class Source(NamedTuple):
 
 @functools.lru_cache(maxsize=256)
 def read(source: bytes, package: str = "") -> Source:
-    """Read a module of `package`. Raises `SyntaxError`.
+    """Parse the source of a module in `package`. Invalid source raises `SyntaxError`.
 
     >>> found = read(b"import os, re\\nSIZE = len('abc')\\nos.nice(SIZE)  # why")
     >>> [(one.title, one.defines) for one in found.statements]
     [('os', ('os',)), ('re', ('re',)), ('SIZE', ('SIZE',)), ('os.nice(SIZE)', ())]
     """
-    with warnings.catch_warnings(action="ignore"):  # loading the module has shown them
+    with warnings.catch_warnings(action="ignore"):  # The import has already shown any warnings.
         tree = parsed(source)
         nodes = list(ast.walk(tree))
         skipped = [one for top in tree.body if _is_skipped(top) for one in ast.walk(top)]
@@ -84,11 +86,12 @@ def read(source: bytes, package: str = "") -> Source:
 
 
 def digest_of_script(source: bytes) -> str:
-    """Of a whole file, also its main block. Raises `SyntaxError`."""
+    """Digest a script's whole syntax tree, including its main block. May raise `SyntaxError`."""
     return _digest(ast.dump(parsed(source)))
 
 
 def _single(body: Iterable[ast.stmt]) -> Iterator[ast.stmt]:
+    """Yield the statements that tasks run, with one import per name and without docstrings."""
     for node in body:
         match node:
             case ast.If() if _is_skipped(node):
@@ -114,7 +117,7 @@ def _variables(nodes: Iterable[ast.AST]) -> Iterator[str]:
 
 
 def _imported(nodes: Iterable[ast.AST]) -> set[str]:
-    """The names that imports bind, except those from this package."""
+    """Return the names that imports bind, except imports from `mapreduce`."""
     return {
         _bound_by(alias)
         for node in nodes
@@ -173,7 +176,10 @@ def _kind(node: ast.stmt) -> Kind:
 
 
 def _mentions(node: ast.stmt, package: str) -> Mentions:
-    """The compiler knows which names are local. This removes the docstrings from `node`."""
+    """Return the names and strings in a statement, removing the docstrings from `node`.
+
+    The statement is compiled, because the compiler knows which names are local.
+    """
     imports = []
     for one in ast.walk(node):
         imports += named_by(one, package)
@@ -188,7 +194,7 @@ def _mentions(node: ast.stmt, package: str) -> Mentions:
 
 
 def _body(node: ast.stmt) -> list[ast.stmt]:
-    """What runs when a function or a class is called."""
+    """Return the body of a function, or the bodies of a class's constructor methods."""
     if isinstance(node, ast.ClassDef):
         makers = (one for one in node.body if getattr(one, "name", "") in _CONSTRUCTORS)
         return [statement for one in makers for statement in _body(one)]
@@ -205,7 +211,7 @@ def _running(body: Iterable[ast.AST], imported: Set[str]) -> Running:
 
 
 def _executed(nodes: Iterable[ast.AST]) -> Iterator[ast.AST]:
-    """All nodes, but not the bodies of functions."""
+    """Yield `nodes` and their descendants, skipping function bodies."""
     for node in nodes:
         yield node
         if isinstance(node, (*_FUNCTIONS, ast.Lambda)):
@@ -220,7 +226,7 @@ def _subject(node: ast.AST) -> str:
 
 
 def _root(node: ast.expr) -> str:
-    """The `a` of `a.b(c)[d]`."""
+    """Return the variable at the start of an expression: "a" for `a.b(c)[d]`."""
     while isinstance(node, ast.Attribute | ast.Subscript | ast.Call):
         node = node.func if isinstance(node, ast.Call) else node.value
     return node.id if isinstance(node, ast.Name) else ""

@@ -28,14 +28,14 @@ from mapreduce.features.reuse.code.reach import Reach
 from mapreduce.features.reuse.code.values import Digests
 
 Roles = Mapping[str, Any]
-"""The code of one kind of tasks, by its field in `Step`."""
+"""The user code of one stage, keyed by its field in `Step`, such as "mapper"."""
 
 _ONLY_IN_MAPS = ("mapper", "partitioner", "do_hash")
 _TASK = {"task", "get_task_attempt_id"}
+# These patterns match Hadoop properties, which executables receive as environment variables.
 _TASK_PROPERTY = re.compile(r"task[._](id|attempt|partition)|tip[._]id")
 _JOB_PROPERTY = re.compile(r"job[._]name")
 _RUN_PROPERTY = re.compile(r"mapred(uce)?[._]job[._]id")
-"""Hadoop's properties, which executables get as variables."""
 _PICKLE_MODULES = {"pickle", "_pickle", "cloudpickle", "dill", "joblib", "shelve"}
 
 
@@ -45,19 +45,22 @@ def of_program(
     find_file: Callable[[str], Path],
     missed: Mapping[str, str] | None = None,
 ) -> tuple[StepPrints, ...]:
-    """The fingerprints of all steps. The program is loaded by a `TaskCode` that is still open, and
-    no task has changed it. `find_file` gives the local path of a side file. `missed` has a text
-    for each "module:variable" in which tasks may lack the program's value."""
+    """Return the code fingerprints of all steps.
+
+    The program must come from a `TaskCode` that is still open, before any task has changed it.
+    `find_file` returns a side file's local path. `missed` is from `Comparison.missed`: it lists
+    the module variables whose values in tasks may differ from the submitting program's.
+    """
     return _Job(spec, program, find_file, missed or {}).prints()
 
 
 def libraries_of(program: Program) -> dict[str, str]:
-    """Distribution -> version, for the libraries that a loaded program uses."""
+    """Return the version of each distribution that a loaded program uses."""
     return libraries.versions_of(reach_of(program).libraries)
 
 
 def reach_of(program: Program) -> Reach:
-    """What the tasks of all steps can reach."""
+    """Return the code and values that are reachable from any of the program's steps."""
     reach = Reach(Modules())
     for number, code in enumerate(_all_code(program)):
         reach.add(str(number), code)
@@ -127,8 +130,10 @@ class _Job:
         return None if step.reducer is None else self._stage(index, roles, False)
 
     def _map_roles(self, step: Step, mapper: int) -> Roles:
-        """Map tasks do a part of the work of a reducer with a name, such as "sum". Without a
-        reducer, they keep the column types of the input if no mapper of the job can change a pair.
+        """Return the code and settings that affect the map tasks of one mapper.
+
+        A named reducer such as "sum" is included because maps do part of its work. Without a
+        reducer, maps keep the input's column types if no mapper of the job can change a pair.
         """
         only_copies = all(one in (None, Mapper) for one in self._program.mappers)
         return {
@@ -144,7 +149,8 @@ class _Job:
             if code is not None and code is not False:
                 reach.add(f"the {name}", code)
         reach.mention(Mentions(texts=frozenset(self._spec.params.values())))
-        if self._spec.code.kind == "source":  # it has run, even if all code comes from modules
+        if self._spec.code.kind == "source":
+            # The job file runs in every task process, even if it imports all of the stage's code.
             reach.add_module(vars(sys.modules[loading.MODULE]))
         reach.follow_values()
         if reads_pickles := reads_pickles or not _PICKLE_MODULES.isdisjoint(reach.libraries):
@@ -155,7 +161,7 @@ class _Job:
         return _Stage(step, reach, executables, reads_pickles)
 
     def _print(self, stage: _Stage, common: Reach) -> CodePrint:
-        """`common` counts for all stages."""
+        """Return a stage's code fingerprint. `common` holds what all stages depend on."""
         reach = stage.reach
         executables = stage.executables
         if reach.never:
@@ -186,10 +192,11 @@ class _Job:
             return CodePrint(never="the code reads mapreduce.job.id, which differs in each run")
         if _JOB_PROPERTY.search(properties):
             ingredients["the job's name"] = self._spec.name
-        if "argv" in reach.names_in_functions:  # the runner inline lets tasks see them
+        if "argv" in reach.names_in_functions:  # Inline tasks see the program's arguments.
             ingredients["`sys.argv`"] = ascii(sys.argv[1:])
         sees_task = bool(_TASK & reach.words or _TASK_PROPERTY.search(properties))
-        sees_task |= self._spec.steps[stage.step].max_splits > 0  # `take` marks the last output
+        # `take` marks the last task's output, so the task number matters there too.
+        sees_task |= self._spec.steps[stage.step].max_splits > 0
         users = (file for file in self._spec.files if not file.name.startswith(OUR_FILES))
         local = (file.path for file in users if file.path and not file.digest)
         return CodePrint(
@@ -217,9 +224,9 @@ def _all_code(program: Program) -> list[Any]:
 
 
 def _data_classes(reach: Reach) -> Iterator[type]:
-    """The classes in the user's modules, except mappers and reducers."""
+    """Yield the classes in the user's modules, except mappers and reducers."""
     for space in [module.space for module in reach.modules.values()]:
-        # Functions from a pickle have only the names that they use; their module has the others.
+        # Prefer the real module, because unpickled functions carry only the globals they use.
         module = sys.modules.get(str(space.get("__name__")))
         for _, value in sorted((vars(module) if module else space).items()):
             if isinstance(value, type) and not issubclass(value, TaskObject):

@@ -17,7 +17,7 @@ from mapreduce.features.reuse.code import files, steps
 
 
 def look_at(paths: Iterable[str]) -> FullResult:
-    """A task has noted either the stamp of a file or its version, so this returns both."""
+    """Return each file's stamp and version, since a cached task may have recorded either."""
     both = {path: f"{files.stamp(path)} {files.version(path)}" for path in paths}
     return FullResult(reads=Reads(both))
 
@@ -25,10 +25,10 @@ def look_at(paths: Iterable[str]) -> FullResult:
 def run(
     spec: JobSpec, program: Program, side_files: SideFiles, scratch: Path, missed: Mapping[str, str]
 ) -> FullResult:
-    """`missed` is as for `steps.of_program`."""
+    """Return a result with the code fingerprints of all steps. See `steps.of_program`."""
 
     def without_copies(code: CodePrint) -> CodePrint:
-        """Nobody edits the run's own copies of modules."""
+        """Mask secrets, and drop the run's scratch copies of modules, which nobody edits."""
         own = tuple(one for one in code.files if not Path(one).is_relative_to(scratch))
         named: dict[str, str] = {}
         for path, version in code.named.items():

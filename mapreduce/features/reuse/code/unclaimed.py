@@ -1,7 +1,8 @@
-"""What counts for all stages: all in the user's modules that is not shown to belong to some.
+"""Collecting the user code that no stage claims, which goes into every stage's fingerprint.
 
-A definition is claimed if a stage uses it, if only the main block does, or if it describes the job.
-An unclaimed one may be there for a library that finds it in its own way, or for its side effects.
+A definition is *claimed* if a stage uses it, if only the main block uses it, or if it defines
+the job. An unclaimed definition may still matter, because it may have side effects or a library
+may discover it.
 """
 
 from collections.abc import Sequence, Set
@@ -14,7 +15,7 @@ _MAKES_JOBS = {"Job", "Dataset", "Step"}
 
 
 def reach(stages: Sequence[Reach], known: Modules) -> Reach:
-    """All statements and values that none of the `stages` can claim, with what they mention."""
+    """Return the statements and values that no stage claims, and everything they mention."""
     common = Reach(known)
     claimed = {key for stage in stages for key in stage.counted | stage.factories}
     for space in (module.space for stage in stages for module in stage.modules.values()):
@@ -36,16 +37,19 @@ def _add(common: Reach, module: Module, claimed: Set[str], changing: Set[str]) -
             common.add_name(module, name)
     for one in module.source.statements:
         is_job = not module.job_names.isdisjoint(one.defines)
-        is_called = is_job and one.title in changing  # the function that returns the job
+        is_called = is_job and one.title in changing  # Tasks call a function that builds the job.
         is_definition = one.defines or one.subject in module.job_names
         if not is_definition or is_called or _changes(one.at_import, changing):
             common.add_statement(module, one)
 
 
 def _outside_of_tasks(module: Module) -> set[str]:
-    """The names that describe the job or start it, with the imports and literals that these use,
-    and all that the main block uses. A function or an object that the job is given must be claimed
-    by a stage: else it has arrived in a way that is not understood."""
+    """Return the globals that only serve to define or start the job.
+
+    They include the imports and literals that the job's definition uses, and what the main
+    block uses. A function or object passed to the job is not included: if no stage claims it,
+    it may reach tasks in a way that this analysis does not understand.
+    """
     statements = module.source.statements
     describing = [one for one in statements if _describes_job(module, one)]
     names = _used(statements, _names(describing), {"import", "literal"})
@@ -59,7 +63,7 @@ def _describes_job(module: Module, statement: Statement) -> bool:
 
 
 def _used(statements: Sequence[Statement], names: Set[str], kinds: Set[str]) -> set[str]:
-    """The definitions of these kinds that `names` lead to."""
+    """Return the names of the definitions of these `kinds` that are reachable from `names`."""
     found: list[Statement] = []
     left = [one for one in statements if one.kind in kinds]
     while new := [one for one in left if not names.isdisjoint(one.defines)]:
@@ -74,7 +78,7 @@ def _names(statements: Sequence[Statement]) -> set[str]:
 
 
 def _changing_libraries(modules: Sequence[Module]) -> set[str]:
-    """The functions and classes whose call may change the state of a library."""
+    """Return the names of the functions and classes that may change a library's state."""
     statements = [one for module in modules for one in module.source.statements]
     found: set[str] = set()
     while new := {one.title for one in statements if _changes(one.when_called, found)} - found:

@@ -18,14 +18,14 @@ from typing import Any
 from mapreduce.features.reuse.code import parts
 
 CODE = (types.FunctionType, type, types.ModuleType)
-"""What a value only refers to, by the text that `Digests` is given for it."""
+"""The types that are digested by reference, through the `refer` callback of `Digests`."""
 
 _MANY = 32
-"""Containers with this many items are first tried in one piece, which is 20 times as fast."""
+"""From this length on, a container of plain data is pickled whole, which is 20 times as fast."""
 _ATOMS = {type(None), bool, int, float, complex, str, bytes}
 _SCALARS = {*_ATOMS, decimal.Decimal, datetime.date, datetime.timedelta}
 _OF_THIS_RUN = re.compile(r"^/.*/\.modules(?=/)")
-"""The folder of sent modules, which is another in each run."""
+"""Matches the folder of the sent modules. It differs in each run, so digests omit it."""
 _LONGEST_TEXT = 10_000
 
 
@@ -34,11 +34,12 @@ def _ignore(text: str) -> None:
 
 
 class Digests:
-    """Digests values, and remembers the objects in them: whether two names have the same list or
-    two equal ones matters as soon as a task changes it.
+    """Computes digests of values, taking into account which objects they share.
 
-    `refer` returns the text that stands for a function, a class or a module. `note` is told the
-    texts, except long ones and those in large tables.
+    Sharing matters because a task can tell one list from two equal lists by modifying it.
+
+    `refer` returns the label that represents a function, class or module. `note` is called
+    with each string, except long strings and those in large containers.
 
     >>> def digest(value):
     ...     return Digests(repr).of("x", value)
@@ -52,30 +53,31 @@ class Digests:
         self._refer = refer
         self._note = note
         self._places: dict[int, tuple[str, int]] = {}
-        """The id of an object -> the name of the value that had it first, and its number there."""
+        """For each object id, the name of the first value that contained it, and its position."""
         self._kept: list[Any] = []
-        """These objects: the id of one that is freed would be used again."""
+        """References that keep the objects in `_places` alive, so their ids are not reused."""
 
     def of(self, name: str, value: Any) -> str:
-        """The digest of a value. Raises what pickle would, for an object such as a socket."""
+        """Return a value's digest. An object such as a socket raises the error of pickling it."""
         self._hash = hashlib.sha256()
         self._next_places = zip(itertools.repeat(name), itertools.count())
         known = len(self._places)
         try:
             self._add(value)
         except Exception:
-            while len(self._places) > known:  # another value with these objects must fail too
+            # Forget the new objects, so that another value that contains them fails too.
+            while len(self._places) > known:
                 self._places.popitem()
             raise
         return self._hash.hexdigest()[:32]
 
     @property
     def objects(self) -> list[Any]:
-        """Those for which `has` is True."""
+        """The objects tracked by identity in the values digested so far."""
         return [*itertools.chain.from_iterable(self._kept)]
 
     def has(self, value: Any) -> bool:
-        """True if this very object is in a value that was digested."""
+        """Return whether this very object is part of a value that was digested."""
         return id(value) in self._places
 
     def _write(self, kind: str, data: Any = b"") -> None:
@@ -101,7 +103,8 @@ class Digests:
         elif kind is frozenset:
             self._add_items("frozenset", self._sorted(value))
         elif kind is types.CodeType:
-            noting, self._note = self._note, _ignore  # `mentions` knows which texts matter
+            # Don't report a code object's strings: `mentions` picks those that matter.
+            noting, self._note = self._note, _ignore
             self._add_items("compiled", parts.of_code(value))
             self._note = noting
         elif (place := self._places.get(id(value))) is not None:
@@ -131,14 +134,17 @@ class Digests:
         if len(items) >= _MANY and (inner := self._plain_containers(items)) is not None:
             self._remember(inner)
             pickler = pickle.Pickler(types.SimpleNamespace(write=self._hash.update), protocol=5)
-            pickler.fast = True  # writes no references to objects that it has written
+            pickler.fast = True  # Disable the memo, so that object identity has no effect.
             pickler.dump(list(items))
         else:
             for item in items:
                 self._add(item)
 
     def _plain_containers(self, items: Collection[Any]) -> list[Any] | None:
-        """All lists and dicts in `items`, if these are trees of them, of tuples and of scalars."""
+        """Return the lists and dicts nested in `items`, or None if `items` is not plain data.
+
+        Plain data consists of scalars, tuples, and lists and dicts that occur only once.
+        """
         found: list[Any] = []
         ids: set[int] = set()
         while kinds := {kind for kind in set(map(type, items)) if not _is_scalar(kind)}:
@@ -161,8 +167,7 @@ class Digests:
 
 
 class _Ranks(Digests):
-    """Digests the items of a set only to sort them. It does not enter their sets, which often lead
-    back to them."""
+    """Computes sort keys for a set's items. It skips nested sets, which often form cycles."""
 
     def _sorted(self, items: Collection[Any]) -> list[Any]:
         return [len(items)]

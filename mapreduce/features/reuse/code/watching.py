@@ -1,7 +1,7 @@
-"""Notes the files that the user's code opens while a task runs, by Python's audit events (PEP 578).
+"""Recording the files that user code opens during a task, through audit events (PEP 578).
 
-Every run does this, because one without reuse keeps its work if it fails. Python can't remove an
-audit hook, so it stays in the process, and does nothing between tasks.
+Every run does this, because even a run without reuse caches its work if it fails. Python
+can't remove an audit hook, so the hook stays installed and does nothing between tasks.
 """
 
 import contextlib
@@ -26,8 +26,11 @@ from mapreduce.features.reuse.code import files
 from mapreduce.features.reuse.code.messages import COPIED, MOST_READ, TOO_MANY
 
 SHARED = 100
-"""A task may get a file's content from a cache that an earlier task has filled. So the first files
-of a process count for all its later tasks, as do all that `per_process` functions read."""
+"""How many of the first files that a process reads are also attributed to all its later tasks.
+
+A task may use content that an earlier task cached in memory. Files read by `per_process`
+functions are attributed to later tasks regardless of this limit.
+"""
 MOST_WRITTEN = 100
 
 _EVENTS = frozenset({"open", "os.listdir", "os.scandir", "exec"})
@@ -35,7 +38,7 @@ _WRITES = os.O_WRONLY | os.O_TRUNC | os.O_EXCL
 
 
 class Watch:
-    """What one attempt reads and writes."""
+    """Records the files that one attempt reads and writes."""
 
     def __init__(
         self, subjob: SubjobSpec, task_spec: TaskSpec, scratch: Path, shared: Reads
@@ -58,7 +61,7 @@ class Watch:
         return {os.path.normpath(Path(self._folder, path)) for path in paths}
 
     def reads(self, context: Context) -> Reads:
-        """All so far, without temporary files: those that were there, and are gone."""
+        """Return the attempt's reads so far, omitting temporary files that were deleted since."""
         read = {
             path: version
             for path, version in (self._shared | self._read).items()
@@ -74,7 +77,7 @@ class Watch:
         self._noticed |= context.noticed | ({COPIED: ""} if context.is_copied else {})
         noticed = dict(self._noticed)
         if self._noticed.pop("task", None) and not self._is_map:
-            del noticed["task"]  # the number of a reduce task always counts
+            del noticed["task"]  # A reduce task's fingerprint always includes its number.
         return Reads(read, tuple(filter(self._can_tell, written))[:MOST_WRITTEN], noticed)
 
     def _exists(self, path: str) -> bool:
@@ -84,7 +87,7 @@ class Watch:
         return files.is_printable(path) and masked_ours(path, self._spec.env) == path
 
     def hear(self, path: str, flags: int | None, frame: FrameType) -> None:
-        """The user's code opens a file with these flags; None: it lists or imports one."""
+        """Record that user code opened `path`. `flags` is None for a listing or an import."""
         whole = files.absolute(path)
         path = path if current_folder() == self._folder else whole
         if path in self._read or path in self._written or not self._counts(whole):
@@ -103,7 +106,7 @@ class Watch:
             return
         version = files.version(path) if self._spec.reuses else files.stamp(path)
         if self._shared.get(path, version) != version:
-            version = ""  # the task may use both
+            version = ""  # The file has changed, and the task may use both versions.
         self._read[path] = version
         if len(self._shared) < SHARED or frames.is_in_per_process(frame):
             self._shared[path] = version
@@ -111,7 +114,7 @@ class Watch:
 
 class Listener(Protocol):
     def hear(self, path: str, flags: int | None, frame: FrameType) -> None:
-        """As for `Watch`."""
+        """Record that user code opened `path`. `flags` is None for a listing or an import."""
 
 
 def is_written(path: str, flags: int | None) -> bool:
@@ -128,8 +131,11 @@ _shared: "weakref.WeakKeyDictionary[object, Reads]" = weakref.WeakKeyDictionary(
 def watched(
     subjob: SubjobSpec, task_spec: TaskSpec, scratch: Path, loaded: object
 ) -> Iterator[Watch]:
-    """Watch all threads of this process during the block. `loaded` lives as long as the job's code
-    is loaded here."""
+    """Record the files that any thread opens for an attempt during the block.
+
+    `loaded` must live as long as the job's code is loaded. Attempts with the same `loaded`
+    inherit earlier attempts' reads (see `SHARED`).
+    """
     _add_hook()
     _watches.append(watch := Watch(subjob, task_spec, scratch, _shared.setdefault(loaded, Reads())))
     try:
@@ -150,7 +156,7 @@ def noting(listener: Listener) -> Iterator[None]:
 
 
 def open_again(paths: Collection[str]) -> None:
-    """Let the files of a result from an earlier run count as if this task had made it."""
+    """Record `paths` as read by the current task, which uses a result computed from them."""
     for watch in _watches:
         for path in paths:
             watch.hear(path, None, sys._getframe())
@@ -158,15 +164,17 @@ def open_again(paths: Collection[str]) -> None:
 
 @functools.cache
 def _add_hook() -> None:
-    # The hook needs these folders, and Python 3.14's `sysconfig` can't name them while it sets
-    # itself up. That is an event too, for instance when a task imports `zoneinfo`.
+    # Cache these folders before installing the hook, which needs them. On Python 3.14 the hook
+    # can fire while `sysconfig` is still initialising, such as when a task imports `zoneinfo`.
     installed_folders()
     sys.addaudithook(_hear)
 
 
 def listen(event: str, listener: Callable[..., None]) -> None:
-    """From now on, call `listener` with the frame and the arguments of an audit event. A second
-    hook would slow down all events."""
+    """Register `listener` to receive the frame and arguments of each such audit event.
+
+    Listeners share this module's hook, because a second hook would slow down all events.
+    """
     _add_hook()
     _listeners[event] = listener
 
@@ -175,7 +183,7 @@ def _hear(event: str, arguments: tuple[Any, ...]) -> None:
     if event in _listeners:
         _listeners[event](sys._getframe().f_back, *arguments)
     if event in _EVENTS and _watches:
-        # The call fails too if its path is wrong, with the error that the user expects.
+        # Ignore an invalid path here, so that the audited call raises its own usual error.
         with contextlib.suppress(OSError, TypeError, ValueError):
             frame = sys._getframe(1)
             if path := _users_path(event, arguments[0], frame):
@@ -184,8 +192,8 @@ def _hear(event: str, arguments: tuple[Any, ...]) -> None:
 
 
 def _users_path(event: str, given: Any, frame: FrameType) -> str:
-    """The path of an event; "" if it is not for the user."""
-    if event == "exec":  # a module is imported, perhaps from a folder that the task has chosen
+    """Return the path in an audit event, or "" if user code did not cause the event."""
+    if event == "exec":  # A module is being imported, perhaps from a folder that the task chose.
         given = getattr(given, "co_filename", "")
         if not (given.endswith(".py") and is_own_file(given)):
             return ""
