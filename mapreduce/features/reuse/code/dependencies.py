@@ -17,12 +17,12 @@ from mapreduce.features.reuse.code import files, named
 from mapreduce.features.reuse.code.values import Digests
 
 
-def of(given: Any) -> tuple[Dependency, ...]:
+def of(depends_on: Any) -> tuple[Dependency, ...]:
     """Return the current versions of `depends_on`, which is a single value, a list or a dict."""
-    if not isinstance(given, Mapping):
-        listed = given if isinstance(given, list | tuple) else [given]
-        given = {f"number {number}": one for number, one in enumerate(listed, 1)}
-    return tuple(_dependency(str(name), value) for name, value in given.items())
+    if not isinstance(depends_on, Mapping):
+        listed = depends_on if isinstance(depends_on, list | tuple) else [depends_on]
+        depends_on = {f"number {number}": value for number, value in enumerate(listed, 1)}
+    return tuple(_dependency(str(name), value) for name, value in depends_on.items())
 
 
 def _dependency(name: str, value: Any) -> Dependency:
@@ -60,9 +60,9 @@ def version(path: str) -> str:
     """Return one version for a file, folder tree or glob pattern, or "" if nothing matches."""
     path = os.path.expanduser(path)  # noqa: PTH111 - it raises nothing
     tops = [path] if os.path.lexists(path) else glob.glob(path, recursive=True)  # noqa: PTH207
-    found = sorted({file for top in tops for file in _files(top)})
-    is_small = sum(Path(file).stat().st_size for file in found) <= files.COMPARED_BYTES
-    versions = [(file, files.version(file) if is_small else files.stamp(file)) for file in found]
+    paths = sorted({file for top in tops for file in _files(top)})
+    is_small = sum(Path(file).stat().st_size for file in paths) <= files.COMPARED_BYTES
+    versions = [(file, files.version(file) if is_small else files.stamp(file)) for file in paths]
     return hashlib.sha256(ascii((sorted(tops), versions)).encode()).hexdigest()[:32] if tops else ""
 
 
@@ -75,5 +75,5 @@ def _files(top: str) -> Iterable[str]:
 
 def ingredients(dependencies: Iterable[Dependency]) -> dict[str, str]:
     """Return the versions of the declared paths that exist on this task's machine."""
-    versions = ((one.path, version(one.path)) for one in dependencies if one.path)
-    return {f"{path} of depends_on": found for path, found in versions if found}
+    versions = ((dep.path, version(dep.path)) for dep in dependencies if dep.path)
+    return {f"{path} of depends_on": digest for path, digest in versions if digest}

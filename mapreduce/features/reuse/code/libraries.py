@@ -30,7 +30,7 @@ def versions_of(modules: Iterable[str], *, with_requirements: bool = False) -> d
     """
     wanted = sorted(set(modules) - sys.stdlib_module_names - set(OURS))
     names = [name for module in wanted for name in _distributions(tuple(sys.path)).get(module, ())]
-    return {name: one.version for name, one in _installed(names, with_requirements).items()}
+    return {name: dist.version for name, dist in _installed(names, with_requirements).items()}
 
 
 def ingredients(modules: Iterable[str]) -> dict[str, str]:
@@ -41,7 +41,7 @@ def ingredients(modules: Iterable[str]) -> dict[str, str]:
     return {
         "the version of Python": f"{sys.implementation.name} {platform.python_version()}",
         "the version of dynamo-mapreduce": _own_version(),
-        **{f"the library {name}": _build(one) for name, one in _installed(names).items()},
+        **{f"the library {name}": _build(dist) for name, dist in _installed(names).items()},
         **{f"the library {name}": _digest_of_module(name) for name in loose},
     }
 
@@ -55,16 +55,16 @@ def file_digest(path: str | Path) -> str:
 def _installed(
     names: Iterable[str], with_requirements: bool = False
 ) -> dict[str, importlib.metadata.Distribution]:
-    found: dict[str, importlib.metadata.Distribution] = {}
+    installed: dict[str, importlib.metadata.Distribution] = {}
     wanted = list(names)
-    for given in wanted:
-        name = re.sub(r"[-_.]+", "-", given).lower()
+    for spelling in wanted:
+        name = re.sub(r"[-_.]+", "-", spelling).lower()
         with contextlib.suppress(importlib.metadata.PackageNotFoundError):
-            if name not in found:
-                found[name] = importlib.metadata.distribution(name)
-                lines = found[name].requires if with_requirements else None
+            if name not in installed:
+                installed[name] = importlib.metadata.distribution(name)
+                lines = installed[name].requires if with_requirements else None
                 wanted += (match[0] for line in lines or () if (match := _REQUIRED.match(line)))
-    return dict(sorted(found.items()))
+    return dict(sorted(installed.items()))
 
 
 def _build(distribution: importlib.metadata.Distribution) -> str:
@@ -75,7 +75,7 @@ def _build(distribution: importlib.metadata.Distribution) -> str:
     origin = distribution.read_text("direct_url.json")
     if origin is None:
         return distribution.version
-    files = (f"{one}{one.hash.value}" for one in distribution.files or () if one.hash)
+    files = (f"{file}{file.hash.value}" for file in distribution.files or () if file.hash)
     own = sorted(text for text in files if not text.startswith(".."))
     return f"{distribution.version} {hashlib.sha256(str(own).encode()).hexdigest()[:12]}"
 

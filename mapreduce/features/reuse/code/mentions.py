@@ -31,14 +31,14 @@ def of_code(code: CodeType, docstring: object = None) -> Mentions:
     (['query'], ['LEAST', 'size'])
     """
     codes = list(codes_in(code))
-    names = (part for one in codes for name in one.co_names for part in name.split("."))
-    texts = (text for one in codes for text in _texts(one.co_consts) if text is not docstring)
+    names = (part for inner in codes for name in inner.co_names for part in name.split("."))
+    texts = (text for inner in codes for text in _texts(inner.co_consts) if text is not docstring)
     return Mentions(frozenset(filter(str.isidentifier, names)), frozenset(texts))
 
 
 def possible_imports(code: CodeType, package: str) -> frozenset[str]:
     """Guess the imports of code in `package` without source, by treating any name as a module."""
-    names = {name for one in codes_in(code) for name in one.co_names}
+    names = {name for inner in codes_in(code) for name in inner.co_names}
     packages = list(with_packages(package)) if package else []
     modules = {*names, *packages, *(f"{a}.{b}" for a in packages for b in names)}
     return frozenset(filter(None, modules))

@@ -44,8 +44,8 @@ def variables(texts: Collection[str], scripts: str) -> dict[str, str]:
 
     `texts` are the string literals of Python code, and `scripts` is the source of executables.
     """
-    found = _values(texts, scripts)
-    return {f"the variable {name}": _digest(value) for name, value in found.items()}
+    values = _values(texts, scripts)
+    return {f"the variable {name}": _digest(value) for name, value in values.items()}
 
 
 def _values(texts: Collection[str], scripts: str = "") -> dict[str, str]:
@@ -61,8 +61,8 @@ class Files:
     """Finds the files that the code of a job names."""
 
     def __init__(self, spec: JobSpec) -> None:
-        self._sent = {one.path for one in spec.files}
-        own = (spec.output, *(one.path for one in spec.inputs))
+        self._sent = {file.path for file in spec.files}
+        own = (spec.output, *(source.path for source in spec.inputs))
         self._busy = [str(Path.cwd()), tempfile.gettempdir(), str(cache_home())]
         self._busy += [files.absolute(path.removeprefix("file://")) for path in own]
         """Working paths. A folder that contains one is treated as a path prefix, not as data."""
@@ -75,41 +75,41 @@ class Files:
         that the strings name. `code` lists the job's source files, which are left out.
         """
         code = {files.absolute(path) for path in code}
-        found = self._named([*texts, *filter(os.path.exists, _values(texts).values())], code)
-        quoted = [path for file in found for path in _paths_in(Path(file))]
-        return self._named(quoted, code) | found
+        versions = self._named([*texts, *filter(os.path.exists, _values(texts).values())], code)
+        quoted = [path for file in versions for path in _paths_in(Path(file))]
+        return self._named(quoted, code) | versions
 
     def _named(self, texts: Collection[str], code: Collection[str]) -> dict[str, str]:
         names = {*texts, *(path for text in texts for path in _PATH.findall(text))}
-        paths = [os.path.expanduser(one) for one in sorted(names) if _may_be_path(one)]  # noqa: PTH111
+        paths = [os.path.expanduser(name) for name in sorted(names) if _may_be_path(name)]  # noqa: PTH111
         starts = {*_origins(code), *_folders(paths, code)}
-        starts = {one for one in starts if files.absolute(one) != self._busy[0]}
+        starts = {start for start in starts if files.absolute(start) != self._busy[0]}
         ends = list(filter(_FILE.fullmatch, paths))
         joined = (f"{start}/{end}" for start in sorted(starts) for end in ends)
-        found: dict[str, str] = {}
+        versions: dict[str, str] = {}
         for path in map(os.path.normpath, (*paths, *joined)):
-            if inside := [one for one in self._files(path, code) if self._counts(one, code)]:
+            if inside := [file for file in self._files(path, code) if self._counts(file, code)]:
                 is_small = sum(map(os.path.getsize, inside)) <= files.COMPARED_BYTES
                 version = self._version if is_small else files.stamp
-                found |= {one: version(one) for one in inside if files.is_printable(one)}
-        return found
+                versions |= {file: version(file) for file in inside if files.is_printable(file)}
+        return versions
 
     def _files(self, path: str, code: Collection[str]) -> list[str]:
         """Expand a file, folder or glob pattern into a list of data files."""
         if os.path.isfile(path):  # noqa: PTH113 - it raises nothing
             return with_logs(path)
         if _PATTERN.fullmatch(path):
-            found: Iterator[str] = glob.iglob(path)  # noqa: PTH207
+            matches: Iterator[str] = glob.iglob(path)  # noqa: PTH207
         elif os.path.isdir(path) and self._is_data(files.absolute(path), code):  # noqa: PTH112
-            found = glob.iglob(f"{glob.escape(path)}/**", recursive=True)  # noqa: PTH207
+            matches = glob.iglob(f"{glob.escape(path)}/**", recursive=True)  # noqa: PTH207
         else:
             return []
-        some = list(itertools.islice(found, MOST_FILES + 1))
-        data = (one for one in some if not one.endswith((".py", ".pyc")))
-        return sorted(filter(os.path.isfile, data)) if len(some) <= MOST_FILES else []
+        paths = list(itertools.islice(matches, MOST_FILES + 1))
+        data = (file for file in paths if not file.endswith((".py", ".pyc")))
+        return sorted(filter(os.path.isfile, data)) if len(paths) <= MOST_FILES else []
 
     def _is_data(self, folder: str, code: Collection[str]) -> bool:
-        is_busy = any(files.is_within(one, folder) for one in (*self._busy, *code))
+        is_busy = any(files.is_within(path, folder) for path in (*self._busy, *code))
         return not is_busy and files.is_data(folder)
 
     def _counts(self, file: str, code: Collection[str]) -> bool:
@@ -130,27 +130,27 @@ def _origins(code: Iterable[str]) -> list[str]:
     """
     paths = [Path(path) for path in sorted(code)]
     above = (str(folder) for path in paths for folder in path.parents[:3])
-    found = ["..", "../..", *above, os.path.expanduser("~")]  # noqa: PTH111
-    below_root = (folder for folder in found if files.absolute(folder) != "/")
+    folders = ["..", "../..", *above, os.path.expanduser("~")]  # noqa: PTH111
+    below_root = (folder for folder in folders if files.absolute(folder) != "/")
     return _distinct([".", *below_root, *(str(path.parent) for path in paths)])
 
 
 def _folders(texts: Collection[str], code: Iterable[str]) -> list[str]:
     """Return the folders that strings name, alone or joined as in `root / "data" / "rates"`."""
     names = {name for text in texts for name in text.split("/")}
-    found = sorted(filter(os.path.isdir, texts))
-    level = [*found, *_origins(code)]
+    folders = sorted(filter(os.path.isdir, texts))
+    level = [*folders, *_origins(code)]
     for _ in range(_LEVELS):
         level = _distinct(inner for folder in level for inner in _subfolders(folder, names))
-        found += level
-    return _distinct(found)
+        folders += level
+    return _distinct(folders)
 
 
 def _subfolders(folder: str, names: Collection[str]) -> list[str]:
     if files.is_data(files.absolute(folder)):
         with contextlib.suppress(OSError), os.scandir(folder) as entries:
-            some = itertools.islice(entries, 10 * MOST_FILES)
-            return sorted(one.path for one in some if one.name in names and one.is_dir())
+            first = itertools.islice(entries, 10 * MOST_FILES)
+            return sorted(entry.path for entry in first if entry.name in names and entry.is_dir())
     return []
 
 
@@ -182,7 +182,7 @@ def _numbered(texts: Iterable[str], folders: Iterable[str]) -> Iterator[str]:
 
     Each folder is listed only once, because every word of a long word list is a candidate.
     """
-    stems = {os.path.split(found[1]) for found in map(_NUMBERED.match, texts) if found}
+    stems = {os.path.split(match[1]) for match in map(_NUMBERED.match, texts) if match}
     for folder, inner in itertools.product(["", *folders], {inner for inner, _ in stems}):
         with contextlib.suppress(OSError):
             for path in Path(folder, inner).iterdir():

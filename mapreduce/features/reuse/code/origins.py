@@ -38,8 +38,8 @@ class Module:
         """The parsed source. It is empty for the main program and for modules sent in a pickle."""
         self.is_imported = bool(file)
         """Whether code other than the module's own functions can access its globals."""
-        self.imports = {name for one in self.source.statements for name in one.mentions.imports}
-        defined = {name for one in self.source.statements for name in one.defines}
+        self.imports = {name for stmt in self.source.statements for name in stmt.mentions.imports}
+        defined = {name for stmt in self.source.statements for name in stmt.defines}
         self.names = names_in([*space, *defined])
         self.submodules = {
             name
@@ -74,7 +74,7 @@ def _is_of_job(value: Any) -> bool:
     # `Job` and `Dataset` are matched by name, because this layer must not import them.
     kind = type(value)
     if kind in (list, tuple):
-        return bool(value) and all(type(one) in (Step, Input) for one in value)
+        return bool(value) and all(type(item) in (Step, Input) for item in value)
     is_ours = str(kind.__module__).startswith("mapreduce.")
     return kind in (Step, Input) or (is_ours and kind.__name__ in ("Job", "Dataset"))
 
@@ -110,7 +110,7 @@ def folder_of(location: str | None) -> str:
 def loaded_with(module: Module) -> Iterator[Namespace]:
     """Yield the namespaces of the loaded user modules that `module` imports or belongs to."""
     names = (module.name, *module.imports) if module.source.statements else ()
-    for name in sorted({one for full in names for one in with_packages(full)}):
+    for name in sorted({prefix for full in names for prefix in with_packages(full)}):
         if name != "__main__" and sys.modules.get(name) is not None and is_own(name):
             yield vars(sys.modules[name])
 
@@ -127,11 +127,11 @@ def is_of_library(code: Any) -> bool:
         return code.__module__ not in sys.modules or not is_own(code.__module__)
     if is_own(str(code.__module__)):
         return False
-    found: Any = sys.modules[code.__module__]
+    resolved: Any = sys.modules[code.__module__]
     for name in code.__qualname__.split("."):
-        found = getattr(found, name, None)
+        resolved = getattr(resolved, name, None)
     is_replaced = isinstance(code, FunctionType) and is_users(code.__globals__)
-    return getattr(found, "__func__", found) is code and not is_replaced
+    return getattr(resolved, "__func__", resolved) is code and not is_replaced
 
 
 def is_of_python(value: Any) -> bool:
@@ -145,7 +145,7 @@ def space_of(kind: type) -> Namespace:
 
     The methods' globals are preferred, because a pickled module is reachable only that way.
     """
-    spaces = (one.__globals__ for one in vars(kind).values() if isinstance(one, FunctionType))
+    spaces = (attr.__globals__ for attr in vars(kind).values() if isinstance(attr, FunctionType))
     own = (space for space in spaces if space.get("__name__") == kind.__module__)
     module = sys.modules.get(kind.__module__)
     return next(own, vars(module) if module else {"__name__": kind.__module__})

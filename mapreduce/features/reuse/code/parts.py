@@ -56,29 +56,29 @@ def _cell(cell: types.CellType) -> list[Any]:
 _PARTS: Mapping[type, Callable[[Any], object]] = {
     types.CellType: _cell,
     types.MethodType: lambda method: (method.__func__, method.__self__),
-    property: lambda one: (one.fget, one.fset, one.fdel),
-    classmethod: lambda one: one.__func__,
-    staticmethod: lambda one: one.__func__,
+    property: lambda obj: (obj.fget, obj.fset, obj.fdel),
+    classmethod: lambda obj: obj.__func__,
+    staticmethod: lambda obj: obj.__func__,
     types.MappingProxyType: dict,
     **dict.fromkeys((type({}.keys()), type({}.values()), type({}.items())), list),
     weakref.ref: lambda reference: reference(),
     weakref.WeakKeyDictionary: dict,
     weakref.WeakValueDictionary: dict,
-    struct.Struct: lambda one: one.format,
+    struct.Struct: lambda obj: obj.format,
     memoryview: lambda view: (view.format, view.shape, view.tobytes()),
     threading.local: vars,
     **dict.fromkeys((type(threading.Lock()), type(threading.RLock())), lambda lock: None),
 }
 """Functions that return the parts of objects that can't be pickled, or are pickled by name."""
 _OF_LIBRARIES: Mapping[str, Callable[[Any], object]] = {
-    "numba ReduceMixin": lambda one: {**one._reduce_states(), "uuid": None},
-    "pydantic Decorator": lambda one: (one.cls_var_name, one.func, one.shim, one.info),
-    "pydantic TypeAdapter": lambda one: (one._type, one._config),
-    "msgspec Meta": lambda one: list(one.__rich_repr__()),
-    "msgspec Factory": lambda one: one.factory,
-    "msgspec StructConfig": lambda one: [getattr(one, n) for n in dir(one) if n[0] != "_"],
+    "numba ReduceMixin": lambda obj: {**obj._reduce_states(), "uuid": None},
+    "pydantic Decorator": lambda obj: (obj.cls_var_name, obj.func, obj.shim, obj.info),
+    "pydantic TypeAdapter": lambda obj: (obj._type, obj._config),
+    "msgspec Meta": lambda obj: list(obj.__rich_repr__()),
+    "msgspec Factory": lambda obj: obj.factory,
+    "msgspec StructConfig": lambda obj: [getattr(obj, n) for n in dir(obj) if n[0] != "_"],
     **dict.fromkeys(
-        ["typing ForwardRef", "annotationlib ForwardRef"], lambda one: one.__forward_arg__
+        ["typing ForwardRef", "annotationlib ForwardRef"], lambda obj: obj.__forward_arg__
     ),
 }
 """Like `_PARTS`, keyed by "package Class", for library objects without a reproducible pickle."""
@@ -174,7 +174,7 @@ def _reduced(value: Any) -> object:
         wrapped = getattr(value, "__dict__", None) if hasattr(value, "__wrapped__") else None
         is_found = module and not is_own(module.__name__) and vars(module).get(reduced) is value
         inner = () if is_found else gc.get_referents(value)
-        return reduced, wrapped or module, [one for one in inner if _is_wrapped(one)]
+        return reduced, wrapped or module, [obj for obj in inner if _is_wrapped(obj)]
     make, arguments, state, items, pairs = (*reduced, None, None, None)[:5]
     if isinstance(value, set | frozenset) and arguments == (list(value),):
         arguments = frozenset(value)
@@ -192,7 +192,7 @@ def _name_in_library(value: Any) -> str | None:
         if getattr(sys, stream) is value:
             return f"sys.{stream}"
     names = (_objects_in(module).get(id(value)) for module in ("sys", type(value).__module__))
-    return next((name for name, one in filter(None, names) if one is value), None)
+    return next((name for name, obj in filter(None, names) if obj is value), None)
 
 
 @functools.cache

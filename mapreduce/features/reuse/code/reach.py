@@ -113,11 +113,11 @@ class Reach:
             self.ingredients[label] = self.ingredients.get(label, "") + statement.digest
             self.mention(statement.mentions)
 
-    def mention(self, found: Mentions) -> None:
-        self.imports.update(one for name in found.imports for one in with_packages(name))
-        self.words |= found.names
-        self.texts |= found.texts
-        self._add_words(found.texts)
+    def mention(self, mentioned: Mentions) -> None:
+        self.imports.update(prefix for name in mentioned.imports for prefix in with_packages(name))
+        self.words |= mentioned.names
+        self.texts |= mentioned.texts
+        self._add_words(mentioned.texts)
 
     def _add_words(self, texts: Iterable[str]) -> None:
         """Record the words in strings, because a query or an annotation may name a global."""
@@ -262,9 +262,9 @@ class Reach:
         return parts.of_class(kind), self._annotations(kind)
 
     def _annotations(self, code: Any) -> object:
-        found = parts.annotations(code)
-        self._add_words(parts.texts_in_annotations(found.values()))
-        return found
+        hints = parts.annotations(code)
+        self._add_words(parts.texts_in_annotations(hints.values()))
+        return hints
 
     def _function(self, function: FunctionType) -> object:
         """Return a function's parts, and follow its globals if it is user code.
@@ -280,16 +280,18 @@ class Reach:
     def _follow_code(self, function: FunctionType) -> None:
         space = function.__globals__
         module = self.add_module(space)
-        found = mentions.of_code(function.__code__, function.__doc__)
-        imports = self._imports_of(function, module, found.names)
-        self.mention(found._replace(imports=frozenset(imports)))
+        mentioned = mentions.of_code(function.__code__, function.__doc__)
+        imports = self._imports_of(function, module, mentioned.names)
+        self.mention(mentioned._replace(imports=frozenset(imports)))
         self.code_files.add(function.__code__.co_filename)
-        for name in sorted(found.names & space.keys() - module.job_names):
+        for name in sorted(mentioned.names & space.keys() - module.job_names):
             self.add_name(module, name)
         if self._with_sources:
             return
-        aliases = (space[name] for name in found.names if name in space)
-        names = found.names | {one.__name__ for one in aliases if origins.is_of_python(one)}
+        aliases = (space[name] for name in mentioned.names if name in space)
+        names = mentioned.names | {
+            alias.__name__ for alias in aliases if origins.is_of_python(alias)
+        }
         self.names_in_functions |= names - {"hash"} if function.__name__ == "__hash__" else names
         if hiding := names & _IMPORTS:
             self._refuse(
@@ -304,9 +306,11 @@ class Reach:
 
     def _imports_of(self, function: FunctionType, module: Module, names: Set[str]) -> set[str]:
         if module.source.statements:
-            return {one for one in module.imports if one.rpartition(".")[2] in names}
+            return {dotted for dotted in module.imports if dotted.rpartition(".")[2] in names}
         possible = mentions.possible_imports(function.__code__, module.package)
-        packages = [one for one in possible if origins.folder_of(self._known.location(one))]
+        packages = [
+            dotted for dotted in possible if origins.folder_of(self._known.location(dotted))
+        ]
         return {*possible, *(f"{package}.{name}" for package in packages for name in names)}
 
     def _follow_imports(self) -> None:
@@ -337,8 +341,8 @@ class Reach:
             self.ingredients[label] = file_digest(path)
             return
         self.ingredients[label] = source.digest
-        for found in (one.mentions for one in source.statements):
-            self.mention(found)
+        for mentioned in (statement.mentions for statement in source.statements):
+            self.mention(mentioned)
             if not self._with_sources:
-                self.names_in_functions |= found.names
-                self.looks_up |= bool(found.names & _LOOKS_UP)
+                self.names_in_functions |= mentioned.names
+                self.looks_up |= bool(mentioned.names & _LOOKS_UP)

@@ -36,9 +36,9 @@ class SentFiles:
         find: Callable[[str], Path],
         executables: Iterable[Executable],
     ) -> None:
-        self._files = {one.name: one for one in files if not one.name.startswith(OUR_FILES)}
+        self._files = {file.name: file for file in files if not file.name.startswith(OUR_FILES)}
         self._find = find
-        self._scripts = self._named(" ".join(one.__name__ for one in executables))
+        self._scripts = self._named(" ".join(command.__name__ for command in executables))
         """The side files that commands name. Only stages that may use them depend on them."""
         self._digest = functools.cache(self._digest_of)
 
@@ -57,7 +57,7 @@ class SentFiles:
 
     def text(self, executables: Collection[Executable]) -> str:
         """Return the commands joined with the source of all scripts they mention, transitively."""
-        text = " ".join(one.__name__ for one in executables)
+        text = " ".join(command.__name__ for command in executables)
         read: set[str] = set()
         while new := self._mentioned(text) - read:
             text = "\n".join([text, *(self._script(name) for name in sorted(new))])
@@ -70,22 +70,22 @@ class SentFiles:
         for name in self._mentioned(self.text(executables)):
             with contextlib.suppress(SyntaxError, ValueError):
                 nodes = ast.walk(parsed(self._script(name).encode()))
-                modules |= {one.partition(".")[0] for node in nodes for one in named_by(node, "")}
+                modules |= {full.partition(".")[0] for node in nodes for full in named_by(node, "")}
         return modules - {Path(name).stem for name in self._files}
 
     def code_in_items(self, path: str) -> list[Any]:
         """Return the classes and functions that the pickled `Items` at `path` refer to by name."""
-        found: dict[tuple[str, str], Any] = {}
+        referenced: dict[tuple[str, str], Any] = {}
 
         class Unpickler(pickle.Unpickler):
             def find_class(self, module: str, name: str) -> Any:
-                return found.setdefault((module, name), super().find_class(module, name))
+                return referenced.setdefault((module, name), super().find_class(module, name))
 
         with self._find(ITEMS_FILE + numbers.parsed(path).digest).open("rb") as file:
             seek_block(file, 0)
             while file.peek(1):
                 Unpickler(file).load()
-        return [found[name] for name in sorted(found)]
+        return [referenced[name] for name in sorted(referenced)]
 
     def _named(self, text: str) -> set[str]:
         return {Path(word).name for word in _WORD.findall(text)} & self._files.keys()
@@ -113,12 +113,12 @@ class SentFiles:
 
         Files that are passed to a command by absolute path are included too.
         """
-        text = " ".join(one.__name__ for one in executables)
+        text = " ".join(command.__name__ for command in executables)
         for name in sorted(self._named(text)):
             script = self._script(name)
             is_shell = name.endswith("sh") or _interpreter(script).endswith("sh")
             text += f" {script if is_shell else _interpreter(script)}"
-        arguments = {word for one in executables for word in one.words}
+        arguments = {word for command in executables for word in command.words}
         for word in sorted({*_WORD.findall(text), *arguments}):
             is_absolute = word.startswith("/")
             path = shutil.which(word) if is_absolute or "/" not in word else None
@@ -150,8 +150,8 @@ def loaded_modules(except_files: Iterable[str]) -> dict[str, str]:
     """
     known = {Path(file).resolve() for file in except_files}
     main = "__main__", "__mp_main__"  # The second is multiprocessing's alias for the first.
-    own = {name: one for name, one in list(sys.modules.items()) if name not in main}
-    files = {name: Path(location_of(one) or "") for name, one in own.items() if is_own(name)}
+    own = {name: mod for name, mod in list(sys.modules.items()) if name not in main}
+    files = {name: Path(location_of(mod) or "") for name, mod in own.items() if is_own(name)}
     return {
         f"the module {name} (a pickle may need it)": file_digest(file)
         for name, file in sorted(files.items())

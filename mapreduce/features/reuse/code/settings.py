@@ -59,19 +59,21 @@ def _of_libraries(libraries: Collection[str]) -> dict[str, str]:
     path = main.get("__file__", "")
     if not (libraries and path and is_own_file(path)):
         return {}
-    found: dict[str, list[str]] = {}
+    statements: dict[str, list[str]] = {}
     for node in ast.walk(ast.parse("".join(linecache.getlines(path)))):
         match node:
             case ast.Expr(value=ast.Call() as used) | ast.Assign(targets=[ast.Attribute() as used]):
                 if (library := _library_of(used, main)) in libraries:
-                    names = (one.id for one in ast.walk(node) if isinstance(one, ast.Name))
+                    names = (child.id for child in ast.walk(node) if isinstance(child, ast.Name))
                     values = [
-                        main[one] for one in names if isinstance(main.get(one), str | int | float)
+                        main[name]
+                        for name in names
+                        if isinstance(main.get(name), str | int | float)
                     ]
-                    found.setdefault(library, []).append(f"{ast.dump(node)} {values!a}")
+                    statements.setdefault(library, []).append(f"{ast.dump(node)} {values!a}")
     return {
         f"what the main program sets in {name}": hashlib.sha256(ascii(texts).encode()).hexdigest()
-        for name, texts in found.items()
+        for name, texts in statements.items()
     }
 
 

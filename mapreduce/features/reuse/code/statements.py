@@ -61,7 +61,7 @@ class Source(NamedTuple):
 
     @property
     def digest(self) -> str:
-        return _digest(" ".join(one.digest for one in self.statements))
+        return _digest(" ".join(statement.digest for statement in self.statements))
 
 
 @functools.lru_cache(maxsize=256)
@@ -75,13 +75,13 @@ def read(source: bytes, package: str = "") -> Source:
     with warnings.catch_warnings(action="ignore"):  # The import has already shown any warnings.
         tree = parsed(source)
         nodes = list(ast.walk(tree))
-        skipped = [one for top in tree.body if _is_skipped(top) for one in ast.walk(top)]
-        functions = (one for one in nodes if isinstance(one, (*_FUNCTIONS, ast.Lambda)))
+        skipped = [node for top in tree.body if _is_skipped(top) for node in ast.walk(top)]
+        functions = (node for node in nodes if isinstance(node, (*_FUNCTIONS, ast.Lambda)))
         imported = _imported(nodes)
         return Source(
-            tuple(_statement(one, imported, package) for one in _single(tree.body)),
+            tuple(_statement(node, imported, package) for node in _single(tree.body)),
             frozenset(_variables(skipped)),
-            frozenset(name for one in functions for name in _variables(ast.walk(one))),
+            frozenset(name for node in functions for name in _variables(ast.walk(node))),
         )
 
 
@@ -99,7 +99,7 @@ def _single(body: Iterable[ast.stmt]) -> Iterator[ast.stmt]:
             case ast.Import():
                 yield from (ast.Import([alias]) for alias in node.names)
             case ast.ImportFrom():
-                yield from (ast.ImportFrom(node.module, [one], node.level) for one in node.names)
+                yield from (ast.ImportFrom(node.module, [name], node.level) for name in node.names)
             case _ if not _is_docstring(node):
                 yield node
 
@@ -138,8 +138,8 @@ def _statement(node: ast.stmt, imported: Set[str], package: str) -> Statement:
     at_import = _running([node], imported)
     when_called = _running(_body(node), imported)
     subject = _subject(node)
-    found = _mentions(node, package)
-    return Statement(defines, _kind(node), title, digest, found, at_import, when_called, subject)
+    used = _mentions(node, package)
+    return Statement(defines, _kind(node), title, digest, used, at_import, when_called, subject)
 
 
 def _digest(text: str) -> str:
@@ -152,8 +152,8 @@ def _defines(node: ast.stmt) -> tuple[str, ...]:
             return (node.name,)
         case ast.Import(names=[alias]) | ast.ImportFrom(names=[alias]) if alias.name != "*":
             return (_bound_by(alias),)
-    targets = [one for target in _targets(node) for one in ast.walk(target)]
-    is_plain = not any(isinstance(one, ast.Attribute | ast.Subscript) for one in targets)
+    targets = [child for target in _targets(node) for child in ast.walk(target)]
+    is_plain = not any(isinstance(child, ast.Attribute | ast.Subscript) for child in targets)
     return tuple(_variables(targets)) if is_plain else ()
 
 
@@ -171,7 +171,7 @@ def _kind(node: ast.stmt) -> Kind:
         return "import"
     if isinstance(node, _FUNCTIONS):
         return "other" if node.decorator_list else "function"
-    has_code = any(isinstance(one, ast.Call | ast.Lambda) for one in ast.walk(node))
+    has_code = any(isinstance(child, ast.Call | ast.Lambda) for child in ast.walk(node))
     return "literal" if _targets(node) and not has_code else "other"
 
 
@@ -181,13 +181,13 @@ def _mentions(node: ast.stmt, package: str) -> Mentions:
     The statement is compiled, because the compiler knows which names are local.
     """
     imports = []
-    for one in ast.walk(node):
-        imports += named_by(one, package)
-        if isinstance(one, ast.Expr) and _is_docstring(one):
-            one.value = ast.Constant(None)
+    for child in ast.walk(node):
+        imports += named_by(child, package)
+        if isinstance(child, ast.Expr) and _is_docstring(child):
+            child.value = ast.Constant(None)
     module = ast.fix_missing_locations(ast.Module([node], []))
-    found = mentions.of_code(compile(module, "", "exec", dont_inherit=True))
-    return found._replace(names=found.names - {"__doc__"}, imports=frozenset(imports))
+    used = mentions.of_code(compile(module, "", "exec", dont_inherit=True))
+    return used._replace(names=used.names - {"__doc__"}, imports=frozenset(imports))
 
 
 # What statements do ------------------------------------------------------------------------------
@@ -196,16 +196,16 @@ def _mentions(node: ast.stmt, package: str) -> Mentions:
 def _body(node: ast.stmt) -> list[ast.stmt]:
     """Return the body of a function, or the bodies of a class's constructor methods."""
     if isinstance(node, ast.ClassDef):
-        makers = (one for one in node.body if getattr(one, "name", "") in _CONSTRUCTORS)
-        return [statement for one in makers for statement in _body(one)]
+        makers = (method for method in node.body if getattr(method, "name", "") in _CONSTRUCTORS)
+        return [statement for method in makers for statement in _body(method)]
     return node.body if isinstance(node, _FUNCTIONS) else []
 
 
 def _running(body: Iterable[ast.AST], imported: Set[str]) -> Running:
     nodes = list(_executed(body))
-    called = [one.func for one in nodes if isinstance(one, ast.Call)]
-    called += (one for node in nodes for one in getattr(node, "decorator_list", ()))
-    calls = [(_root(one), str(getattr(one, "attr", getattr(one, "id", "")))) for one in called]
+    called = [expr.func for expr in nodes if isinstance(expr, ast.Call)]
+    called += (expr for node in nodes for expr in getattr(node, "decorator_list", ()))
+    calls = [(_root(expr), str(getattr(expr, "attr", getattr(expr, "id", "")))) for expr in called]
     changed = {*map(_subject, nodes), *(root for root, name in calls if _SETS.match(name))}
     return Running(frozenset(name for _, name in calls), not changed.isdisjoint(imported))
 
@@ -222,7 +222,7 @@ def _executed(nodes: Iterable[ast.AST]) -> Iterator[ast.AST]:
 
 def _subject(node: ast.AST) -> str:
     parts = [node.value] if isinstance(node, ast.Expr) else _targets(node)
-    return next((_root(one) for one in parts if not isinstance(one, ast.Name)), "")
+    return next((_root(expr) for expr in parts if not isinstance(expr, ast.Name)), "")
 
 
 def _root(node: ast.expr) -> str:

@@ -100,14 +100,17 @@ class _Job:
         steps = range(len(self._program.steps))
         maps = list(map(self._maps, steps))
         reduces = list(map(self._reduce, steps))
-        stages = [*(one for own in maps for one in own.values()), *filter(None, reduces)]
-        common = unclaimed.reach([one.reach for one in stages], self._modules)
+        stages = [
+            *(stage for by_mapper in maps for stage in by_mapper.values()),
+            *filter(None, reduces),
+        ]
+        common = unclaimed.reach([stage.reach for stage in stages], self._modules)
         return tuple(
             StepPrints(
-                {mapper: self._print(one, common) for mapper, one in own.items()},
+                {mapper: self._print(stage, common) for mapper, stage in by_mapper.items()},
                 self._print(reduce, common) if reduce else CodePrint(),
             )
-            for own, reduce in zip(maps, reduces)
+            for by_mapper, reduce in zip(maps, reduces)
         )
 
     def _maps(self, index: int) -> dict[int, _Stage]:
@@ -115,10 +118,10 @@ class _Job:
         plan = Plan(self._spec)
         inputs = list(zip(plan.inputs(index, str), plan.input_steps(index)))
         maps = {}
-        for number in sorted({one.mapper for one, _ in inputs}):
-            given = [one for one, writer in inputs if one.mapper == number and writer is None]
-            reads_pickles = any(one.format.startswith("pickle") for one in given)
-            items = (one.path for one in given if one.path.startswith(ITEMS))
+        for number in sorted({spec.mapper for spec, _ in inputs}):
+            sources = [spec for spec, writer in inputs if spec.mapper == number and writer is None]
+            reads_pickles = any(spec.format.startswith("pickle") for spec in sources)
+            items = (spec.path for spec in sources if spec.path.startswith(ITEMS))
             in_items = [code for path in items for code in self._files.code_in_items(path)]
             roles = {**self._map_roles(step, number), "code in the items": in_items or None}
             maps[number] = self._stage(index, roles, reads_pickles)
@@ -135,7 +138,7 @@ class _Job:
         A named reducer such as "sum" is included because maps do part of its work. Without a
         reducer, maps keep the input's column types if no mapper of the job can change a pair.
         """
-        only_copies = all(one in (None, Mapper) for one in self._program.mappers)
+        only_copies = all(code in (None, Mapper) for code in self._program.mappers)
         return {
             **{name: getattr(step, name) for name in NAMED},
             "mapper": self._program.mappers[mapper] if mapper else step.mapper,

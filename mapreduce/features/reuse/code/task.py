@@ -29,7 +29,7 @@ def run(
 
     def without_copies(code: CodePrint) -> CodePrint:
         """Mask secrets, and drop the run's scratch copies of modules, which nobody edits."""
-        own = tuple(one for one in code.files if not Path(one).is_relative_to(scratch))
+        own = tuple(file for file in code.files if not Path(file).is_relative_to(scratch))
         named: dict[str, str] = {}
         for path, version in code.named.items():
             if not Path(path).is_relative_to(scratch):
@@ -39,7 +39,7 @@ def run(
 
     prints = (
         StepPrints(
-            {n: without_copies(one) for n, one in step.maps.items()}, without_copies(step.reduce)
+            {n: without_copies(code) for n, code in step.maps.items()}, without_copies(step.reduce)
         )
         for step in steps.of_program(spec, program, side_files.find, missed)
     )

@@ -24,7 +24,7 @@ def reach(stages: Sequence[Reach], known: Modules) -> Reach:
     while modules := list(common.modules.values())[done:]:
         done += len(modules)
         changing = _changing_libraries(list(common.modules.values()))
-        for module in (one for one in modules if one.is_imported):
+        for module in (new for new in modules if new.is_imported):
             own = {name for space, name in claimed if space == id(module.space)}
             _add(common, module, own | _outside_of_tasks(module), changing)
         common.follow_sources()
@@ -35,12 +35,12 @@ def _add(common: Reach, module: Module, claimed: Set[str], changing: Set[str]) -
     for name in module.names:
         if name not in claimed and name not in module.submodules:
             common.add_name(module, name)
-    for one in module.source.statements:
-        is_job = not module.job_names.isdisjoint(one.defines)
-        is_called = is_job and one.title in changing  # Tasks call a function that builds the job.
-        is_definition = one.defines or one.subject in module.job_names
-        if not is_definition or is_called or _changes(one.at_import, changing):
-            common.add_statement(module, one)
+    for stmt in module.source.statements:
+        is_job = not module.job_names.isdisjoint(stmt.defines)
+        is_called = is_job and stmt.title in changing  # Tasks call a function that builds the job.
+        is_definition = stmt.defines or stmt.subject in module.job_names
+        if not is_definition or is_called or _changes(stmt.at_import, changing):
+            common.add_statement(module, stmt)
 
 
 def _outside_of_tasks(module: Module) -> set[str]:
@@ -51,10 +51,10 @@ def _outside_of_tasks(module: Module) -> set[str]:
     it may reach tasks in a way that this analysis does not understand.
     """
     statements = module.source.statements
-    describing = [one for one in statements if _describes_job(module, one)]
+    describing = [stmt for stmt in statements if _describes_job(module, stmt)]
     names = _used(statements, _names(describing), {"import", "literal"})
     names |= _used(statements, module.source.in_main_block, {"import", "literal", "function"})
-    return names | module.job_names | {name for one in describing for name in one.defines}
+    return names | module.job_names | {name for stmt in describing for name in stmt.defines}
 
 
 def _describes_job(module: Module, statement: Statement) -> bool:
@@ -64,26 +64,26 @@ def _describes_job(module: Module, statement: Statement) -> bool:
 
 def _used(statements: Sequence[Statement], names: Set[str], kinds: Set[str]) -> set[str]:
     """Return the names of the definitions of these `kinds` that are reachable from `names`."""
-    found: list[Statement] = []
-    left = [one for one in statements if one.kind in kinds]
-    while new := [one for one in left if not names.isdisjoint(one.defines)]:
-        found = found + new
-        left = [one for one in left if one not in new]
+    reached: list[Statement] = []
+    left = [stmt for stmt in statements if stmt.kind in kinds]
+    while new := [stmt for stmt in left if not names.isdisjoint(stmt.defines)]:
+        reached = reached + new
+        left = [stmt for stmt in left if stmt not in new]
         names = _names(new)
-    return {name for one in found for name in one.defines}
+    return {name for stmt in reached for name in stmt.defines}
 
 
 def _names(statements: Sequence[Statement]) -> set[str]:
-    return {name for one in statements for name in one.mentions.names}
+    return {name for stmt in statements for name in stmt.mentions.names}
 
 
 def _changing_libraries(modules: Sequence[Module]) -> set[str]:
     """Return the names of the functions and classes that may change a library's state."""
-    statements = [one for module in modules for one in module.source.statements]
-    found: set[str] = set()
-    while new := {one.title for one in statements if _changes(one.when_called, found)} - found:
-        found |= new
-    return found
+    statements = [stmt for module in modules for stmt in module.source.statements]
+    names: set[str] = set()
+    while new := {stmt.title for stmt in statements if _changes(stmt.when_called, names)} - names:
+        names |= new
+    return names
 
 
 def _changes(running: Running, changing: Set[str]) -> bool:

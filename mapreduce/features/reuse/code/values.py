@@ -145,20 +145,20 @@ class Digests:
 
         Plain data consists of scalars, tuples, and lists and dicts that occur only once.
         """
-        found: list[Any] = []
+        containers: list[Any] = []
         ids: set[int] = set()
         while kinds := {kind for kind in set(map(type, items)) if not _is_scalar(kind)}:
             if not kinds <= {tuple, list, dict}:
                 return None
             level = [item for item in items if type(item) in kinds]
             mutable = [item for item in level if type(item) is not tuple]
-            found += mutable
+            containers += mutable
             ids.update(map(id, mutable))
-            if len(ids) < len(found) or not self._places.keys().isdisjoint(ids):
+            if len(ids) < len(containers) or not self._places.keys().isdisjoint(ids):
                 return None
             values = (item.values() for item in mutable if type(item) is dict)
             items = [*itertools.chain(*level), *itertools.chain.from_iterable(values)]
-        return found
+        return containers
 
     def _sorted(self, items: Collection[Any]) -> list[Any]:
         if set(map(type, items)) in ({str}, {bytes}, {int}):

@@ -191,12 +191,12 @@ def _hear(event: str, arguments: tuple[Any, ...]) -> None:
                     watch.hear(path, arguments[2] if event == "open" else None, frame)
 
 
-def _users_path(event: str, given: Any, frame: FrameType) -> str:
+def _users_path(event: str, target: Any, frame: FrameType) -> str:
     """Return the path in an audit event, or "" if user code did not cause the event."""
     if event == "exec":  # A module is being imported, perhaps from a folder that the task chose.
-        given = getattr(given, "co_filename", "")
-        if not (given.endswith(".py") and is_own_file(given)):
+        target = getattr(target, "co_filename", "")
+        if not (target.endswith(".py") and is_own_file(target)):
             return ""
-    elif isinstance(given, int) or not frames.is_for_user(frame):
+    elif isinstance(target, int) or not frames.is_for_user(frame):
         return ""
-    return os.path.normpath(os.fsdecode("." if given is None else given))
+    return os.path.normpath(os.fsdecode("." if target is None else target))
