@@ -1,8 +1,8 @@
-"""A number for a value, the same in the program and in a task that has imported its module.
+"""Checksums for comparing a module's values between the submitting program and its tasks.
 
-It is the digest that reuse takes, without what differs between two imports or by mere use: the
-order of a dict, which may come from a set, the state of a random generator or a connection, the
-caches in closures. Functions count by their names, so an edited file is no difference.
+They are based on the digests of reuse, but ignore what varies between imports or with mere
+use: dict order (which may come from a set), the state of random generators and connections,
+and caches in closures. Named functions are compared by name, so edits to them are ignored.
 """
 
 import re
@@ -19,7 +19,7 @@ from mapreduce.features.reuse.code.values import Digests
 
 MOST_ITEMS = 100_000
 MOST_BYTES = 16_000_000
-"""A larger value, with all that it contains, counts only by its type and length."""
+"""A value whose contents exceed either limit is compared only by its type and length."""
 
 _COUNTED = {list, dict, defaultdict, set, frozenset}
 _FLAT = {type(None), bool, int, float, str}
@@ -28,17 +28,20 @@ _FLAT = {type(None), bool, int, float, str}
 def checksum(
     value: Any, replaced: Mapping[str, str], meet: Callable[[Any], None] = lambda code: None
 ) -> int:
-    """`replaced` maps parts of texts to what counts in their place, the longest first. `meet` is
-    told the functions, classes and modules in the value."""
+    """Return the checksum of a value.
+
+    `replaced` maps substrings, longest first, to their replacements in the value's strings.
+    `meet` is called with each function, class and module in the value.
+    """
     try:
         text = _Digests(replaced, meet).of("", value)
-    except Exception:  # it is too large or too deep, or a thread is changing it
+    except Exception:  # The value is too large or too deep, or another thread is changing it.
         text = f"{type(value).__qualname__} {_length(value)}"
     return zlib.crc32(text.encode(errors="replace"))
 
 
 def attributes_of(value: Any) -> Mapping[str, Any]:
-    """Without running code of its class."""
+    """Return a copy of an object's `__dict__`, bypassing its class's attribute hooks."""
     try:
         return dict(object.__getattribute__(value, "__dict__"))
     except (AttributeError, TypeError):
@@ -48,7 +51,7 @@ def attributes_of(value: Any) -> Mapping[str, Any]:
 def _length(value: Any) -> int | None:
     try:
         return len(value)
-    except Exception:  # an object's own method may raise any error
+    except Exception:  # A user-defined `__len__` may raise anything.
         return None
 
 
@@ -97,7 +100,7 @@ class _Digests(Digests):
             super()._add(value)
 
     def _add_items(self, kind: str, items: Collection[Any]) -> None:
-        if kind == "tuple" and len(items) > 5:  # the shorter ones are mostly the parts of objects
+        if kind == "tuple" and len(items) > 5:  # Shorter tuples mostly come from `__reduce__`.
             self._count(items=len(items))
         if _FLAT.issuperset(map(type, items)):
             flat = [self._text(one) if type(one) is str else one for one in items]
@@ -106,7 +109,7 @@ class _Digests(Digests):
             super()._add_items(kind, items)
 
     def _plain_containers(self, items: Collection[Any]) -> None:
-        """None: the texts and dicts in them need the methods here."""
+        """Disable the base class's fast path, which would not normalise strings and dicts."""
 
     def _add_object(self, value: Any) -> None:
         if type(value) in (dict, defaultdict):
@@ -121,12 +124,12 @@ class _Digests(Digests):
                 return
         except (_TooLarge, RecursionError):
             raise
-        except Exception:  # it can't be pickled
+        except Exception:  # The object can't be pickled, so only its type is compared.
             self._hash = before
         self._add(type(value))
 
     def _add_function(self, function: FunctionType) -> None:
-        """A decorator copies `__qualname__` to its wrapper, but not the name of the code."""
+        """Digest a function by its code's name, which `functools.wraps` does not overwrite."""
         self._meet(function)
         code = function.__code__
         module = function.__globals__.get("__name__", "")

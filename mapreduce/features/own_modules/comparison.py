@@ -18,22 +18,29 @@ _NAMED = 5
 
 
 class Comparison:
-    """Create it when the job's code is newly loaded. It imports nothing: a module that only a
-    running task imports is compared after that task."""
+    """Finds the module variables that differ between a task process and the submitting program.
+
+    Create it right after loading the job's code. It imports nothing, so a module that only a
+    running task imports is compared after that task. A variable is identified by its *place*,
+    such as "module:Class.attribute".
+    """
 
     def __init__(self, spec: JobSpec) -> None:
         self._compared = spec.code.compared
         self._secrets = secrets_in(spec.env)
         self._waiting = dict(self._compared.checksums)
-        """Place -> checksum, for the variables whose module is not imported yet."""
+        """The program's checksum for each variable whose module is not imported here yet."""
         self._different: list[str] = []
-        """The places of those that differ."""
+        """The variables whose values differ from the program's, as "module:variable"."""
         self._compare()
         for place in self._compared.assigned:
             self._waiting.pop(place, None)
 
     def warnings(self) -> tuple[Note, ...]:
-        """Call it at the end of a task, while the modules that this has imported are there."""
+        """Return a warning if any variables differ.
+
+        Call this at the end of a task, while the modules that it imported are still loaded.
+        """
         self._compare()
         if not self._different:
             return ()
@@ -50,8 +57,10 @@ class Comparison:
         return (Note(topic="warning", text=text, subject=f"{OWN_MODULES} {names}"),)
 
     def missed(self) -> dict[str, str]:
-        """Place -> a text for the fingerprints of reuse, which changes if the warning may: a task
-        that is reused compares nothing."""
+        """Return a fingerprint ingredient for each variable that differs or is not compared yet.
+
+        A reused task compares nothing, so its fingerprint must change whenever the warning may.
+        """
         waiting = {place: str(checksum) for place, checksum in self._waiting.items()}
         return waiting | dict.fromkeys(self._different, "differs")
 
@@ -70,8 +79,11 @@ class Comparison:
         return all(checksum(value, one) != of_program for one in self._readings())
 
     def _readings(self) -> Iterator[Mapping[str, str]]:
-        """The texts of a value as they are, and as if the sent modules were where the program has
-        them: paths that they derive from `__file__` are no difference."""
+        """Yield the alternative string replacements under which a value may match.
+
+        All mask secrets. All but the first also map a sent module's location to its location in
+        the program, so that paths derived from `__file__` compare equal.
+        """
         yield self._secrets
         for top, locations in self._compared.locations.items():
             if here := top in sys.modules and location_of(sys.modules[top]):
@@ -85,7 +97,7 @@ def _is_imported(place: str) -> bool:
 
 
 def _moved(here: str | Path, there: str) -> dict[str, str]:
-    """A file and the folders above it, each with its counterpart.
+    """Map the path `here` and its parent folders to `there` and its parent folders.
 
     >>> _moved("/run/a.zip/a.py", "/home/ann/shop/a.py")
     {'/run/a.zip/a.py': '/home/ann/shop/a.py', '/run/a.zip': '/home/ann/shop', '/run': '/home/ann'}

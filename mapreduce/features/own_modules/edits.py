@@ -20,21 +20,21 @@ from mapreduce.features.own_modules.search import function_in
 
 
 class _Seen(NamedTuple):
-    """A module as the first job after its import found it."""
+    """A snapshot of a module, taken by the first job that used it after its import."""
 
     spec: ModuleSpec
-    """A reload makes a new one."""
+    """The module's spec. A reload replaces it, which is how reloads are detected."""
     functions: dict[FunctionType, CodeType]
     source: bytes
     checked: set[bytes]
-    """The versions of its file that need no further warning."""
+    """The contents of the module's file that were already checked, and need no new warning."""
 
 
 _seen: dict[str, _Seen] = {}
 
 
 def warn(names: Iterable[str]) -> None:
-    """Once for each edit of one of these modules."""
+    """Print a warning for each named module that was edited since its import, once per edit."""
     modules = (sys.modules.get(name) for name in names)
     for module in filter(_is_newly_edited, filter(None, modules)):
         print(
@@ -49,12 +49,14 @@ def _is_newly_edited(module: ModuleType) -> bool:
     spec = attributes_of(module).get("__spec__")
     if spec is None or not isinstance(spec.loader, SourceFileLoader):
         return False
-    with contextlib.suppress(OSError, SyntaxError, ValueError):  # tasks report such a file
+    # An unreadable or invalid file is ignored here, because tasks will report it.
+    with contextlib.suppress(OSError, SyntaxError, ValueError):
         source = (file := Path(spec.loader.path)).read_bytes()
         seen = _seen.get(spec.name)
         if seen is None or seen.spec is not spec:
             seen = _remember(module, spec, source)
-            is_plain = type(spec.loader) is SourceFileLoader  # import hooks rewrite code
+            # Code from another loader can't be compared, because import hooks may rewrite it.
+            is_plain = type(spec.loader) is SourceFileLoader
             return is_plain and _is_newer_than_program(file) and _has_other_code(seen, file)
         if any(function.__code__ is not code for function, code in seen.functions.items()):
             _remember(module, spec, source)  # IPython's autoreload updates functions in place
@@ -71,7 +73,7 @@ def _remember(module: ModuleType, spec: ModuleSpec, source: bytes) -> _Seen:
 
 
 def _functions_of(owner: object, prefix: str = "") -> Iterator[FunctionType]:
-    """The functions and methods that a module or class has under the names of their `def`."""
+    """Yield the functions and methods of a module or class that have their original names."""
     for name, value in attributes_of(owner).items():
         if issubclass(type(value), type) and value.__qualname__ == f"{prefix}{name}":
             yield from _functions_of(value, f"{prefix}{name}.")
@@ -81,7 +83,10 @@ def _functions_of(owner: object, prefix: str = "") -> Iterator[FunctionType]:
 
 
 def _has_other_code(seen: _Seen, file: Path) -> bool:
-    """Functions that the file no longer has don't count: a reload leaves them in the module."""
+    """Return whether any loaded function differs from its definition in the file.
+
+    Functions that are no longer in the file are ignored, because a reload leaves them behind.
+    """
     compiled = list(codes_in(compile(seen.source, file, "exec", dont_inherit=True)))
     names = {code.co_qualname for code in compiled}
     meanings = set(map(_meaning, compiled))
@@ -90,7 +95,7 @@ def _has_other_code(seen: _Seen, file: Path) -> bool:
 
 
 def _meaning(code: CodeType) -> tuple[str, CodeType]:
-    """Equal for functions that differ only by their places in the file."""
+    """Return a key for comparing code objects that ignores their line numbers."""
     constants = tuple(_meaning(one) if type(one) is CodeType else one for one in code.co_consts)
     return code.co_qualname, code.replace(co_consts=constants, co_firstlineno=1, co_linetable=b"")
 
@@ -102,5 +107,5 @@ def _is_newer_than_program(file: Path) -> bool:
 
 
 def _syntax(source: bytes) -> str:
-    """Without comments and layout."""
+    """Return a dump of the source's syntax tree, which omits comments and layout."""
     return ast.dump(parsed(source))

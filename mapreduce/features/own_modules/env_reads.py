@@ -18,8 +18,7 @@ _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 
 
 def warn(modules: Iterable[ModuleType], env: Mapping[str, str]) -> None:
-    """Tell of each of these modules, which travel by value, if it has read another value than
-    `env` gives."""
+    """Warn if a module pickled by value has read a variable that `env` sets differently."""
     for module in modules:
         for name in _read_otherwise(module, env):
             is_main = module.__name__ == "__main__"
@@ -33,8 +32,11 @@ def warn(modules: Iterable[ModuleType], env: Mapping[str, str]) -> None:
 
 
 def _read_otherwise(module: ModuleType, env: Mapping[str, str]) -> Iterator[str]:
-    """The program may have changed its environment since, so a global that is simply assigned the
-    variable tells more than `os.environ`."""
+    """Yield the variables of `env` for which the module read a different value at import.
+
+    A global that was assigned straight from the variable is trusted over `os.environ`,
+    because the program may have changed its environment since the import.
+    """
     tree = _tree(module, env)
     for name, value in env.items():
         for statement in _reading(tree, name):
@@ -48,7 +50,7 @@ def _read_otherwise(module: ModuleType, env: Mapping[str, str]) -> Iterator[str]
 
 
 def derived(module: ModuleType, variables: Collection[str]) -> set[str]:
-    """The globals that the top level computes from these variables."""
+    """Return the globals that the module computes at import from these environment variables."""
     tree = _tree(module, variables)
     reading = [one for name in variables for one in _reading(tree, name)]
     names: set[str] = set()
@@ -59,17 +61,17 @@ def derived(module: ModuleType, variables: Collection[str]) -> set[str]:
 
 
 def _tree(module: ModuleType, variables: Iterable[str]) -> ast.Module:
-    """Empty if the file names none of the variables, or is none of Python."""
+    """Parse a module's file. Return an empty tree if it is invalid or names no such variable."""
     text = "".join(linecache.getlines(vars(module).get("__file__") or ""))
     try:
-        # The comment lines hide a coding line.
+        # Two extra lines disable any encoding declaration, since the text is now UTF-8.
         return parsed(f"#\n#\n{text}".encode() if any(one in text for one in variables) else b"")
     except (SyntaxError, ValueError):
         return parsed(b"")
 
 
 def _reading(tree: ast.Module, variable: str) -> list[ast.stmt]:
-    """The statements of the top level that read the variable."""
+    """Return the top-level statements that read the variable, directly or through a call."""
     readers: set[str] = set()
 
     def reads(nodes: Iterable[ast.AST]) -> bool:
@@ -95,7 +97,7 @@ def _called(node: ast.AST) -> str:
 
 
 def _at_import(node: ast.AST) -> Iterator[ast.AST]:
-    """The nodes outside the bodies of functions."""
+    """Yield `node` and its descendants, skipping function bodies."""
     yield node
     is_function = isinstance(node, (*_FUNCTIONS, ast.Lambda))
     for child in [node.args] if is_function else ast.iter_child_nodes(node):  # type: ignore[attr-defined]

@@ -1,4 +1,4 @@
-"""Takes the checksums of the program's values in the modules that tasks import anew."""
+"""Computing, in the submitting program, the checksums of variables in modules that tasks import."""
 
 import os
 import sys
@@ -16,10 +16,14 @@ from mapreduce.features.own_modules.search import Search
 def compared(
     code: Iterable[Any], by_value: Collection[str], *, sent: Collection[str], env: Mapping[str, str]
 ) -> Compared:
-    """For the variables that these functions, classes and modules reach. The modules `by_value`
-    are not imported, and the top-level modules `sent` are imported from another folder."""
+    """Return the checksums of the module variables that are reachable from `code`.
+
+    The modules in `by_value` are skipped, because tasks don't import them. `sent` names the
+    top-level modules that tasks import from a different folder.
+    """
     search = Search(code, lambda module: module not in by_value)
-    secrets = secrets_in(env)  # everyone can read a checksum, and could confirm a guess by it
+    # Mask secrets, because any user can read a checksum and could use it to confirm a guess.
+    secrets = secrets_in(env)
     sums = {place: checksum(value, secrets, search.enter) for place, value in search.variables()}
     modules = {place.partition(":")[0] for place in sums}
     caches = search.caches()
@@ -51,9 +55,9 @@ def _spellings(path: str) -> tuple[str, ...]:
 
 
 def _set_by(env: Mapping[str, str], modules: Iterable[str]) -> set[tuple[str, str]]:
-    """The modules and names of the globals to which `env` gives other values, as is its purpose."""
+    """Return (module, name) for each global that is expected to differ because of `env`."""
     if not (others := [name for name, value in env.items() if os.environ.get(name) != value]):
         return set()
-    from mapreduce.features.own_modules import env_reads  # few jobs need it
+    from mapreduce.features.own_modules import env_reads  # Imported late, as few jobs need it.
 
     return {(one, name) for one in modules for name in env_reads.derived(sys.modules[one], others)}

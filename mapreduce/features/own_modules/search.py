@@ -17,7 +17,7 @@ from mapreduce.features.own_modules.checksums import attributes_of
 
 _CHANGING = {"add", "append", "extend", "setdefault", "update"}
 _WITH_CONTENT = (Enum, dict, list, set, frozenset, tuple, str, bytes, int, float)
-"""Objects of their subclasses are more than their attributes."""
+"""Base classes whose instances hold data outside their attributes, and so are compared whole."""
 
 
 class Search:
@@ -33,12 +33,12 @@ class Search:
         self._methods: set[FunctionType] = set()
         self._entered: dict[int, object] = {}
         self._owners: dict[str, Any] = {}
-        """The modules, classes and objects whose attributes count, by their places."""
+        """The modules, classes and objects to search, by the prefix of their attributes' places."""
         self._found: set[str] = set()
         for one in code:
             self.enter(one)
             if not isinstance(one, ModuleType) and self._has_imported(one.__module__):
-                self.enter(sys.modules[one.__module__])  # its pickle has only this name
+                self.enter(sys.modules[one.__module__])  # Tasks look it up there by name.
                 self._names.update(getattr(one, "__qualname__", "").split("."))
 
     def _has_imported(self, module: object) -> bool:
@@ -46,7 +46,7 @@ class Search:
         return is_module and self._is_imported(module) and is_own(str(module))
 
     def enter(self, value: Any, place: str = "") -> None:
-        """Follow a value too."""
+        """Add a value to the search. `place` names the variable that holds it, if known."""
         if id(value) in self._entered:
             return
         self._entered[id(value)] = value
@@ -93,8 +93,10 @@ class Search:
             self.enter(part)
 
     def variables(self) -> Iterator[tuple[str, Any]]:
-        """The place and value of each attribute that the functions name, once. The caller may
-        `enter` the code in a value before it takes the next."""
+        """Yield the place and value of each variable that the functions name, once each.
+
+        The caller may extend the search with `enter` while it iterates.
+        """
         while new := [one for one in self._named() if one[0] not in self._found]:
             for place, value in new:
                 self._found.add(place)
@@ -108,37 +110,40 @@ class Search:
                 if not (name.startswith("__") or _comes_with_use(owner, name, attributes[name])):
                     yield prefix + name, attributes[name]
 
-    # After `variables` ---------------------------------------------------------------------------
+    # Results, valid once `variables` is exhausted ------------------------------------------------
 
     def modules(self) -> tuple[str, ...]:
-        """The user's modules that the code reaches, and that tasks import."""
+        """Return the user modules that the code reaches and that tasks import."""
         return tuple(sorted(place[:-1] for place in self._owners if place.endswith(":")))
 
     def with_named_attributes(self) -> set[str]:
-        """The places of the objects of which single attributes were found."""
+        """Return the places of the objects whose attributes were found individually."""
         return {place.rpartition(".")[0] for place in self._found}
 
     def caches(self) -> set[str]:
-        """The names of the job's own caches and counters, which tasks need not share with the
-        program. A method that no code names may be one that only the program calls."""
+        """Return the names of variables that the job's code modifies, such as caches and counters.
+
+        These need not match the program's values. Methods that no reached code names are
+        ignored, because perhaps only the program calls them.
+        """
         called = (f for f in self._functions if f not in self._methods or f.__name__ in self._names)
         return {name for one in called for name in _written_by(one.__code__)}
 
     def assigned(self) -> set[str]:
-        """The names of all that running tasks may change, as far as their code shows it."""
+        """Return the names of all variables and attributes that the tasks' code visibly changes."""
         codes = [one.__code__ for one in self._functions if one.__name__ != "__init__"]
         return {name for code in codes for name in _written_by(code) | _attributes_set_by(code)}
 
 
 def function_in(method: Any) -> Any:
-    """The function of a property, class method or static method; any other value itself."""
+    """Unwrap a property, class method or static method. Return any other value unchanged."""
     inner = {property: "fget", functools.cached_property: "func"}.get(type(method), "__func__")
     is_wrapped = type(method) in (classmethod, staticmethod, property, functools.cached_property)
     return getattr(method, inner) if is_wrapped else method
 
 
 def _comes_with_use(owner: Any, name: str, value: Any) -> bool:
-    """True for the part of a package, which its import adds, and for a cached property."""
+    """Return whether an attribute is a submodule or a cached property, which appear on use."""
     if issubclass(type(owner), ModuleType):
         return sys.modules.get(f"{owner.__name__}.{name}", owner) is value
     return any(
@@ -148,8 +153,11 @@ def _comes_with_use(owner: Any, name: str, value: Any) -> bool:
 
 @functools.lru_cache(maxsize=4096)
 def _written_by(function: CodeType) -> set[str]:
-    """The globals that it assigns to, and the names in `a.b[key] = value` or `a.b.append(value)`.
-    These begin at the same column as the whole expression."""
+    """Return the names that a function modifies.
+
+    These are assigned globals, and the names in `a.b[key] = value` or `a.b.append(value)`.
+    The latter are recognised by starting at the same line and column as the whole expression.
+    """
     steps = [(one, one.positions and one.positions[::2]) for one in _instructions(function)]
     named = [(one, start) for one, start in steps if one.opcode in dis.hasname]
     changes = {start for one, start in steps if one.opname == "STORE_SUBSCR"}

@@ -1,4 +1,4 @@
-"""The runner "inline" imports the user's modules a second time, beside those of the program."""
+"""Fresh imports of the user's modules for the inline runner, separate from the program's copies."""
 
 import contextlib
 import functools
@@ -15,12 +15,14 @@ from mapreduce.engine.usercode.shipping.ownership import is_own, unload
 from mapreduce.features.own_modules.checksums import attributes_of
 
 _MOCK_DEPTH = 4
-"""How many attributes below a module a mock is found: `mail.client.session.post` has three."""
+"""How many attribute levels below a module are searched for mocks."""
 
 
 def has_mock(used: Compared) -> bool:
-    """True if a module that the job uses contains a mock. A second import would bring back what the
-    mock replaces, so the user's test would call the real service."""
+    """Return whether a module that the job uses contains a mock.
+
+    A second import would undo the mock, so the user's test would call the real service.
+    """
     if "unittest.mock" not in sys.modules:
         return False
     named = {place.partition(":")[0] for place in used.checksums}
@@ -38,7 +40,7 @@ def has_mock(used: Compared) -> bool:
 
 
 def _parts_of(owner: Any) -> Iterable[Any]:
-    """The places that `mock.patch` can change. Runs no code of the owner's class."""
+    """Return the values in `owner` that `mock.patch` can replace, without running its code."""
     if issubclass(type(owner), dict):
         return list(dict.values(owner))
     return attributes_of(owner).values() if type(owner).__dictoffset__ else ()
@@ -46,8 +48,11 @@ def _parts_of(owner: Any) -> Iterable[Any]:
 
 @contextlib.contextmanager
 def imported_anew() -> Iterator[None]:
-    """During the block, `import` runs the user's modules again. Then the program has its own, and
-    an error of the block has the program's classes, so that `except` catches it."""
+    """Make `import` run the user's modules again during the block, and restore them afterwards.
+
+    An exception from the block is converted to the program's original classes, so that the
+    program's `except` clauses catch it.
+    """
     of_program = _own_modules()
     unload(of_program)
     try:
@@ -68,12 +73,12 @@ def _own_modules() -> dict[str, ModuleType]:
 
 
 def _adopt(error: BaseException | None, done: set[int]) -> None:
-    """Give an error, its attributes and its causes the classes of the program."""
+    """Convert an exception, its attributes and its causes to the program's original classes."""
     if error is None or id(error) in done:
         return
     done.add(id(error))
     if (kind := _of_program(type(error))) is not type(error):
-        with contextlib.suppress(TypeError):  # the file was edited, and the class has other bases
+        with contextlib.suppress(TypeError):  # An edit may have changed the class's bases.
             object.__setattr__(error, "__class__", kind)
             object.__setattr__(error, "args", tuple(map(_adopted, error.args)))
             vars(error).update({name: _adopted(one) for name, one in vars(error).items()})
@@ -83,7 +88,7 @@ def _adopt(error: BaseException | None, done: set[int]) -> None:
 
 
 def _adopted(value: Any) -> Any:
-    """A copy with the classes of the program; the value itself if it can't be pickled."""
+    """Copy a value using the program's original classes, or return it as is if that fails."""
     code: list[Any] = []
 
     class Pickler(pickle.Pickler):
@@ -97,7 +102,7 @@ def _adopted(value: Any) -> Any:
         def persistent_load(self, number: int) -> Any:
             return _of_program(code[number])
 
-    with contextlib.suppress(Exception):  # an object's own methods may raise any error
+    with contextlib.suppress(Exception):  # An object's pickling methods may raise anything.
         Pickler(file := io.BytesIO()).dump(value)
         if any(_of_program(part) is not part for part in code):
             return Unpickler(io.BytesIO(file.getvalue())).load()
@@ -105,7 +110,7 @@ def _adopted(value: Any) -> Any:
 
 
 def _of_program(code: Any) -> Any:
-    """The program's class or function of the same name, or else this one."""
+    """Return the program's class or function with the same name as `code`, or else `code`."""
     with contextlib.suppress(KeyError, AttributeError):
         if is_own(code.__module__):
             module = sys.modules[code.__module__]
