@@ -103,7 +103,7 @@ class _Digests(Digests):
         if kind == "tuple" and len(items) > 5:  # Shorter tuples mostly come from `__reduce__`.
             self._count(items=len(items))
         if _FLAT.issuperset(map(type, items)):
-            flat = [self._text(one) if type(one) is str else one for one in items]
+            flat = [self._text(item) if type(item) is str else item for item in items]
             self._write(f"flat {kind}", ascii(flat).encode())
         else:
             super()._add_items(kind, items)
@@ -137,6 +137,6 @@ class _Digests(Digests):
         if not self.has(function):
             self._remember([function])
             parts = Parts(function).values() if is_own(module) else ()
-            fixed = [one for one in parts if not isinstance(one, dict | list | set)]
+            fixed = [part for part in parts if not isinstance(part, dict | list | set)]
             body = code if code.co_name == "<lambda>" else None
             self._add_items("parts", [body, vars(function).get("__wrapped__"), *fixed])

@@ -76,7 +76,7 @@ class Comparison:
             if name not in (attributes := attributes_of(value)):
                 return True
             value = attributes[name]
-        return all(checksum(value, one) != of_program for one in self._readings())
+        return all(checksum(value, replaced) != of_program for replaced in self._readings())
 
     def _readings(self) -> Iterator[Mapping[str, str]]:
         """Yield the alternative string replacements under which a value may match.
@@ -103,4 +103,4 @@ def _moved(here: str | Path, there: str) -> dict[str, str]:
     {'/run/a.zip/a.py': '/home/ann/shop/a.py', '/run/a.zip': '/home/ann/shop', '/run': '/home/ann'}
     """
     pairs = zip((Path(here), *Path(here).parents[:-1]), (Path(there), *Path(there).parents))
-    return {str(one): str(other) for one, other in pairs}
+    return {str(local): str(original) for local, original in pairs}

@@ -96,7 +96,7 @@ def _has_other_code(seen: _Seen, file: Path) -> bool:
 
 def _meaning(code: CodeType) -> tuple[str, CodeType]:
     """Return a key for comparing code objects that ignores their line numbers."""
-    constants = tuple(_meaning(one) if type(one) is CodeType else one for one in code.co_consts)
+    constants = tuple(_meaning(c) if type(c) is CodeType else c for c in code.co_consts)
     return code.co_qualname, code.replace(co_consts=constants, co_firstlineno=1, co_linetable=b"")
 
 

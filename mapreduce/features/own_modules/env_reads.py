@@ -52,11 +52,11 @@ def _read_otherwise(module: ModuleType, env: Mapping[str, str]) -> Iterator[str]
 def derived(module: ModuleType, variables: Collection[str]) -> set[str]:
     """Return the globals that the module computes at import from these environment variables."""
     tree = _tree(module, variables)
-    reading = [one for name in variables for one in _reading(tree, name)]
+    reading = [stmt for name in variables for stmt in _reading(tree, name)]
     names: set[str] = set()
-    while new := {name for one in reading for name in _defined(one)} - names:
+    while new := {name for stmt in reading for name in _defined(stmt)} - names:
         names |= new
-        reading = [one for one in tree.body if not names.isdisjoint(_used(_at_import(one)))]
+        reading = [stmt for stmt in tree.body if not names.isdisjoint(_used(_at_import(stmt)))]
     return names
 
 
@@ -65,7 +65,7 @@ def _tree(module: ModuleType, variables: Iterable[str]) -> ast.Module:
     text = "".join(linecache.getlines(vars(module).get("__file__") or ""))
     try:
         # Two extra lines disable any encoding declaration, since the text is now UTF-8.
-        return parsed(f"#\n#\n{text}".encode() if any(one in text for one in variables) else b"")
+        return parsed(f"#\n#\n{text}".encode() if any(name in text for name in variables) else b"")
     except (SyntaxError, ValueError):
         return parsed(b"")
 
@@ -75,12 +75,12 @@ def _reading(tree: ast.Module, variable: str) -> list[ast.stmt]:
     readers: set[str] = set()
 
     def reads(nodes: Iterable[ast.AST]) -> bool:
-        return any(_is_read(one, variable) or _called(one) in readers for one in nodes)
+        return any(_is_read(node, variable) or _called(node) in readers for node in nodes)
 
-    functions = [one for one in tree.body if isinstance(one, _FUNCTIONS)]
-    while new := {one.name for one in functions if reads(ast.walk(one))} - readers:
+    functions = [node for node in tree.body if isinstance(node, _FUNCTIONS)]
+    while new := {node.name for node in functions if reads(ast.walk(node))} - readers:
         readers |= new
-    return [one for one in tree.body if reads(_at_import(one))]
+    return [node for node in tree.body if reads(_at_import(node))]
 
 
 def _is_read(node: ast.AST, variable: str) -> bool:
@@ -105,7 +105,7 @@ def _at_import(node: ast.AST) -> Iterator[ast.AST]:
 
 
 def _used(nodes: Iterable[ast.AST]) -> Iterator[str]:
-    return (one.id for one in nodes if isinstance(one, ast.Name) and isinstance(one.ctx, ast.Load))
+    return (n.id for n in nodes if isinstance(n, ast.Name) and isinstance(n.ctx, ast.Load))
 
 
 def _defined(statement: ast.stmt) -> Iterator[str]:

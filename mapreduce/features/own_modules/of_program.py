@@ -60,4 +60,4 @@ def _set_by(env: Mapping[str, str], modules: Iterable[str]) -> set[tuple[str, st
         return set()
     from mapreduce.features.own_modules import env_reads  # Imported late, as few jobs need it.
 
-    return {(one, name) for one in modules for name in env_reads.derived(sys.modules[one], others)}
+    return {(mod, name) for mod in modules for name in env_reads.derived(sys.modules[mod], others)}

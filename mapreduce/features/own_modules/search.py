@@ -35,11 +35,11 @@ class Search:
         self._owners: dict[str, Any] = {}
         """The modules, classes and objects to search, by the prefix of their attributes' places."""
         self._found: set[str] = set()
-        for one in code:
-            self.enter(one)
-            if not isinstance(one, ModuleType) and self._has_imported(one.__module__):
-                self.enter(sys.modules[one.__module__])  # Tasks look it up there by name.
-                self._names.update(getattr(one, "__qualname__", "").split("."))
+        for root in code:
+            self.enter(root)
+            if not isinstance(root, ModuleType) and self._has_imported(root.__module__):
+                self.enter(sys.modules[root.__module__])  # Tasks look it up there by name.
+                self._names.update(getattr(root, "__qualname__", "").split("."))
 
     def _has_imported(self, module: object) -> bool:
         is_module = isinstance(module, str) and sys.modules.get(module) is not None
@@ -88,7 +88,7 @@ class Search:
         if "<locals>" not in kind.__qualname__ and not issubclass(kind, Enum):
             self._owners[f"{kind.__module__}:{kind.__qualname__}."] = kind
         parts = list(vars(kind).values())
-        self._methods.update(one for one in map(function_in, parts) if type(one) is FunctionType)
+        self._methods.update(f for f in map(function_in, parts) if type(f) is FunctionType)
         for part in (*parts, *kind.__bases__):
             self.enter(part)
 
@@ -97,7 +97,7 @@ class Search:
 
         The caller may extend the search with `enter` while it iterates.
         """
-        while new := [one for one in self._named() if one[0] not in self._found]:
+        while new := [pair for pair in self._named() if pair[0] not in self._found]:
             for place, value in new:
                 self._found.add(place)
                 self.enter(value, place)
@@ -127,11 +127,11 @@ class Search:
         ignored, because perhaps only the program calls them.
         """
         called = (f for f in self._functions if f not in self._methods or f.__name__ in self._names)
-        return {name for one in called for name in _written_by(one.__code__)}
+        return {name for f in called for name in _written_by(f.__code__)}
 
     def assigned(self) -> set[str]:
         """Return the names of all variables and attributes that the tasks' code visibly changes."""
-        codes = [one.__code__ for one in self._functions if one.__name__ != "__init__"]
+        codes = [f.__code__ for f in self._functions if f.__name__ != "__init__"]
         return {name for code in codes for name in _written_by(code) | _attributes_set_by(code)}
 
 
@@ -147,7 +147,7 @@ def _comes_with_use(owner: Any, name: str, value: Any) -> bool:
     if issubclass(type(owner), ModuleType):
         return sys.modules.get(f"{owner.__name__}.{name}", owner) is value
     return any(
-        type(vars(one).get(name)) is functools.cached_property for one in type(owner).__mro__
+        type(vars(base).get(name)) is functools.cached_property for base in type(owner).__mro__
     )
 
 
@@ -158,17 +158,17 @@ def _written_by(function: CodeType) -> set[str]:
     These are assigned globals, and the names in `a.b[key] = value` or `a.b.append(value)`.
     The latter are recognised by starting at the same line and column as the whole expression.
     """
-    steps = [(one, one.positions and one.positions[::2]) for one in _instructions(function)]
-    named = [(one, start) for one, start in steps if one.opcode in dis.hasname]
-    changes = {start for one, start in steps if one.opname == "STORE_SUBSCR"}
-    changes.update(start for one, start in named if one.argval in _CHANGING)
-    return {one.argval for one, start in named if start in changes or one.opname == "STORE_GLOBAL"}
+    steps = [(op, op.positions and op.positions[::2]) for op in _instructions(function)]
+    named = [(op, start) for op, start in steps if op.opcode in dis.hasname]
+    changes = {start for op, start in steps if op.opname == "STORE_SUBSCR"}
+    changes.update(start for op, start in named if op.argval in _CHANGING)
+    return {op.argval for op, start in named if start in changes or op.opname == "STORE_GLOBAL"}
 
 
 @functools.lru_cache(maxsize=4096)
 def _attributes_set_by(function: CodeType) -> set[str]:
-    return {one.argval for one in _instructions(function) if one.opname == "STORE_ATTR"}
+    return {op.argval for op in _instructions(function) if op.opname == "STORE_ATTR"}
 
 
 def _instructions(function: CodeType) -> Iterator[dis.Instruction]:
-    return (one for code in codes_in(function) for one in dis.get_instructions(code))
+    return (op for code in codes_in(function) for op in dis.get_instructions(code))

@@ -68,8 +68,8 @@ def imported_anew() -> Iterator[None]:
 
 def _own_modules() -> dict[str, ModuleType]:
     main = sys.modules["__main__"]
-    modules = {name: one for name, one in sys.modules.copy().items() if one is not main}
-    return {name: one for name, one in modules.items() if one and is_own(name)}
+    modules = {name: module for name, module in sys.modules.copy().items() if module is not main}
+    return {name: module for name, module in modules.items() if module and is_own(name)}
 
 
 def _adopt(error: BaseException | None, done: set[int]) -> None:
@@ -81,7 +81,7 @@ def _adopt(error: BaseException | None, done: set[int]) -> None:
         with contextlib.suppress(TypeError):  # An edit may have changed the class's bases.
             object.__setattr__(error, "__class__", kind)
             object.__setattr__(error, "args", tuple(map(_adopted, error.args)))
-            vars(error).update({name: _adopted(one) for name, one in vars(error).items()})
+            vars(error).update({name: _adopted(value) for name, value in vars(error).items()})
     members = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
     for other in (error.__cause__, error.__context__, *members):
         _adopt(other, done)
