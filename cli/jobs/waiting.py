@@ -20,14 +20,14 @@ from mapreduce.runners.cluster import outages, polling
 from mapreduce.runners.cluster.connections import Connections
 
 AGAIN_S = 2.0
-"""Time for a second Ctrl-C, at a terminal."""
+"""How long to wait for a second Ctrl-C, which offers to kill the job."""
 
 Start = Callable[[outages.GivesUp], object]
 """A function that starts a job."""
 
 
 class Interrupted(click.exceptions.Exit):
-    """Ctrl-C has ended the waiting. The job has no output yet, so a script must not go on."""
+    """Exits with code 1 when the wait for a job is interrupted, since there is no output yet."""
 
     def __init__(self) -> None:
         super().__init__(1)
@@ -39,7 +39,8 @@ def wait_and_tell(
     """Start a job, or join one that is running, wait for its end and print a summary.
 
     Ctrl-C, SIGTERM and SIGHUP stop the waiting, not the job. A second Ctrl-C kills the job, after a
-    question. Returns only if the job has succeeded."""
+    confirmation. Returns only if the job has succeeded.
+    """
     with ending.held_back([signal.SIGTERM, signal.SIGHUP]) as signals, ctrl_c() as presses:
 
         def detached() -> bool:
@@ -72,7 +73,7 @@ def wait_and_tell(
 def ctrl_c() -> Iterator[Callable[[], int]]:
     """Count presses of Ctrl-C; only the third one interrupts the process.
 
-    So Ctrl-C never interrupts a call to the master, whose reply would then be unknown.
+    This keeps the first presses from aborting a call to the master with an unknown outcome.
     """
     presses: list[int] = []
     before = signal.getsignal(signal.SIGINT)
@@ -122,7 +123,7 @@ def _print_how_to_return(name: str) -> None:
 
 
 def _pressed_again(presses: Callable[[], int]) -> bool:
-    """True if Ctrl-C is pressed a second time, at a terminal."""
+    """Wait briefly for a second Ctrl-C at a terminal, and return whether it came."""
     if not sys.stdin.isatty():
         return False
     click.echo(f"press Ctrl-C again within {AGAIN_S:g} s to kill it", err=True)

@@ -1,4 +1,4 @@
-"""A job as its page and the list of jobs show it: from its record to texts and lengths."""
+"""Turns a job's record into the labels and progress bars that the dashboard shows."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
@@ -18,8 +18,11 @@ from mapreduce.features.report.record import JobRecord, current_steps, seconds, 
 
 
 class Stage(NamedTuple):
-    """The tasks of a stage. `done` and `underway` are percent of all tasks. `end` is "failed" or
-    "killed" if the job has ended before the rest."""
+    """The progress bar of a stage.
+
+    `done` and `underway` are percentages of its tasks. `end` is the job's final state, or ""
+    if the job has not ended or the stage never started.
+    """
 
     name: str
     done: float
@@ -29,7 +32,7 @@ class Stage(NamedTuple):
 
 
 def describe(record: JobRecord) -> dict[str, Any]:
-    """What the pages draw of a job; `state` also names its style."""
+    """Return the template variables for a job. "state" also serves as a CSS class."""
     return {
         "name": record.name,
         "state": shown_state(record),
@@ -47,7 +50,7 @@ def describe(record: JobRecord) -> dict[str, Any]:
 
 
 def share_done(record: JobRecord) -> float:
-    """The part of all tasks that is done, where each step counts the same."""
+    """Return a job's progress from 0 to 1, giving every step the same weight."""
     if record.state is JobState.SUCCEEDED:
         return 1.0
     steps_done = record.step - 1.0
@@ -72,7 +75,7 @@ def progress(record: JobRecord) -> str:
 
 
 def rough_duration(left_s: float) -> str:
-    """An estimate, without digits that it can't know.
+    """Format an estimate of the remaining time coarsely, to avoid false precision.
 
     >>> rough_duration(0.3), rough_duration(75.2), rough_duration(7200)
     ('1 s', '2 min', '2.0 h')
@@ -83,7 +86,7 @@ def rough_duration(left_s: float) -> str:
 
 
 def headline(record: JobRecord) -> str:
-    """What has happened to a job, in one sentence."""
+    """Return a one-line summary of a job's progress or outcome."""
     taken = show.duration(seconds(record))
     match record.state:
         case JobState.NEW:
@@ -116,7 +119,7 @@ def stages(record: JobRecord) -> list[Stage]:
 
 
 def notes(record: JobRecord) -> dict[str, list[str]]:
-    """The texts of the notes, by topic. Skipped records are the first warning."""
+    """Group a job's notes by topic, adding a first warning if records were skipped."""
     texts: dict[str, list[str]] = {}
     if record.skipped:
         count = show.number_of(job_view.skipped_count(record), "bad record")
@@ -127,7 +130,7 @@ def notes(record: JobRecord) -> dict[str, list[str]]:
 
 
 def pandas_code(record: JobRecord, config_path: Path) -> str:
-    """An expression for the job's output as a DataFrame; "" if that can't be read back."""
+    """Return Python code that loads the job's output as a DataFrame, or "" if it can't be read."""
     try:
         written: Any = formats.writing(record.output_format)
         written.reads_back()
@@ -136,7 +139,7 @@ def pandas_code(record: JobRecord, config_path: Path) -> str:
     results = f'mapreduce.Cluster("{config_path}").job("{record.name}").results()'
     if getattr(written, "keys", True):
         return f"{results}.to_pandas()"
-    # The keys are only positions in the files.
+    # The output was written without keys, so the keys read back are only positions. Drop them.
     if hasattr(written, "separator"):
         fields = f"line.split({separator(written.separator)!r})"
         return f"pandas.DataFrame({fields} for _, line in {results})"
@@ -144,7 +147,7 @@ def pandas_code(record: JobRecord, config_path: Path) -> str:
 
 
 def counters(counts: Mapping[str, int]) -> Mapping[str, str]:
-    """Counters in words, and with units.
+    """Format the names and values of counters for display.
 
     >>> counters({"map_input_bytes": 2048, "bad_lines": 1200})
     {'map input bytes': '2.0 KiB', 'bad lines': '1,200'}
@@ -158,13 +161,13 @@ def counters(counts: Mapping[str, int]) -> Mapping[str, str]:
 # Past runs, side by side -------------------------------------------------------------------------
 
 RUNS = 4
-"""How many runs are compared."""
+"""How many of a job's latest runs are shown side by side."""
 
 
 def describe_runs(
     records: Sequence[JobRecord], tasks: Sequence[Iterable[PastTask]]
 ) -> list[dict[str, Any]]:
-    """Each run with its time line; all of them have the same scale."""
+    """Return the template variables for each run, with all timelines drawn to the same scale."""
     starts = [record.started_at or 0.0 for record in records]
     ends = [record.ended_at or 0.0 for record in records]
     shown_s = max((end - start for start, end in zip(starts, ends)), default=0.0)
@@ -181,8 +184,7 @@ def describe_runs(
 
 
 def compare_runs(records: Sequence[JobRecord]) -> list[dict[str, Any]]:
-    """The figures of `mapreduce history`, and the counters: a row for each, with a cell for each
-    run."""
+    """Return a table that compares runs: a row per statistic or counter, and a cell per run."""
     figures = [
         {name: cell(record) for name, cell in RUN_CELLS.items() if name not in ("run", "state")}
         for record in records
