@@ -34,7 +34,12 @@ class Interrupted(click.exceptions.Exit):
 
 
 def wait_and_tell(
-    to: Connections, name: str, details: bool, start: Start | None = None, *, as_json: bool = False
+    cluster: Connections,
+    name: str,
+    details: bool,
+    start: Start | None = None,
+    *,
+    as_json: bool = False,
 ) -> None:
     """Start a job, or join one that is running, wait for its end and print a summary.
 
@@ -49,9 +54,16 @@ def wait_and_tell(
         if start:
             start(lambda lost_s: detached())
         else:
-            _warn_if_new(polling.wait(to, name, timeout_s=0, detached=detached, is_known=False))
+            _warn_if_new(
+                polling.wait(cluster, name, timeout_s=0, detached=detached, is_known=False)
+            )
         record = polling.wait(
-            to, name, progress=True, printed=True, detached=detached, is_known=start is not None
+            cluster,
+            name,
+            progress=True,
+            printed=True,
+            detached=detached,
+            is_known=start is not None,
         )
         if record.state is JobState.NEW:
             raise Interrupted
@@ -60,7 +72,7 @@ def wait_and_tell(
             again = not signals and _pressed_again(presses)
     if not record.state.ended:
         if again and click.confirm(f"kill job {name}?", err=True):
-            click.echo(what_killing_did(to.master.interrupt_job(name)))
+            click.echo(what_killing_did(cluster.master.interrupt_job(name)))
         raise Interrupted
     record = msgspec.structs.replace(record, inline_output=msgspec.UNSET)
     lines = job_view.at_the_end(record, details) + (job_view.keys(record) if details else [])

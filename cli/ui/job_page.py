@@ -56,7 +56,7 @@ def share_done(record: JobRecord) -> float:
     steps_done = record.step - 1.0
     for step in current_steps(record):
         if (total := step.map.total + step.reduce.total) and not step.sampling:
-            steps_done += sum(one.done + one.underway for one in (step.map, step.reduce)) / total
+            steps_done += sum(s.done + s.underway for s in (step.map, step.reduce)) / total
     return steps_done / record.steps
 
 
