@@ -16,7 +16,7 @@ from mapreduce import Cluster
 
 @asynccontextmanager
 async def lifespan(app: FastAPI):
-    """One client for each process, which all its requests share."""
+    """Open one store client per process, which all requests share."""
     with Cluster(os.environ["DYNAMO_CONFIG"]) as cluster:
         app.state.store = cluster.store
         yield
@@ -26,8 +26,9 @@ app = FastAPI(lifespan=lifespan)
 
 
 async def merged_cart(user: str, *added: str) -> list[str]:
-    """Concurrent writes leave siblings. Their union replaces them, so no item is lost."""
-    store, key = app.state.store, f"cart:{user}"
+    """Add items to a cart and return it, merging concurrent writes so that no item is lost."""
+    store = app.state.store
+    key = f"cart:{user}"
     reading = await store.get_async(key)
     items = sorted(set(added).union(*map(json.loads, reading.values)))
     if added or len(reading.values) > 1:
