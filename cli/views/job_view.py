@@ -194,7 +194,8 @@ def skipped(record: JobRecord) -> list[str]:
     """Return lines that show the first skipped records and say where to find the rest."""
     lines = [
         f"step {bad.step}: " * (record.steps > 1)
-        + f"{bad.input or 'the key'} {bad.position}: {bad.error}"
+        + (f"the item {bad.item}" if bad.item else f"{bad.input or 'the key'} {bad.position}")
+        + f": {bad.error}"
         for bad in record.skipped[:SKIPPED_SHOWN]
     ]
     count = skipped_count(record)

@@ -105,6 +105,11 @@ class Context:
     """Internal: why tables of a `Dataset` have become rows in this task."""
     rejecting_all: set[str] = field(default_factory=set, repr=False, compare=False, kw_only=True)
     """Internal: the operations of a `Dataset` that have rejected all their items in this task."""
+    gate_at: Callable[[int], Callable[[Any], bool]] | None = field(
+        default=None, repr=False, compare=False, kw_only=True
+    )
+    """Internal: returns the filter for the items at a place in a `Dataset`'s chain, from 1. It is
+    None if the attempt processes all items."""
     hide_secrets: Callable[[str], str] = field(default=str, repr=False, compare=False, kw_only=True)
     """Internal: removes the values of the job's `env` from an error message."""
 

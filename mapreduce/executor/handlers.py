@@ -89,12 +89,15 @@ def _run_map_or_reduce(
             watching.watched(subjob, task_spec, host.scratch, loaded.side_files) as watch,
             _report_progress(host.reporter, task),
             host.meter.measuring(task),
+            loaded.reloads.measuring() as reload_seconds,
         ):
             done = attempts.run_attempt(task, functools.partial(masking.counter_name, env=env))
         reads = watch.reads(task.context)
         if operations := task.context.rejecting_all:  # a service may have been down
             reads = replace(reads, never=f"{min(operations)} rejected all items of a task")
-        result = FullResult(**asdict(done), reads=reads, isolation=loaded.code.cost)
+        result = FullResult(
+            **asdict(done), reads=reads, isolation=loaded.code.cost, reload_seconds=reload_seconds
+        )
         result = host.meter.completed(result, task)
         warnings = loaded.warnings() + masking.counter_warnings(task.context.counters, env)
     if warnings:

@@ -16,11 +16,12 @@ from mapreduce.engine.plan.specs import JobSpec, SubjobSpec
 from mapreduce.engine.usercode.isolation import pools
 from mapreduce.engine.usercode.isolation.per_process import Keep
 from mapreduce.engine.usercode.isolation.taskcode import LoadedOnce, TaskCode
-from mapreduce.engine.usercode.shipping import loading, sidefiles, stored_code
+from mapreduce.engine.usercode.shipping import loading, recursion, sidefiles, stored_code
 from mapreduce.engine.usercode.shipping.ownership import forget_modules
 from mapreduce.engine.usercode.shipping.shadowing import shadowed_by
 from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.errors import JobError
+from mapreduce.features.diagnostics.reloads import ReloadWatch
 
 if TYPE_CHECKING:
     from mapreduce.features.own_modules.comparison import Comparison
@@ -38,6 +39,10 @@ class Loaded:
     def warnings(self) -> tuple[Note, ...]:
         """Of the program's values that tasks miss. Call it at the end of a task."""
         return self.comparison.warnings() if self.comparison else ()
+
+    @functools.cached_property
+    def reloads(self) -> ReloadWatch:
+        return ReloadWatch(self.code.state.caches, self.code.state.own_code)
 
     @functools.cached_property
     def libraries(self) -> dict[str, str]:
@@ -111,6 +116,7 @@ class CodeLoader:
         if self._loaded and self._loaded.run == run:
             return self._loaded
         self.unload()
+        recursion.enter_job(spec)
         code = subjob.code
         if code is None:
             code = store.get(store_keys.code(run)).value

@@ -14,16 +14,25 @@ from mapreduce.engine.plan.specs import IsolationCost, TaskResult
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.engine.scheduling.usage import Usage
 
+RELOADS = "reloads"
+"""The subject of the note about `FullResult.reload_seconds`."""
+
 
 class Skipped(msgspec.Struct, frozen=True, kw_only=True):
-    """A skipped record, or in a reduce task a skipped key with its values."""
+    """A skipped record, a key with its values, or one item that a `Dataset` made of either."""
 
     number: int
-    """Its index in the task, from 0."""
+    """The index of the record or key in the task, from 0."""
     input: str = ""
     position: str = ""
     """The `repr` of its key, shortened."""
     error: str = ""
+    item: str = ""
+    """The shortened `repr` of the item, if only an item was skipped."""
+    gate: int = 0
+    """The gate that left the item out; 0 for a whole record or key."""
+    index: int = 0
+    """The item's index at its gate."""
 
 
 class HeavyKey(msgspec.Struct, frozen=True, kw_only=True):
@@ -140,12 +149,16 @@ class FullResult(TaskResult, frozen=True, kw_only=True):
     """Set by the task that computes the split points of a total order; heaviest first."""
     profile: tuple[HotLine, ...] = ()
     isolation: IsolationCost | None = None
+    reload_seconds: dict[str, float] = msgspec.field(default_factory=dict)
+    """The time spent refilling each cache or global that isolation had reset."""
     shuffle_core: str = ""
     """What the task's process has for the shuffle: "compiled" or "python"."""
 
     # mapreduce.features.skipping
     records: int = 0
-    """How many records a probe has read, or groups in a reduce task."""
+    """How many records, groups or items have arrived at the gate of a probe."""
+    gates: tuple[int, ...] = ()
+    """The gates for items that a probe has found in the task, in order."""
     skipped: tuple[Skipped, ...] = ()
 
     # mapreduce.features.environments

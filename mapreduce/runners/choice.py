@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping
 
 from mapreduce.engine.plan.specs import Compared, JobSpec
 from mapreduce.engine.processes import inheritance
+from mapreduce.engine.usercode.shipping import recursion
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.runners import display
 from mapreduce.runners.local import pipes
@@ -25,6 +26,8 @@ def run_with(
 ) -> RunResult:
     """Import the chosen runner, and run the job with the options that this runner takes. None is
     "local", or without `processes` the cluster of `mapreduce cluster`, if there is one."""
+    if runner != "inline":
+        spec = recursion.with_import_sites(spec)
     with (
         _sparing_cleanup(),
         _warning_of_edits(spec.code.compared, runner),

@@ -24,7 +24,7 @@ from mapreduce.engine.plan.notes import ONCE_PER_PROGRAM, Note
 from mapreduce.engine.scheduling.status import JobStatus
 from mapreduce.engine.usercode.current import REJECTED_COUNTER
 from mapreduce.errors import JobError
-from mapreduce.features.outcomes import HotLine
+from mapreduce.features.outcomes import RELOADS, HotLine
 from mapreduce.features.own_modules import OWN_MODULES
 from mapreduce.features.report.summary import SkippedRecord, Summary
 from mapreduce.runners.output_decoder import OutputDecoder
@@ -220,6 +220,7 @@ def warn(result: RunResult) -> None:
     """Print the other warnings, repeated loads, and skipped and rejected items of an action."""
     others = (note for note in result.notes if not note.subject.startswith(OWN_MODULES))
     _say(str(note) for note in others if _is_new_warning(note) or _is_repeated(note))
+    _say(str(note) for note in result.notes if note.subject == RELOADS)
     if count := result.counters.get("skipped_records"):
         _say([f"warning: skipped records: {count:,}{_origins(result._summary.skipped)}"])
     if rejected := result.rejected:
@@ -231,6 +232,8 @@ def _origins(skipped: Sequence[SkippedRecord]) -> str:
     files = [file for file in files if not file.startswith((ITEMS, RANGE))]
     shown = ", ".join(files[:FILES_SHOWN] + ["..."] * (len(files) > FILES_SHOWN))
     error = f"; the first error: {skipped[0].error}" if skipped else ""
+    if skipped and skipped[0].item:
+        error += f"; at the item {skipped[0].item}"
     return error + (f"; in {shown}" if shown else "")
 
 

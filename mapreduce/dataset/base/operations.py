@@ -86,6 +86,8 @@ class Operation:
     """True if it begins a chain, and makes items of the records in the user's files."""
     stops_early: ClassVar[bool] = False
     """True if it may not read all its items."""
+    completes_join: ClassVar[bool] = False
+    """True if it turns a join's internal pairs into the items that the user sees."""
     checks_strings: bool = False
     """True if it begins a chain that warns when CSV numbers are used as strings."""
 

@@ -17,7 +17,7 @@ from mapreduce.dataset.base.operations import (
     TypesAround,
 )
 from mapreduce.dataset.base.records import Pairs, Values
-from mapreduce.dataset.plan import column_flow, table_path
+from mapreduce.dataset.plan import column_flow, gates, table_path
 from mapreduce.dataset.shuffles.joins import LookupJoin
 from mapreduce.dataset.shuffles.portions import ToPortions
 from mapreduce.dataset.verbs.batches import FromFile, ToRows, ToTables, limits
@@ -114,6 +114,8 @@ class _Method(OwnMethod):
         knows_input = any(first.reads_files for first in operations[:1])
         current.set_input_known(knows_input)
         for at, operation in enumerate(operations):
+            if context.gate_at:
+                items = gates.with_gate(operations, at, items, context.gate_at)
             if knows_input and _mixes_files(operation):
                 items = _input_known_before(items)
                 knows_input = False

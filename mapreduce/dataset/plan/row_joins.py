@@ -111,6 +111,7 @@ def _of_sides(types: KnownTypes, *marks: str) -> KnownTypes:
 
 
 class _Values(KeepsRows):
+    completes_join = True
     on_tables = OnTables.GAINS
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
@@ -171,6 +172,7 @@ class _FillAbsent(KeepsRows):
 
     side: int
     on: tuple[str, ...]
+    completes_join = True
     on_tables = OnTables.GAINS
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
@@ -206,6 +208,7 @@ class _FillAbsent(KeepsRows):
 @dataclass(frozen=True)
 class _Merge(KeepsRows):
     on: tuple[str, ...]
+    completes_join = True
     on_tables = OnTables.GAINS
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:

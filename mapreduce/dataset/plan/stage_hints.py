@@ -16,7 +16,7 @@ from mapreduce.dataset.verbs.keying import OneKey
 from mapreduce.dataset.verbs.summaries import First, Top
 from mapreduce.engine.plan.specs import StageHints
 
-_TAKE_PER_TASK = Map, FlatMap, Filter, MapValues, MapLists, MapTables, MapWholeGroups, Awaited
+_TAKE_PER_TASK = Map, FlatMap, Filter, MapValues, MapLists, MapTables, MapWholeGroups
 
 
 def of_maps(step: Step) -> StageHints:
@@ -42,8 +42,10 @@ def _hints(chains: Sequence[Chain], is_chosen: bool) -> StageHints:
             if isinstance(operation, _TAKE_PER_TASK):
                 gets_many[operation.label] = has_grown
             has_grown |= _multiplies(operation)
+    # `concurrency` is the user's limit for a service, and more tasks would multiply it.
+    is_async = any(isinstance(link, Awaited) for chain in chains for link in chain.operations)
     return StageHints(
-        is_chosen=is_chosen,
+        is_chosen=is_chosen or is_async,
         calls=tuple(gets_many),
         calls_on_many=tuple(filter(gets_many.get, gets_many)),
         ungroups=isinstance(chains[0].operations[0], AllValues | MergeJoin),

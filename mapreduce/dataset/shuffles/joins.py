@@ -274,6 +274,7 @@ class SmallSide(ExpectPairs, InJoin):
 class Swap(InJoin):
     """Makes a right join of the left join of the other side."""
 
+    completes_join = True
     on_tables = OnTables.GAINS
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
@@ -313,6 +314,7 @@ class WithMatch(InJoin):
     """Of a left join with marked keys, the left pairs that have a match, or those that don't."""
 
     has_match: bool
+    completes_join = True
     on_tables = OnTables.GAINS
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:

@@ -68,6 +68,8 @@ class Code(msgspec.Struct, frozen=True, kw_only=True):
     compared: Compared = Compared()
     log_levels: dict[str, int] = {}
     """Those of the program's loggers: see `mapreduce.engine.usercode.shipping.log_levels`."""
+    import_sites: tuple[str, ...] = ()
+    """The imports that started the job: see `mapreduce.engine.usercode.shipping.recursion`."""
 
 
 class Read(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -85,7 +87,7 @@ class StageHints(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     `mapreduce.features.diagnostics.idle_slots`."""
 
     is_chosen: bool = False
-    """True if the user has chosen their number."""
+    """True if the user has chosen their number, or limits their calls with `concurrency`."""
     calls: tuple[str, ...] = ()
     """Their operations that would take `per_task`, such as "map(transcribe)"."""
     calls_on_many: tuple[str, ...] = ()

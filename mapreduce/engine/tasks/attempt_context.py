@@ -51,6 +51,8 @@ class Selection:
     may_leave_out = False
     """True if any attempt of the task may get fewer records. Then all read the same whole records,
     so that an index means the same record in each."""
+    gate_at: Callable[[int], Callable[[Any], bool]] | None = None
+    """See `Context.gate_at`."""
 
     @property
     def is_done(self) -> bool:

@@ -144,6 +144,7 @@ def make_context(
         find_file=environment.side_files.find,
         find_broadcast=functools.partial(broadcast.table, subjob, environment),
         write_named=output.emit,
+        gate_at=selection.gate_at,
         memory_bytes=subjob.spec.memory_bytes,
     )
     return AttemptContext(subjob, task_spec, program, environment, context, output, selection)

@@ -184,7 +184,8 @@ def _remedy(
     if calls := hints.calls if divisible else hints.calls_on_many:
         return (
             f"If {' or '.join(calls)} is the slow part, give it per_task=N, where N items take "
-            'about ten seconds. If it loads a large model, reserve its size, as in memory="4GiB"'
+            "about ten seconds. If it uses a model, load that in a function with "
+            '@mapreduce.per_process, and reserve its size, as in memory="4GiB"'
         )
     if stage.subjob.sampling:
         return ""

@@ -105,7 +105,9 @@ def result(done: FullResult, env: Mapping[str, str]) -> FullResult:
         done,
         largest_key=done.largest_key and _changed(done.largest_key, key=users),
         heavy_keys=tuple(_changed(one, key=users) for one in done.heavy_keys),
-        skipped=tuple(_changed(one, position=users, error=ours) for one in done.skipped),
+        skipped=tuple(
+            _changed(one, position=users, item=users, error=ours) for one in done.skipped
+        ),
         notes=tuple(_changed(one, text=ours, subject=ours) for one in done.notes),
         sightings={key: _changed(one, complaint=ours) for key, one in done.sightings.items()},
         profile=tuple(_changed(one, source=ours) for one in done.profile),

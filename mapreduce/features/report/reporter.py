@@ -17,7 +17,7 @@ from mapreduce.engine.runs.subjob import Subjob, SubjobResult
 from mapreduce.engine.scheduling import usage
 from mapreduce.engine.scheduling.status import JobStatus, StageStatus
 from mapreduce.engine.usercode.current import REJECTED_COUNTER
-from mapreduce.features.diagnostics import idle_slots, isolation_cost, profiles, stragglers
+from mapreduce.features.diagnostics import idle_slots, isolation_cost, profiles, reloads, stragglers
 from mapreduce.features.environments import library_versions
 from mapreduce.features.outcomes import FullResult, HotLine
 from mapreduce.features.report import key_inputs
@@ -107,7 +107,7 @@ def _share(run: Run, subjob: Subjob) -> FullSubjobResult:
         heavy = [key for result in results for key in result.heavy_keys]
         summary = StepSummary(sample=replace(summary.map, usage=_used(results), heavy_keys=heavy))
     skipped = (
-        SkippedRecord(subjob.step + 1, one.input, one.position, one.error)
+        SkippedRecord(subjob.step + 1, one.input, one.position, one.error, one.item)
         for result in (() if subjob.sampling else results)
         for one in result.skipped
     )
@@ -155,6 +155,7 @@ def _notes(
         said = [note for note in said if note.subject != notes.OF_ALL_WRITERS]
     said += _shared_notes(subjob, results)
     said += isolation_cost.notes(results)
+    said += reloads.notes(results)
     said += library_versions.notes([result for result in results if not result.reused_as])
     if not subjob.sampling and len(results) == len(subjob.layout.splits) + subjob.reducers:
         inputs = run.inputs(subjob.step)

@@ -46,13 +46,14 @@ class StepSummary(msgspec.Struct, frozen=True, omit_defaults=True):
         return {"sample": self.sample, "map": self.map, "reduce": self.reduce}
 
 
-class SkippedRecord(msgspec.Struct, frozen=True):
+class SkippedRecord(msgspec.Struct, frozen=True, omit_defaults=True):
     """A `mapreduce.features.outcomes.Skipped`, with its step, which counts from 1."""
 
     step: int
     input: str
     position: str
     error: str
+    item: str = ""
 
 
 class Summary(msgspec.Struct, frozen=True, omit_defaults=True):

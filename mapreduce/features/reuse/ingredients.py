@@ -29,6 +29,7 @@ from mapreduce.engine.runs.subjob import Layout, Subjob
 from mapreduce.features.environments import variables
 from mapreduce.features.outcomes import CodePrint, FullResult, StepPrints
 from mapreduce.features.reuse.versions import FileVersion, derived_for
+from mapreduce.features.skipping.selection import count_records
 
 HARMLESS = {
     *("max_attempts", "time_limit_s", "memory_limit_bytes", "priority", "max_running"),
@@ -199,7 +200,7 @@ def _print(values: Mapping[str, Any]) -> CodePrint:
 
 def is_allowed(result: FullResult, run: Run) -> bool:
     """Return whether a cached result is within this run's `skip_bad_records` limit."""
-    return result.counters.get("skipped_records", 0) <= run.spec.skip_bad_records
+    return count_records(result.skipped) <= run.spec.skip_bad_records
 
 
 class TaskPrints:

@@ -5,6 +5,10 @@ A probe runs the task on a range of its records and discards the output. A range
 halved until a single record fails. This takes about two probes for each halving and bad record, and
 it works for every kind of failure: an error, a crash, or a record that takes too long. (Hadoop's
 `SkipBadRecords` narrows the range with each failed attempt; here one attempt finds them all.)
+
+A `Dataset` may unpack many items from one record. The search is then repeated at each *gate* that
+these items pass, while later gates are closed. So a failure is blamed on the item that passed the
+last gate before it.
 """
 
 from collections.abc import Callable, Generator
@@ -12,13 +16,18 @@ from collections.abc import Callable, Generator
 import msgspec
 
 from mapreduce.engine.plan.specs import JobSpec, TaskSpec, is_early
-from mapreduce.features.outcomes import Outcome
-from mapreduce.features.skipping.selection import SelectedTask
+from mapreduce.features.outcomes import Outcome, Skipped
+from mapreduce.features.skipping.selection import RECORDS, SelectedTask, count_records
 
 Range = tuple[int, int]
 
 FAILURES = 2
 """After this many failures a task searches for bad records. Most other causes are gone by then."""
+MAX_BAD_ITEMS = 1000
+"""The most items that a task skips, unless `skip_bad_records` is higher.
+
+The items of one key count once, so a function that always fails would be probed for each item.
+"""
 
 
 def is_due(spec: JobSpec, task: TaskSpec) -> bool:
@@ -74,30 +83,80 @@ def skip_bad_records(
 ) -> Outcome:
     """Find the records that make a task fail, at most `limit`, and run the task without them.
     `attempt` runs a task once."""
-    without_any = attempt(_make_probe(task_spec, (0, 0)))
-    if without_any.result is None:
-        return without_any  # it fails without any record
-    errors: dict[int, str] = {}
-    binary_search = search(without_any.result.records, limit)
-    try:
+    return _TaskSearch(task_spec, limit, attempt).run()
+
+
+class _TaskSearch:
+    """The search in one task, gate by gate."""
+
+    def __init__(
+        self, task_spec: TaskSpec, limit: int, attempt: Callable[[SelectedTask], Outcome]
+    ) -> None:
+        self._task_spec = task_spec
+        self._limit = limit
+        self._attempt = attempt
+        self._errors: dict[int, dict[int, str]] = {}
+        """The errors of the bad records and items, by gate and index."""
+
+    def run(self) -> Outcome:
+        gates = [RECORDS]
+        while gates:
+            gate = gates[0]
+            without_any = self._run_without_bad(gate, (0, 0))
+            if without_any.result is None:
+                return without_any  # no record is to blame
+            if failure := self._search_at(gate, without_any.result.records):
+                return failure
+            gates = [later for later in without_any.result.gates if later > gate]
+        return _add_errors(self._run_without_bad(RECORDS, None), self._errors)
+
+    def _search_at(self, gate: int, count: int) -> Outcome | None:
+        """Find the bad indexes at a gate. Return an outcome only if the attempt must fail."""
+        binary_search = search(count, max(self._limit, MAX_BAD_ITEMS))
         probe = next(binary_search)
         while True:
-            outcome = attempt(_make_probe(task_spec, probe))
+            outcome = self._run_without_bad(gate, probe)
             if outcome.lost or outcome.is_input_changed or outcome.is_returned:
                 return outcome
             if outcome.result is None and probe[1] - probe[0] == 1:
-                errors[probe[0]] = outcome.error
-            probe = binary_search.send(outcome.result is not None)
-    except StopIteration as end:
-        bad: list[int] = end.value
-    if len(bad) > limit:
-        return Outcome(attempt=task_spec.attempt, error=_describe_too_many(limit, errors[bad[-1]]))
-    without_bad = SelectedTask(attempt=task_spec.attempt, task=task_spec, without=tuple(bad))
-    return _add_errors(attempt(without_bad), errors)
+                self._errors.setdefault(gate, {})[probe[0]] = outcome.error
+                if failure := self._check_limits(gate, outcome.error):
+                    return failure
+            try:
+                probe = binary_search.send(outcome.result is not None)
+            except StopIteration:
+                return None
 
+    def _check_limits(self, gate: int, error: str) -> Outcome | None:
+        """Return a failed outcome if the task would have to skip too much."""
+        limit = self._limit
+        count = sum(map(len, self._errors.values()))
+        if gate != RECORDS and count > limit:
+            if count > MAX_BAD_ITEMS:
+                limit = max(limit, MAX_BAD_ITEMS)
+            else:
+                # Only a probe that succeeds can report which records the items are from.
+                listing = self._run_without_bad(gate, (0, 0))
+                if listing.result is None:
+                    return listing
+                count = count_records(listing.result.skipped)
+        if count <= limit:
+            return None
+        return Outcome(attempt=self._task_spec.attempt, error=_describe_too_many(limit, error))
 
-def _make_probe(task_spec: TaskSpec, probe: Range) -> SelectedTask:
-    return SelectedTask(attempt=task_spec.attempt, task=task_spec, probe=probe)
+    def _run_without_bad(self, gate: int, probe: Range | None) -> Outcome:
+        task = self._task_spec
+        without = {place: tuple(errors) for place, errors in self._errors.items()}
+        return self._attempt(
+            SelectedTask(
+                attempt=task.attempt,
+                task=task,
+                probe=probe,
+                gate=gate,
+                without=without.pop(RECORDS, ()),
+                without_items=without,
+            )
+        )
 
 
 def _describe_too_many(limit: int, error: str) -> str:
@@ -107,12 +166,16 @@ def _describe_too_many(limit: int, error: str) -> str:
     )
 
 
-def _add_errors(outcome: Outcome, errors: dict[int, str]) -> Outcome:
+def _add_errors(outcome: Outcome, errors: dict[int, dict[int, str]]) -> Outcome:
     """Add to each skipped record the error that it caused."""
     if outcome.result is None:
         return outcome
+
+    def error_of(skipped: Skipped) -> str:
+        return errors[skipped.gate][skipped.number if skipped.gate == RECORDS else skipped.index]
+
     with_errors = tuple(
-        msgspec.structs.replace(skipped, error=summarize_error(errors.get(skipped.number, "")))
+        msgspec.structs.replace(skipped, error=summarize_error(error_of(skipped)))
         for skipped in outcome.result.skipped
     )
     return msgspec.structs.replace(

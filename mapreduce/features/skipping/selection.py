@@ -1,7 +1,18 @@
 """The kind of task that processes only some records. `some_records` carries it out."""
 
-from mapreduce.engine.plan.specs import JobSpec, Task, TaskSpec
+from collections.abc import Iterable
 
+import msgspec
+
+from mapreduce.engine.plan.specs import JobSpec, Task, TaskSpec
+from mapreduce.features.outcomes import Skipped
+
+RECORDS = 0
+"""The gate for the task's records or groups.
+
+A *gate* is a place where an attempt can leave something out. A `Dataset` adds gates with higher
+numbers, for the items that it unpacks from records (`mapreduce.dataset.plan.gates`).
+"""
 LIMITS = "limits"
 """In the `Reads.context` of a task that has skipped records: with other limits it might not."""
 
@@ -12,11 +23,19 @@ def limits_of(spec: JobSpec) -> str:
     return repr((float(spec.time_limit_s), spec.memory_limit_bytes, spec.memory_bytes, of_steps))
 
 
+def count_records(skipped: Iterable[Skipped]) -> int:
+    """Return the number that `skip_bad_records` limits. The items of one record count once."""
+    return len({entry.number for entry in skipped})
+
+
 class SelectedTask(Task, frozen=True, kw_only=True):
     """Run `task` on some of its records, or of its groups if it is a reduce task."""
 
     task: TaskSpec
     probe: tuple[int, int] | None = None
-    """Process only this range, and keep no output."""
+    """Let only this range pass `gate`, let nothing pass later gates, and keep no output."""
+    gate: int = RECORDS
     without: tuple[int, ...] = ()
-    """The indexes to skip, in reading order."""
+    """The indexes of the records to skip, in reading order."""
+    without_items: dict[int, tuple[int, ...]] = msgspec.field(default_factory=dict)
+    """For each later gate, the indexes of the items to skip."""

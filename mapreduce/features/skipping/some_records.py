@@ -1,7 +1,8 @@
 """Lets an attempt process a range of its records, or all but the bad ones."""
 
+import functools
 import reprlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from msgspec.structs import replace
@@ -11,7 +12,14 @@ from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.shuffle.pieces import Group
 from mapreduce.engine.tasks.attempt_context import ALL_RECORDS, Selection
 from mapreduce.features.outcomes import FullResult, Skipped
-from mapreduce.features.skipping.selection import LIMITS, SelectedTask, limits_of
+from mapreduce.features.skipping.selection import LIMITS, RECORDS, SelectedTask, limits_of
+from mapreduce.terminal import safe_name
+
+MAX_ITEM_CHARACTERS = 300
+
+_item_repr = reprlib.Repr()
+_item_repr.maxstring = _item_repr.maxother = 150
+_item_repr.maxdict = _item_repr.maxtuple = 20
 
 
 class _BeforeSearch(Selection):
@@ -37,13 +45,22 @@ class SomeRecords(Selection):
         """How many have been read, skipped ones included."""
         self.skipped: list[Skipped] = []
         self._task = task
-        self._probe = task.probe
+        self._probe = task.probe if task.gate == RECORDS else None
         self._without = task.without
+        self._items: dict[int, int] = {}
+        """How many items have arrived at each gate."""
+        self._current: Callable[[], Skipped] = lambda: Skipped(number=0)
+        """Describes the record or key that is being processed."""
+        self.gate_at = self._gate_at
 
     def completed(self, result: FullResult, spec: JobSpec) -> FullResult:
-        """The attempt's result with the skipped records. That of a probe has only their number."""
+        """Add the skipped records to a result. A probe returns only what the search needs."""
         if not self.keeps_output:
-            return FullResult(records=self.records)
+            return FullResult(
+                records=self._items.get(self._task.gate, self.records),
+                gates=tuple(self._items),
+                skipped=tuple(self.skipped),
+            )
         if not self.skipped:
             return result
         counters = result.counters | {"skipped_records": len(self.skipped)}
@@ -61,16 +78,19 @@ class SomeRecords(Selection):
         for number in self._without:
             if first <= number < self.records:
                 [(key, _)] = batch.part(number - first, number - first + 1).pairs
-                self._skip(number, input, key)
+                self.skipped.append(_describe(number, input, key))
         for start, stop in chosen(first, self.records, self._probe, self._without):
-            yield batch.part(start - first, stop - first)
+            part = batch.part(start - first, stop - first)
+            self._current = functools.partial(_describe_current, part, start, input)
+            yield part
 
     def select_groups(self, groups: Iterator[Group]) -> Iterator[Group]:
         for number, group in enumerate(groups):
             self.records = number + 1
             if number in self._without:
-                self._skip(number, "", group[0])
+                self.skipped.append(_describe(number, "", group[0]))
             elif self._probe is None or self._probe[0] <= number < self._probe[1]:
+                self._current = functools.partial(_describe, number, "", group[0])
                 yield group
             if self.is_done:
                 break
@@ -78,9 +98,32 @@ class SomeRecords(Selection):
     def restart(self) -> Selection:
         return SomeRecords(self._task)
 
-    def _skip(self, number: int, input: str, key: Any) -> None:
-        skipped = Skipped(number=number, input=input, position=reprlib.repr(key))
-        self.skipped.append(skipped)
+    def _gate_at(self, gate: int) -> Callable[[Any], bool]:
+        self._items.setdefault(gate, 0)
+        without = frozenset(self._task.without_items.get(gate, ()))
+        probe = self._task.probe
+
+        def passes(item: Any) -> bool:
+            index = self._items[gate]
+            self._items[gate] += 1
+            if index in without:
+                shown = safe_name(_item_repr.repr(item)[:MAX_ITEM_CHARACTERS])
+                self.skipped.append(replace(self._current(), item=shown, gate=gate, index=index))
+                return False
+            if probe is None or gate < self._task.gate:
+                return True
+            return gate == self._task.gate and probe[0] <= index < probe[1]
+
+        return passes
+
+
+def _describe(number: int, input: str, key: Any) -> Skipped:
+    return Skipped(number=number, input=input, position=reprlib.repr(key))
+
+
+def _describe_current(batch: Batch, first_number: int, input: str) -> Skipped:
+    [(key, _)] = batch.part(batch.done, batch.done + 1).pairs
+    return _describe(first_number + batch.done, input, key)
 
 
 def chosen(

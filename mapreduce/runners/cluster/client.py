@@ -19,6 +19,7 @@ from dynamo.files.catalog import calls
 from dynamo.interrupts import OneLineInterrupt
 from mapreduce.data.locations import is_uploaded
 from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.usercode.shipping import recursion
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.features.checks import check_python
 from mapreduce.features.own_modules import edits
@@ -132,6 +133,7 @@ class Cluster:
         name = name or unnamed.new_name(job.name)
         folder = unnamed.folder_of(name) if output is None else str(output)
         spec, code = job.pickled(*inputs, output=folder, as_objects=output is None)
+        spec = recursion.with_import_sites(spec)
         edits.warn(spec.code.compared.modules)
         spec = msgspec.structs.replace(spec, name=name, series=series, is_attached=is_attached)
         local = {one.path for one in spec.inputs if is_uploaded(one.path)}

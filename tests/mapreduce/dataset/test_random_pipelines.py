@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from mapreduce import Dataset
+from mapreduce.dataset.base import retries
 from tests import lengths
 
 MOST_ITEMS = 400
@@ -253,3 +254,77 @@ def test_take_is_the_beginning_of_collect(seed: int, tmp_path: Path) -> None:
     collected = dataset.collect(**options)
     for count in draw.randint(0, 5), draw.randint(0, len(collected) + 1):
         assert dataset.take(count, **options) == collected[:count]
+
+
+# Functions that fail -----------------------------------------------------------------------------
+
+
+def with_failures(draw: random.Random, both: Both, bad: set[int], **options: Any) -> Both:
+    """Apply a function that always fails for `bad`, and for others up to `retries` times."""
+    flakiness = {n: draw.randint(0, options.get("retries", 0)) for n in sorted(set(both.numbers))}
+    tries: Counter[int] = Counter()
+
+    def check(n):
+        tries[n] += 1
+        if n in bad or tries[n] <= flakiness[n]:
+            raise ValueError(n)
+        return n
+
+    def yield_and_check(n):
+        yield n
+        check(n)
+
+    method, function = draw.choice(
+        [
+            ("map", check),
+            ("map_values", check),
+            ("filter", lambda n: check(n) == n),
+            ("flat_map", yield_and_check),
+            ("map_batches", lambda batch: map(check, batch)),
+        ]
+    )
+
+    async def awaited(argument):
+        return function(argument)
+
+    dataset = both.keyed(3)[0] if method == "map_values" else both.dataset
+    options["per_task"] = draw.choice([None, None, 11])
+    dataset = getattr(dataset, method)(draw.choice([function, awaited]), **options)
+    if method == "map_values":
+        dataset = dataset.map(operator.itemgetter(1))
+    return Both(dataset, [n for n in both.numbers if n not in bad], both.is_ordered)
+
+
+def some_but_not_all(draw: random.Random, numbers: list[int]) -> set[int]:
+    candidates = sorted(set(numbers))[1:]
+    return set(draw.sample(candidates, min(2, len(candidates))))
+
+
+def rejecting(draw: random.Random, both: Both, _: Both) -> Both:
+    bad = some_but_not_all(draw, both.numbers)
+    return with_failures(draw, both, bad, retries=draw.randint(0, 2), on_error="reject")
+
+
+def assert_equal(both: Both, **options: Any) -> None:
+    both.dataset.explain()
+    arranged = list if both.is_ordered else sorted
+    assert arranged(both.dataset.collect(**options)) == arranged(both.numbers)
+
+
+@pytest.mark.parametrize("seed", lengths.first(range(60), quick=1, in_ci=8))
+def test_retries_and_rejects_lose_only_the_bad_items(
+    seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(retries, "FIRST_DELAY_S", 1e-6)
+    both = pipeline(random.Random(seed), tmp_path, OPERATIONS + [rejecting] * 10)
+    assert_equal(both, runner="inline")
+
+
+@pytest.mark.parametrize("seed", lengths.first(range(30), quick=0, in_ci=2))
+def test_skipping_loses_only_the_bad_items(seed: int, tmp_path: Path) -> None:
+    draw = random.Random(seed)
+    # The `flat_map` of `item_by_item` would make several numbers of the item that is skipped.
+    operations = [operation for operation in OPERATIONS if operation is not item_by_item]
+    both = pipeline(draw, tmp_path, operations)
+    both = with_failures(draw, both, some_but_not_all(draw, both.numbers))
+    assert_equal(both, runner="local", processes=2, skip_bad_records=MOST_ITEMS, max_attempts=1)

@@ -3,6 +3,8 @@
 
 import contextlib
 import functools
+import itertools
+import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from importlib import import_module
 from typing import Any
@@ -259,9 +261,25 @@ def _column(values: Any, of_objects: Callable[[list[Any]], Any]) -> Any:
 def _nested(array: Any) -> Any:
     """An array of any shape, such as vectors or pictures, as a column with a list for each row."""
     column = pyarrow.array(array.reshape(-1))
-    for size in reversed(array.shape[1:]):
-        column = pyarrow.FixedSizeListArray.from_arrays(column, size)
+    for axis in range(array.ndim - 1, 0, -1):
+        if size := array.shape[axis]:
+            column = pyarrow.FixedSizeListArray.from_arrays(column, size)
+        else:  # Arrow and Parquet can't handle lists with a fixed size of 0
+            offsets = [0] * (math.prod(array.shape[:axis]) + 1)
+            column = pyarrow.ListArray.from_arrays(offsets, column)
     return column
+
+
+def filter_rows(table: Any, keep: Callable[[Any], bool]) -> Any:
+    """Return a table of the rows for which `keep` is true."""
+    slices = []  # `Table.filter` does not support all column types
+    start = 0
+    for is_kept, rows in itertools.groupby(rows_of(table), keep):
+        count = sum(1 for _ in rows)
+        if is_kept:
+            slices.append(table.slice(start, count))
+        start += count
+    return pyarrow.concat_tables(slices) if slices else table.slice(0, 0)
 
 
 def as_pairs(table: Any) -> TablePairs:

@@ -15,7 +15,7 @@ import threading
 import weakref
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Mapping, Set
-from types import FunctionType, ModuleType
+from types import CodeType, FunctionType, ModuleType
 from typing import Any, BinaryIO, cast
 
 from mapreduce.api import Step
@@ -73,7 +73,10 @@ class CodeState:
         """The names of each module, class or function, by the id of its namespace."""
         self._empty_attributes: list[dict[str, Any]] = []
         """The attribute dicts of functions without attributes."""
-        self._caches: list[Any] = []
+        self.caches: list[Any] = []
+        """The user's functions with `functools.cache` or `lru_cache`."""
+        self.own_code: list[CodeType] = []
+        """The code objects of the user's functions."""
         self._shared: dict[int, Any] = {}
         """Objects that are never copied, by id."""
         self._made = per_process.result_ids()
@@ -116,7 +119,7 @@ class CodeState:
         if any(self._empty_attributes):
             for attributes in self._empty_attributes:
                 attributes.clear()
-        for cached in self._caches:
+        for cached in self.caches:
             cached.cache_clear()
         if self._changeable and self._pickled() != self._unchanged:
             if self._saved.data is None:
@@ -256,7 +259,7 @@ class CodeState:
                 self._add(names, None)
                 self._is_constant((*value.__bases__, type(value)))
             case functools._lru_cache_wrapper() if is_own(value.__module__):
-                self._caches.append(value)
+                self.caches.append(value)
                 self._is_shared(value.__wrapped__)
             case classmethod() | staticmethod():
                 self._is_constant(value.__func__)
@@ -281,6 +284,7 @@ class CodeState:
         else:
             self._empty_attributes.append(function.__dict__)
         if is_users:
+            self.own_code.append(function.__code__)
             self._follow_names(module_names, names_in(function.__code__))
 
     def _follow_names(self, module_names: dict[str, Any], names: frozenset[str]) -> None:

@@ -86,6 +86,11 @@ class TaskCode:
         """The program outside of a task, to be inspected only."""
         return self._code.program
 
+    @property
+    def state(self) -> CodeState:
+        """The state that is restored between tasks, to be inspected only."""
+        return self._code
+
     @contextlib.contextmanager
     def task(self, subjob: SubjobSpec, task_spec: Task) -> Iterator[Program]:
         """The program for one task. Raises `LoadedOnce` if the task needs a new process."""

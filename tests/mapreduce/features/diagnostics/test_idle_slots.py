@@ -1,5 +1,6 @@
 """A job that leaves most slots idle says so, with a remedy that fits."""
 
+import asyncio
 import gzip
 from pathlib import Path
 
@@ -81,6 +82,7 @@ def test_it_is_said_once_after_twenty_seconds():
     said = job.said_after(1)
     assert said.startswith(f"map(str) runs in 1 map task, on 1 of 8 slots. {PER_TASK}")
     assert "memory=" in said
+    assert "per_process" in said
     assert job.said_after(100) == said
 
 
@@ -127,6 +129,7 @@ def test_only_slots_that_it_could_have_count(needs, options, taken_slots, slots)
         (Job("j", mapper=Mapper, inputs="lines.txt"), 100, "split_bytes=100"),
         (Job("j", mapper=Mapper, inputs="lines.gz"), 100, ""),
         (Dataset.range(2).map(str), 1, ""),
+        (LINES.map(float).map(asyncio.sleep, concurrency=2), 100, ""),
         (Dataset.range(200, per_task=100).map(str), 100, ""),
         (Dataset.from_items(range(200), per_task=100).map(str), 100, ""),
         (LINES.map(str).to_job(split_bytes=1000), 100, ""),

@@ -1,0 +1,45 @@
+"""Importing a module that runs a job does not start jobs without end."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.waiting import DEADLINE_S
+
+pytestmark = pytest.mark.slow
+
+MODULE = """
+import os
+from mapreduce import Dataset
+
+with open("imports", "a") as log:
+    log.write("x")
+assert os.path.getsize("imports") < 5  # protects the machine if the detection is broken
+
+def double(number):
+    return 2 * number
+
+def run(function, **options):
+    return Dataset.from_items([1]).map(function).collect(processes=1, max_attempts=1, **options)
+"""
+
+
+def run_python(folder: Path, top_level: str, program: str) -> subprocess.CompletedProcess[str]:
+    (folder / "scores.py").write_text(MODULE + top_level)
+    command = [sys.executable, "-c", program]
+    return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=DEADLINE_S)
+
+
+def test_the_first_task_fails_with_the_remedy(tmp_path: Path) -> None:
+    done = run_python(tmp_path, "run(double)", "import scores")
+    assert "line 14 of the module scores starts a job" in done.stderr
+    assert 'if __name__ == "__main__":' in done.stderr
+    assert (tmp_path / "imports").read_text() == "xx"
+
+
+def test_nested_jobs_that_finish_still_work(tmp_path: Path) -> None:
+    top_level = "run(double, runner='inline')\nrun(abs)"
+    done = run_python(tmp_path, top_level, "import scores; print(scores.run(scores.double))")
+    assert done.stdout == "[2]\n", done.stderr

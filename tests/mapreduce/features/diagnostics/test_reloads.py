@@ -1,0 +1,77 @@
+"""A model that each task loads again is reported, and other slow functions are not."""
+
+import functools
+import threading
+
+import pytest
+
+from mapreduce import Dataset, per_process
+from mapreduce.features.diagnostics import reloads
+from mapreduce.features.outcomes import FullResult
+from tests.waiting import DEADLINE_S
+
+MODEL = None
+
+
+def load():
+    """Last until the sampler has taken one whole sample."""
+    for _ in range(2):
+        reloads.ReloadWatch.sampled.clear()
+        assert reloads.ReloadWatch.sampled.wait(DEADLINE_S)
+    return 1
+
+
+@functools.cache
+def cached(name):
+    return load()
+
+
+def lazy(_):
+    global MODEL
+    if MODEL is None:
+        MODEL = load()
+
+
+def keep_first(_):
+    global MODEL
+    score = load()
+    if MODEL is None:
+        MODEL = score
+
+
+@per_process
+def shared():
+    return cached("model")
+
+
+@pytest.mark.parametrize(
+    ("function", "name"),
+    [
+        (lambda _: cached("model"), "cached()"),
+        (lazy, "MODEL"),
+        (cached, ""),
+        (keep_first, ""),
+        (lambda _: shared(), ""),
+    ],
+)
+def test_only_repeated_loads_are_reported(function, name, monkeypatch, capsys):
+    current_loads = reloads.ReloadWatch.current_loads
+
+    def sample(watch):
+        loads = current_loads(watch)
+        watch.sampled.set()
+        return loads
+
+    monkeypatch.setattr(reloads.ReloadWatch, "sampled", threading.Event(), raising=False)
+    monkeypatch.setattr(reloads.ReloadWatch, "current_loads", sample)
+    for limit in "INTERVAL_S", "MIN_S", "MIN_SHARE":
+        monkeypatch.setattr(reloads, limit, 1e-9)
+    Dataset.range(2).map(function).collect(runner="inline")
+    printed = capsys.readouterr().err
+    assert f"computing {name} again" in printed if name else not printed
+
+
+@pytest.mark.parametrize(("reload_s", "task_s", "count"), [(5, 10, 1), (1, 2, 0), (5, 100, 0)])
+def test_cheap_reloads_are_not_reported(reload_s, task_s, count):
+    result = FullResult(seconds=task_s, reload_seconds={"model()": reload_s})
+    assert ["per_process" in note.text for note in reloads.notes([result])] == [True] * count
