@@ -1,4 +1,4 @@
-"""The user's classes and executables: how they are sent, loaded, called and isolated."""
+"""Sending, loading, calling and isolating the user's code. Read `calling.py` first."""
 
 from functools import partial
 from typing import TYPE_CHECKING

@@ -23,8 +23,10 @@ from mapreduce.values.snapshots import snapshot
 
 
 def is_async(mapper: Any) -> bool:
-    """True for a function, class or object that maps with `async def`. What a function without
-    parameters will return can't be seen."""
+    """Return whether a mapper function, class or object maps with `async def`.
+
+    A factory function is not called, so the mapper that it would return is not examined.
+    """
     while isinstance(mapper, functools.partial):
         mapper = mapper.func
     method = getattr(mapper, method_of(mapper, MAP_METHODS), mapper)
@@ -32,7 +34,7 @@ def is_async(mapper: Any) -> bool:
 
 
 def turns_out_async(mapper: Any) -> bool:
-    """Like `is_async`, but calls a function without parameters to see what it returns."""
+    """Return whether a mapper is async, calling a factory function to examine its result."""
     made = mapper.func if isinstance(mapper, functools.partial) else mapper
     if callable(made) and not isinstance(made, type) and not functions.required_parameters(mapper):
         return is_async(mapper())
@@ -40,7 +42,10 @@ def turns_out_async(mapper: Any) -> bool:
 
 
 def concurrency_of(mappers: Sequence[Any], given: int) -> int:
-    """The concurrency of a step with these mappers. Raises `JobError` for a useless one."""
+    """Return a step's concurrency, which defaults to `CONCURRENCY` if a mapper is async.
+
+    Raise `JobError` if a concurrency was requested although no mapper can use it.
+    """
     if any(map(is_async, mappers)):
         return given or CONCURRENCY
     if given and mappers and all(map(_is_plain, mappers)):
@@ -49,18 +54,22 @@ def concurrency_of(mappers: Sequence[Any], given: int) -> int:
 
 
 def _is_plain(mapper: Any) -> bool:
-    """True if a mapper that is not async certainly awaits nothing. A function without parameters
-    may return an async mapper, and `map_all` may use `mapreduce.engine.usercode.awaiting`
-    itself."""
+    """Return whether a mapper that does not look async is certain to await nothing.
+
+    A factory function may return an async mapper, and `map_all` may use `awaiting` itself.
+    """
     if isinstance(mapper, type):
         return method_of(mapper, MAP_METHODS) != "map_all"
     return mapper is None or functions.required_parameters(mapper) > 0
 
 
 def map_pairs(mapper: Any, batches: Iterable[Batch], concurrency: int) -> Iterator[Pair]:
-    """All pairs of an async mapper for the records of `batches`: `map` is called for each record,
-    `map_batch` and `map_table` for each batch. `setup` and `cleanup` may be async too.
-    `concurrency` is 0 if the step gives none, and the mapper could not be seen to be async."""
+    """Run an async mapper over `batches`, and return its pairs in input order.
+
+    `map` is called per record, and `map_batch` or `map_table` per batch. `setup` and `cleanup`
+    may be async too. A `concurrency` of 0 selects the default; it occurs if the mapper was not
+    known to be async when the job was submitted.
+    """
     name = check_methods(mapper, Mapper)
     method_checks.check_async_mapper(name, getattr(mapper, name))
     mapper.context.is_async = True
@@ -76,16 +85,16 @@ class _Call:
     arguments: tuple[Any, ...] = ()
     input: str = ""
     batch: Batch | None = None
-    """The records of a call that gets many."""
+    """The input batch of a `map_batch` or `map_table` call."""
     pairs: list[Any] = dataclasses.field(default_factory=list)
-    """Those that it has emitted or yielded."""
+    """The pairs that the call has emitted or yielded."""
     returned: Iterable[Pair] = ()
     named: list[tuple[str, Any, Any]] = dataclasses.field(default_factory=list)
-    """Pairs for named outputs, each after the name."""
+    """The pairs emitted to named outputs, as (output name, key, value)."""
     is_over: bool = False
 
     def where(self, with_record: bool = True) -> str:
-        """The method and its records, for errors."""
+        """Describe the method and its input for an error message."""
         place = place_of(self.method)
         of = f" of {self.input!r}" if self.input else ""
         if not self.arguments:
@@ -115,7 +124,8 @@ class _CallContext:
 
     def emit(self, key: Any, value: Any, *, to: str = "") -> None:
         if (call := _current_call.get(None)) is None or call.is_over:
-            self._context.emit(key, value, to=to)  # from a thread, or a task in the background
+            # The caller is a thread or a background task, so no running call can take the pair.
+            self._context.emit(key, value, to=to)
         elif to:
             call.named.append((to, snapshot(key), snapshot(value)))
         else:
@@ -132,7 +142,7 @@ class _CallContext:
 
 
 class _Task:
-    """The calls of one mapper object."""
+    """Runs the calls of one async mapper object during a map task."""
 
     def __init__(self, mapper: Any, name: str, concurrency: int) -> None:
         self._mapper = mapper
@@ -142,7 +152,7 @@ class _Task:
         mapper.context = _CallContext(self._context)
 
     def results(self, batches: Iterable[Batch]) -> Iterator[Iterable[Pair]]:
-        """The pairs of each call. `setup` and `cleanup` run alone."""
+        """Yield each call's pairs. `setup` and `cleanup` do not overlap with other calls."""
         method_checks.check_setup(self._mapper.setup)
         yield from self._results([_Call(self._mapper.setup, input=self._context.input)])
         yield from self._results(self._calls(batches))
@@ -161,7 +171,7 @@ class _Task:
     def _results(self, calls: Iterable[_Call]) -> Iterator[Iterable[Pair]]:
         context = self._context
         for call in awaiting.mapped(_performed, calls, self._concurrency, context.ending):
-            context.where = call.where  # for what is wrong with its pairs
+            context.where = call.where  # Errors about the following pairs should name this call.
             for name, key, value in call.named:
                 context.emit(key, value, to=name)
             yield from (call.pairs, call.returned, calling.take_emitted(context))
@@ -173,7 +183,7 @@ def _after(call: _Call, with_record: bool) -> str:
 
 
 async def _performed(call: _Call) -> _Call:
-    """Call the method. Other calls may change the objects in its pairs, so these are copied."""
+    """Run one call and collect copies of its pairs, since other calls may modify the objects."""
     _current_call.set(call)
     try:
         returned = call.method(*call.arguments)

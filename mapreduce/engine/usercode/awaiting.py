@@ -23,16 +23,19 @@ Item = TypeVar("Item")
 T = TypeVar("T")
 
 AHEAD = 8
-"""A task holds this many items and results for each call that may run. So the calls after a slow
-one go on, until it has taken about this many times as long as they do."""
+"""How many items and results a task buffers per unit of concurrency.
+
+Results are returned in order, so a call stalls the others once it is about this many times
+slower than they are.
+"""
 
 
 def is_async(function: object) -> bool:
-    """True for an `async def` function or method, with or without `yield`, and for an object with
-    such a `__call__`."""
-    # Each task asks several times, and `inspect` would take a fifth of an empty one.
+    """Return whether a callable is defined with `async def`, with or without `yield`."""
+    # Fast path: each task calls this several times, and `inspect` would take a fifth of the
+    # time of an empty task. A function with attributes may be marked as async, so it is excluded.
     plain = function.__func__ if type(function) is MethodType else function
-    if type(plain) is FunctionType and not plain.__dict__:  # a mark there can make it async
+    if type(plain) is FunctionType and not plain.__dict__:
         return bool(plain.__code__.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR))
     if type(function) is type:
         return False
@@ -48,7 +51,7 @@ def mapped(
     concurrency: int,
     ending: contextlib.ExitStack,
 ) -> Iterator[T]:
-    """The result of `function` for each item, in order, with up to `concurrency` calls at a time.
+    """Yield `function`'s result for each item in order, with up to `concurrency` calls at once.
 
     The first call that fails cancels the others, and its error is raised unchanged. If not all
     results are read, the calls are cancelled when `ending` is closed.
@@ -72,8 +75,10 @@ def mapped(
 
 
 class _Calls(Generic[Item, T]):
-    """Calls whose results have not been taken. The public methods are for the task's thread, the
-    others run in the loop's."""
+    """A queue of async calls whose results have not been taken yet.
+
+    The public methods run in the task's thread, and the private methods in the event loop's.
+    """
 
     def __init__(self, function: Callable[[Item], Awaitable[T]], concurrency: int) -> None:
         import asyncio
@@ -99,7 +104,7 @@ class _Calls(Generic[Item, T]):
         self._results.append(asyncio.run_coroutine_threadsafe(self._call(item), self._loop))
 
     def take(self) -> T:
-        """Wait for the oldest call. Raises the error of any call."""
+        """Wait for the oldest call and return its result. If any call failed, raise its error."""
         result = self._results[0].result()
         if self._error is not None:
             self.cancel()
@@ -124,7 +129,7 @@ class _Calls(Generic[Item, T]):
             async with self._slots:
                 if not self._is_stopped:
                     return await self._function(item)
-        except BaseException as error:  # SystemExit too, which would end the loop
+        except BaseException as error:  # An uncaught SystemExit would stop the event loop.
             self._tasks.remove(task)
             self._stop(error)
         finally:
@@ -140,14 +145,14 @@ class _Calls(Generic[Item, T]):
 
 
 class LoopThread(threading.Thread):
-    """The thread of an event loop. The profiler finds the loop by it."""
+    """A thread that runs an event loop, and exposes the loop so that the profiler can find it."""
 
     loop: "asyncio.AbstractEventLoop"
 
 
 @per_process
 def _event_loop() -> "asyncio.AbstractEventLoop":
-    """A loop that runs in a new thread until the run ends."""
+    """Start an event loop in a new thread. It stops when the job's run ends."""
     import asyncio
 
     loop = asyncio.new_event_loop()
@@ -156,10 +161,11 @@ def _event_loop() -> "asyncio.AbstractEventLoop":
     def serve() -> None:
         with asyncio.Runner(loop_factory=lambda: loop) as runner:
             while not has_ended.is_set():
-                # From a task that user code has created; whoever awaits that gets it too.
+                # An asyncio task created by user code may raise these through the loop. Keep
+                # running, because the code that awaits that task receives the error too.
                 with contextlib.suppress(SystemExit, KeyboardInterrupt):
                     runner.run(has_ended.wait())
-        # Clients from `per_process` are dropped, not closed, and would complain of that.
+        # Silence the "unclosed" errors of `per_process` clients, which are dropped without closing.
         loop.set_exception_handler(lambda loop, context: None)
 
     thread = LoopThread(target=serve, name="event-loop", daemon=True)

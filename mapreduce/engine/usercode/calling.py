@@ -50,29 +50,32 @@ from mapreduce.errors import (
 
 _NO_PAIRS: tuple[Pair, ...] = ()
 BATCHES_PER_CALL = 4
-"""How many batches, of 1 MiB of text each, one call of `map_batch` gets."""
+"""How many input batches, each about 1 MiB of text, are passed to one call of `map_batch`."""
 
 
 class OwnFactory:
-    """Creates a mapper of ours, which was compiled for a format before its input was known."""
+    """A factory for a built-in mapper that was compiled for a format before its input was known."""
 
     def for_pairs(self) -> Callable[[], Any]:
-        """The same for an input to which no format applies, and whose keys are data."""
+        """Return a factory for input that consists of key-value pairs and has no file format."""
         raise NotImplementedError
 
 
 class OwnMethod:
-    """A `map_all` or `reduce_all` of ours, as in a `Dataset`. It reads the values of a key once, so
-    they need no guard. It may offer the same for input that is cheaper to make."""
+    """A `map_all` or `reduce_all` method that this package generates, as for a `Dataset`.
+
+    It iterates over its input only once, so the input needs no `Once` guard. It may offer
+    variants that accept input in a cheaper form.
+    """
 
     of_values: Callable[[Iterator[Any]], Iterable[Pair]] | None = None
-    """For records without their keys."""
+    """An optional variant of `map_all` that takes only the records' values."""
     of_pairs: Callable[[Iterator[Pair]], Iterable[Pair]] | None = None
-    """For sorted pairs instead of groups."""
+    """An optional variant of `reduce_all` that takes sorted pairs instead of groups."""
     wanted = Wanted()
-    """What it needs of its input. With `as_tables` it takes a `TableStream`."""
+    """The parts of the input that the method needs. With `as_tables` it takes a `TableStream`."""
     wanted_for_keys = Wanted()
-    """The same, if only the keys of its pairs are used."""
+    """The parts of the input that the method needs if only its output keys are used."""
     converted: Collection[str] = ()
     """The fields whose types are declared or inferred."""
     checks_csv_numbers = False
@@ -147,43 +150,45 @@ def _chain_records(batches: Iterator[Any], method: Any, context: Context) -> Ite
 
 
 def own_method(mapper: Any) -> OwnMethod | None:
-    """The method of a mapper that is one of ours."""
+    """Return the mapper's map method if it is an `OwnMethod`, and otherwise None."""
     method = getattr(mapper, method_of(mapper, MAP_METHODS), None)
     return method if isinstance(method, OwnMethod) else None
 
 
 def maps_tables(mapper: Any) -> bool:
-    """True if a mapper, a class or an object, gets its input as tables."""
+    """Return whether a mapper class or object receives its input as Arrow tables."""
     return method_of(mapper, MAP_METHODS) in ("map_table", "map_tables")
 
 
 def _is_whole_output(returned: Iterable[Pair], user: Any) -> TypeGuard[Iterator[Pair]]:
-    """True for the tables or lines of a `Dataset`, which the output takes as they are."""
+    """Return whether a `Dataset`'s tables or lines can be passed straight to the output."""
     return isinstance(returned, Results | TableStream) and _is_idle(user.cleanup)
 
 
 def _join_batches(batches: Iterator[Iterator[Pair]]) -> Iterator[Iterator[Pair]]:
-    """Join several batches into one, lazily. A mapper that combines the records of a batch, such as
-    by counting words, returns fewer pairs for a larger batch."""
+    """Join every `BATCHES_PER_CALL` batches into one, lazily.
+
+    A mapper that aggregates each batch, such as a word count, then emits fewer pairs in total.
+    """
     for batch in batches:
         more = itertools.islice(batches, BATCHES_PER_CALL - 1)
         yield Once(batch, itertools.chain.from_iterable(more))
 
 
 def returns_values(reducer: Any) -> bool:
-    """True if a reducer returns its values unchanged, with the `reduce` of the base class."""
+    """Return whether a reducer uses the default `reduce`, which passes its values through."""
     method = getattr(reducer, method_of(reducer, REDUCE_METHODS))
     return getattr(method, "__func__", None) is Reducer.reduce
 
 
 def takes_pairs(reducer: Any) -> bool:
-    """True if a reducer needs its pairs only sorted, and not grouped."""
+    """Return whether a reducer needs its pairs only sorted, and not grouped."""
     method = getattr(reducer, method_of(reducer, REDUCE_METHODS))
     return returns_values(reducer) or (isinstance(method, OwnMethod) and bool(method.of_pairs))
 
 
 def reduces_tables(reducer: Any) -> bool:
-    """True if a reducer takes a `TableStream` in the place of its groups."""
+    """Return whether a reducer takes a `TableStream` instead of groups."""
     method = getattr(reducer, method_of(reducer, REDUCE_METHODS))
     return isinstance(method, OwnMethod) and method.wanted.as_tables
 
@@ -297,7 +302,7 @@ def as_pairs(returned: Any) -> Iterable[Pair]:
 
 
 def _is_table(returned: Any) -> bool:
-    """True for a table or a record batch of pyarrow, and a data frame of pandas or Polars."""
+    """Return whether a value is an Arrow table or record batch, or a pandas or Polars frame."""
     return hasattr(returned, "__arrow_c_stream__") and hasattr(returned, "columns")
 
 
@@ -312,7 +317,7 @@ def _table_to_pairs(returned: Any) -> Iterable[Pair]:
 
 
 def take_emitted(context: Context) -> list[Pair]:
-    """Take the pairs that were emitted so far."""
+    """Remove and return the pairs that were emitted so far."""
     emitted = context.emitted.copy()
     del context.emitted[: len(emitted)]  # a thread may have emitted more meanwhile
     return emitted
@@ -347,5 +352,5 @@ def _clean_up(user: Any) -> Iterator[Pair]:
 
 
 def _is_idle(method: Any) -> bool:
-    """True for an inherited method that does nothing."""
+    """Return whether `method` is the inherited `setup` or `cleanup`, which does nothing."""
     return getattr(method, "__func__", None) in (TaskObject.setup, TaskObject.cleanup)

@@ -13,20 +13,20 @@ from mapreduce.errors import JobError
 REJECTED = "_rejected"
 """The named output for rejected items. Readers of the folder skip names that begin with _."""
 REJECTED_COUNTER = "rejected: "
-"""How the counter for each reason begins."""
+"""The prefix of the counters of rejected items. The reason follows it."""
 FIRST_REJECT = "first reject of "
-"""How each printed line of a rejected item's traceback begins. The operation's name follows."""
+"""The prefix of each printed line of a rejected item's traceback. The operation's name follows."""
 
 
 class FunctionContext:
-    """What a function can use of the task that calls it. `mapreduce.context()` returns it."""
+    """A function's view of the task that calls it, as returned by `mapreduce.context()`."""
 
     def __init__(self, task: Context, *, keeps_rejected: bool) -> None:
         """Internal: call `mapreduce.context()`."""
         self._task = task
         self._keeps_rejected = keeps_rejected
         self._reader: int | None = threading.get_ident()
-        """The thread whose item is from the file that is being read; None if there is none."""
+        """The ID of the thread in which `input` is currently valid, or None."""
 
     @property
     def params(self) -> Mapping[str, str]:
@@ -40,12 +40,14 @@ class FunctionContext:
 
     @property
     def input(self) -> str:
-        """The path of the file that the current item is from. For an upload, it is the path of the
-        copy in the store.
+        """The path of the file that the current item came from.
 
-        It is known in the plain functions that follow `Dataset.read`, up to the first batch, async
-        function, `per_task`, join, shuffle or dataset that is used twice. Elsewhere this raises
-        `JobError`.
+        For an uploaded file, this is the path of its copy in the store. The path is known in
+        the plain functions that follow `Dataset.read`, up to the first batch, async function,
+        `per_task`, join, shuffle or dataset that is used twice.
+
+        Raises:
+            JobError: The item's file is not known at this point of the pipeline.
         """
         if (path := self._known_input) is None:
             raise JobError(
@@ -62,12 +64,14 @@ class FunctionContext:
         return path if is_file and self._reader == threading.get_ident() else None
 
     def file(self, name: str) -> Path:
-        """The local path of the side file `name`, which was sent with `files=[...]` or `--file`."""
+        """Return the local path of a side file that was sent with `files=[...]` or `--file`."""
         return self._task.file(name)
 
     def count(self, name: str, by: int = 1) -> None:
-        """Add to one of the job's counters, which are in `RunResult.counters`. Only the attempt
-        that wins its task is counted."""
+        """Add `by` to one of the job's counters, which appear in `RunResult.counters`.
+
+        If a task runs more than once, only its winning attempt is counted.
+        """
         self._task.count(name, by)
 
     def reject(self, item: Any, reason: str) -> None:
@@ -94,7 +98,10 @@ class FunctionContext:
 
 
 def _for_json(item: Any) -> Any:
-    """The item, or its `repr`: what is rejected is often broken, and must not fail the job."""
+    """Return the item in a form that JSON can encode, falling back to its `repr`.
+
+    Rejected items are often malformed, and must not fail the job.
+    """
     from mapreduce.data.formats import tabular  # few tasks need them
     from mapreduce.data.formats.json import json_encoder  # few tasks need them
 
@@ -106,16 +113,18 @@ def _for_json(item: Any) -> Any:
 
 
 _running: list[FunctionContext] = []
-"""The last is the current one, in all threads. A task may run a job of its own inline."""
+"""The stack of task contexts, shared by all threads. They nest if a task runs a job inline."""
 calls = 0
 """How often `context` was called."""
 
 
 def context() -> FunctionContext:
-    """The context of the running task: its counters, parameters, side files and rejected items.
+    """Return the running task's context, for counters, parameters, side files and rejects.
 
-    It works in all functions that a task of a `Dataset` or a `Job` calls, also in their threads.
-    Raises `JobError` outside of a task.
+    It works in any function that a `Dataset` or `Job` task calls, and in threads they start.
+
+    Raises:
+        JobError: No task is running.
     """
     global calls
     calls += 1
@@ -129,7 +138,7 @@ def context() -> FunctionContext:
 
 @contextlib.contextmanager
 def running(task: Context, outputs: Mapping[str, str]) -> Iterator[None]:
-    """Inside the block, `context` is that of `task`, whose job has the named `outputs`."""
+    """Make `context()` refer to `task` during the block. `outputs` are the job's named outputs."""
     _running.append(own := FunctionContext(task, keeps_rejected=REJECTED in outputs))
     try:
         yield
@@ -143,13 +152,15 @@ def reject_for_error(item: Any, reason: str, message: str) -> None:
 
 
 def set_input_known(is_known: bool) -> None:
-    """Say whether the items of this thread are from the file that the task is reading."""
+    """Set whether `context().input` is valid for the items that this thread processes."""
     context()._reader = threading.get_ident() if is_known else None
 
 
 def input_known_before(items: Iterator[Any]) -> Iterator[Any]:
-    """The same items. Their file is known only while they are computed, as whatever takes them may
-    keep some until the task is in another file."""
+    """Yield `items`, making `context().input` valid only while each item is being computed.
+
+    It is invalid for the consumer, which may buffer items until the task reads another file.
+    """
     own = context()
     reader = threading.get_ident()
     own._reader = reader

@@ -38,8 +38,9 @@ def during(method: Callable[..., Any], context: Context) -> Iterator[None]:
 def with_error_context(
     context: Context, locate: Callable[[BadPair], str] | None = None
 ) -> Iterator[None]:
-    """Add to errors where they come from: the user's method with its file and line, the input and
-    the record. Errors of user code get it as a note and are otherwise unchanged.
+    """Annotate errors from the block with the user's method, the input and the current record.
+
+    An error of user code receives this as a note, and is otherwise unchanged.
 
     `locate` finds the record of a bad pair that was detected after its record, or returns "".
     """
@@ -106,6 +107,6 @@ def _outside(method: Callable[..., Any]) -> str:
 
 
 def shown(value: Any) -> str:
-    """The `repr` of a value, shortened."""
+    """Return a value's `repr`, shortened for an error message."""
     text = repr(value[: 2 * _SHOWN_CHARACTERS] if isinstance(value, str | bytes) else value)
     return text if len(text) <= _SHOWN_CHARACTERS else f"{text[:_SHOWN_CHARACTERS]}..."

@@ -24,29 +24,31 @@ PACKAGES = _paths("mapreduce/", "dynamo/")
 CALLERS = _paths(
     "mapreduce/api/", "mapreduce/dataset/", "mapreduce/hadoop/", "mapreduce/engine/usercode/"
 )
-"""These call the user's functions, which may be those of a library, such as `numpy.load`."""
+"""The packages that call the user's functions, which may be library functions like `numpy.load`."""
 PLUMBING = _paths("mapreduce/engine/usercode/shipping/", "mapreduce/engine/usercode/executables/")
-"""The parts of `CALLERS` that open files of their own."""
+"""The subpackages of `CALLERS` that open files for the engine rather than for the user."""
 DATA_PATH = _paths(
     "mapreduce/data/", "mapreduce/engine/shuffle/", "mapreduce/engine/tasks/", "mapreduce/executor/"
 )
-"""These read, shuffle and write records."""
+"""The packages that read, shuffle and write records."""
 PER_PROCESS, AWAITING = _paths(
     "mapreduce/engine/usercode/isolation/per_process.py", "mapreduce/engine/usercode/awaiting.py"
 )
 _TASK_RESOURCES = PER_PROCESS, *_paths("mapreduce/engine/usercode/task_context.py")
 _NOT_FOR_DATA = ("importlib", "zipimport", "/linecache.py", "/pkgutil.py", "/fsspec/asyn.py")
-"""Libraries that read code, or the settings for a server."""
+"""Library modules that open source files or server settings, rather than the user's data."""
 
 
 def is_for_user(frame: FrameType) -> bool:
-    """True if a file that this frame opens is the user's data. A library works for the code that
-    has called it; in a thread of its own, for the user."""
+    """Return whether a file opened in this frame is opened on the user's behalf.
+
+    A library frame is attributed to its caller, or to the user in a library's own thread.
+    """
     return next(filter(None, map(_owner, _files_of(frame))), "user") == "user"
 
 
 def is_in_per_process(frame: FrameType) -> bool:
-    """True if the frame runs inside a function with `per_process`."""
+    """Return whether the frame runs inside a `per_process` function."""
     return PER_PROCESS in _files_of(frame)
 
 
@@ -60,17 +62,17 @@ def is_from_task_resource(error: BaseException) -> bool:
 
 
 def moves_records(file: str) -> bool:
-    """True if time in this file is the engine's, even if a loop of the user has called it."""
+    """Return whether time in this source file is engine time, even if user code called it."""
     return file.startswith(DATA_PATH)
 
 
 def awaits_user(file: str, function: str) -> bool:
-    """True if a task waits in this function for the user's async functions."""
+    """Return whether a task waits in this function for the user's async functions."""
     return file == AWAITING and function in ("start", "take")
 
 
 def _files_of(frame: FrameType | None) -> Iterator[str]:
-    """The files of a frame and of its callers."""
+    """Yield the source files of a frame and of its callers, innermost first."""
     while frame is not None:
         yield frame.f_code.co_filename
         frame = frame.f_back
@@ -78,7 +80,7 @@ def _files_of(frame: FrameType | None) -> Iterator[str]:
 
 @functools.cache
 def _owner(file: str) -> Literal["user", "engine", ""]:
-    """Whom the code in a file works for; "" for a library, which works for its caller."""
+    """Return on whose behalf a source file runs, or "" for a library, which serves its caller."""
     if file.startswith(PACKAGES):
         return "user" if file.startswith(CALLERS) and not file.startswith(PLUMBING) else "engine"
     if not file.startswith("<frozen ") and is_own_file(file):

@@ -1,4 +1,6 @@
-"""Plain functions as mappers and reducers. Their required parameters say what they are:
+"""Adapters for plain functions as mappers and reducers.
+
+The number of required parameters decides how a function is called:
 
 none    a factory: it returns a mapper or a reducer, as a class does
 one     a mapper gets the value; a reducer gets the values, and returns the value for their key
@@ -20,8 +22,9 @@ _SIGNATURES = {
 
 
 def factory(given: Callable[..., Any], base: type[Mapper] | type[Reducer]) -> Callable[[], Any]:
-    """What makes the object for a task, for a class or a function. Raises `JobError` if a function
-    needs too many arguments.
+    """Return a factory of mapper or reducer objects for the user's class or function.
+
+    Raise `JobError` if a function requires more than two arguments.
 
     >>> list(factory(max, Reducer)().reduce("a", iter([1, 3, 2])))
     [('a', 3)]
@@ -42,12 +45,12 @@ def factory(given: Callable[..., Any], base: type[Mapper] | type[Reducer]) -> Ca
 
 
 def required_parameters(given: Callable[..., Any]) -> int:
-    """How many arguments a function needs; 0 for a class."""
+    """Return how many positional arguments a function requires, or 0 for a class."""
     if isinstance(given.func if isinstance(given, functools.partial) else given, type):
         return 0
     try:
         parameters = inspect.signature(given).parameters.values()
-    except ValueError:  # a built-in such as max
+    except ValueError:  # Built-ins such as `max` have no signature.
         return 1
     return sum(one.default is one.empty and one.kind < one.VAR_POSITIONAL for one in parameters)
 
@@ -59,7 +62,10 @@ def _object(base: type, name: str, method: Callable[..., Any]) -> Any:
 
 
 def _of_value(function: Callable[[Any], Any]) -> Callable[[Any, Any], Any]:
-    """The method `map`, of the same kind as the function, because callers tell kinds apart."""
+    """Adapt a function of the value alone to `map(key, value)`.
+
+    An async function gets a matching async adapter, because callers check for that.
+    """
 
     def plain(key: Any, value: Any) -> Any:
         return function(value)
@@ -84,7 +90,7 @@ def _of_values(function: Callable[[Iterator[Any]], Any]) -> Callable[[Any, Any],
 
 
 def _named(method: Any, function: Callable[..., Any]) -> Callable[[Any, Any], Any]:
-    """Let errors name the user's function, and checks see the method's own parameters."""
+    """Make errors name the user's `function`, while the adapter keeps its own signature."""
     method.__signature__ = inspect.signature(method)
     method.__wrapped__ = function
     return method  # type: ignore[no-any-return]

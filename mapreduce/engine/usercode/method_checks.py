@@ -53,7 +53,7 @@ def check_not_async(method: Callable[..., Any]) -> None:
 def check_has_run(method: Callable[..., Any], returned: object) -> None:
     """Raise `JobError` for the result of an async method, which a decorator may have hidden."""
     if inspect.iscoroutine(returned):
-        returned.close()  # or Python warns that it was never awaited
+        returned.close()  # This avoids Python's "never awaited" warning.
     if inspect.iscoroutine(returned) or inspect.isasyncgen(returned):
         raise JobError(
             f"{place_of(method)} is async behind a plain function, so nothing awaits it: in a "
@@ -62,8 +62,11 @@ def check_has_run(method: Callable[..., Any], returned: object) -> None:
 
 
 def check_class(kind: type, base: type[Mapper] | type[Reducer]) -> None:
-    """Raise `JobError` for a class that is not a mapper or reducer, whose constructor needs
-    arguments, or whose methods are wrongly async or have the wrong parameters."""
+    """Raise `JobError` unless `kind` is a usable mapper or reducer class.
+
+    Its constructor must need no arguments, and its methods must have the right parameters and
+    be async only where that is supported.
+    """
     name = check_methods(kind, base)
     check_takes(kind)
     method = as_of_object(kind, name)
@@ -79,13 +82,13 @@ def check_class(kind: type, base: type[Mapper] | type[Reducer]) -> None:
 
 def check_async_mapper(name: str, method: Callable[..., Any]) -> None:
     """Raise `JobError` if the async method `name` of a mapper can't be called."""
-    if name == "map_all":  # it is called once, so nothing would run at the same time
+    if name == "map_all":  # It is called only once, so async would give no concurrency.
         check_not_async(method)
     _check_parameters(method, *ARGUMENTS[name])
 
 
 def as_of_object(kind: type, name: str) -> Callable[..., Any]:
-    """A method of a class, bound as if to an instance, without creating one."""
+    """Return a class's method bound to a dummy object, to check it without an instance."""
     raw = inspect.getattr_static(kind, name)
     method: Callable[..., Any] = getattr(kind, name)
     return raw.__get__(object(), kind) if inspect.isfunction(raw) else method
@@ -93,7 +96,9 @@ def as_of_object(kind: type, name: str) -> Callable[..., Any]:
 
 def check_takes(method: Callable[..., Any], *arguments: str) -> None:
     """Raise `JobError` if `method` is async, or can't be called with the described arguments.
-    Without this check the call would fail in C code, and the error would not name user code."""
+
+    Without this check the call would fail in C code, and the error would not name user code.
+    """
     check_not_async(method)
     _check_parameters(method, *arguments)
 
@@ -116,8 +121,10 @@ def _check_parameters(method: Callable[..., Any], *arguments: str) -> None:
 
 
 def _plainly_takes(method: Callable[..., Any], count: int) -> bool:
-    """True if `method` certainly takes `count` arguments, without computing its signature, which
-    would take longer than the rest of a small task. False if that is not clear."""
+    """Return True if `method` certainly accepts `count` arguments, and False if unsure.
+
+    This avoids `inspect.signature`, which would take longer than the rest of a small task.
+    """
     if isinstance(method, type):
         kind: Any = method
         is_bare = kind.__init__ is object.__init__ and kind.__new__ is object.__new__
@@ -126,13 +133,13 @@ def _plainly_takes(method: Callable[..., Any], count: int) -> bool:
     code = getattr(function, "__code__", None)
     if code is None or code.co_kwonlyargcount:
         return False
-    count += function is not method  # `self`
+    count += function is not method  # A bound method also receives `self`.
     defaults = getattr(function, "__defaults__", None) or ()
     return bool(code.co_argcount - len(defaults) <= count <= code.co_argcount)
 
 
 def is_generator(method: Any) -> bool:
-    """The same as `inspect.isgeneratorfunction`, but five times as fast."""
+    """Return `inspect.isgeneratorfunction(method)`, but five times as fast."""
     code = getattr(method, "__code__", None)
     if code is None:
         return inspect.isgeneratorfunction(method)

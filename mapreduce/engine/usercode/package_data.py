@@ -10,7 +10,7 @@ _FINDERS = "importlib.resources", "importlib_resources", "pkgutil", "pkg_resourc
 
 
 def remedy(error: Exception) -> str:
-    """A note for the error; "" if it has another cause."""
+    """Return advice if the error is due to package data that was not sent, and otherwise ""."""
     sent = {name: one for name, one in list(sys.modules.items()) if isinstance(one, SentModule)}
     frames = (frame for frame, _ in traceback.walk_tb(error.__traceback__))
     finders = (one for one in frames if str(one.f_globals.get("__name__")).startswith(_FINDERS))

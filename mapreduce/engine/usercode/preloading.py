@@ -1,12 +1,12 @@
 """The libraries that are imported before the process of a task is forked.
 
-Each of `LIBRARIES` is slow to import, and a test shows that it computes, and draws its own random
-numbers, in a fork that is made after its import. Others don't: SymPy repeats its numbers, and the
-makers of Polars advise against forks. A library that is missing here costs only time.
+Each of `LIBRARIES` is slow to import, and is tested to work and to draw independent random
+numbers in a fork. Other libraries are unsafe: SymPy repeats its random numbers, and the Polars
+developers advise against forking. Omitting a library from the list only costs time.
 
 The list is fixed because counting a library's threads would be the wrong test: it would refuse
 pandas and admit SymPy. Polars, LightGBM, ONNX Runtime and scikit-learn hang in a fork after they
-were used, which is one reason why a template runs nothing.
+were used, which is one reason why the template process only imports and never computes.
 """
 
 import re
@@ -17,12 +17,13 @@ from mapreduce.engine.usercode.shipping.ownership import is_own
 
 LIBRARIES = ("numpy", "pandas", "pyarrow", "scipy", "sklearn")
 _PUBLIC = re.compile(rf"({'|'.join(LIBRARIES)})(\.[a-z]\w*)?")
-"""A library or one of its public packages, which import most of the rest."""
+"""Matches a library or its direct public subpackages, which import most of its other modules."""
 _FOR_TABLES = ("pyarrow", "pyarrow.compute", "pyarrow.csv", "pyarrow.parquet")
 
 
 def is_allowed(module: str) -> bool:
-    """
+    """Return whether a module may be imported before task processes are forked.
+
     >>> [is_allowed(name) for name in ("scipy.sparse", "numpy.__main__", "polars")]
     [True, False, False]
     """
@@ -30,11 +31,11 @@ def is_allowed(module: str) -> bool:
 
 
 def of_program() -> tuple[str, ...]:
-    """The modules that this program has imported, or that its formats need."""
+    """Return the preloadable modules that this program has imported or that its formats need."""
     candidates = [name for name in sys.modules.copy() if name.startswith(LIBRARIES)]
     modules = {name for name in candidates if is_allowed(name) and not is_own(name)}
     if contract.is_pyarrow_needed:
         modules.update(_FOR_TABLES)
     if "pyarrow" in modules:
-        modules.add("pandas")  # pyarrow imports it, if it is installed, for its first array
+        modules.add("pandas")  # pyarrow imports pandas, if installed, on creating its first array.
     return tuple(sorted(modules))

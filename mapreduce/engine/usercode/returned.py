@@ -24,22 +24,24 @@ _CONTAINERS = frozenset(
     [
         *(zip, enumerate, itertools.chain, itertools.islice),
         *(itertools.zip_longest, itertools.compress),
-        type(iter(())),  # over the arguments of `chain`
+        type(iter(())),  # `chain` holds its arguments in a tuple iterator.
     ]
 )
-"""Iterators that may contain such ones, some of them in tuples."""
+"""Iterators that may wrap a `_CALLING` iterator, either directly or inside a tuple."""
 SAFE_TYPES = frozenset([list, tuple, GeneratorType, type({}.items())])
-"""The usual types of results. They can't end early in this way."""
+"""Common result types that a stray StopIteration cannot truncate, and that need no guard."""
 
 
 def guarded(pairs: Iterable[Pair]) -> Iterable[Pair]:
-    """The same pairs. Raises RuntimeError if a function inside the iterator raises StopIteration.
-    Only iterators that call functions become slower."""
+    """Wrap `pairs` so that a StopIteration from a function inside it raises RuntimeError.
+
+    An iterable that calls no functions is returned unchanged, and so is not slowed down.
+    """
     return _watched(iter(pairs)) if _calls(pairs) else pairs
 
 
 def _calls(iterator: object) -> bool:
-    """True if the iterator, or one inside it, calls a function."""
+    """Return whether the iterator, or an iterator inside it, calls a function."""
     if type(iterator) not in _CONTAINERS:
         return type(iterator) in _CALLING
     for part in gc.get_referents(iterator):
@@ -62,5 +64,5 @@ def _watched(pairs: Iterator[Pair]) -> Iterator[Pair]:
 
 
 def _is_from_function(trace: TracebackType | None) -> bool:
-    """False if the iterator has really ended: in C code, or in a `__next__` method of the user."""
+    """Return whether a StopIteration came from a Python function other than `__next__`."""
     return trace is not None and trace.tb_frame.f_code.co_name != "__next__"

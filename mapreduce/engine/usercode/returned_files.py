@@ -1,6 +1,6 @@
 """Reads the contents that user code returns for the format "files".
 
-A file that is opened in this package counts as one that the user's code has read (`frames`).
+This module belongs in `usercode` so that `frames` treats the files it opens as read by the user.
 """
 
 import os
@@ -14,7 +14,7 @@ _BLOCK_BYTES = 1 << 20
 
 
 def blocks_of(name: str, content: object) -> Iterator[tuple[bytes, int]]:
-    """For `Output.write`: the file is one record."""
+    """Yield a file's content as (block, record count) for `Output.write`, counting one record."""
     yield b"", 1
     if isinstance(content, bytes | bytearray | memoryview):
         data = bytes(content)

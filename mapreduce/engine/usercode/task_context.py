@@ -34,8 +34,10 @@ _contexts: "weakref.WeakValueDictionary[int, RunningContext]" = weakref.WeakValu
 
 
 def _make_noticed_field(name: str) -> Any:
-    """Make a field whose reading is noted: that decides where the task's result can be reused.
-    The engine reads it from `vars(context)`."""
+    """Return a property that records each read, because reads limit where a result is reusable.
+
+    The engine bypasses the recording by using `vars(context)`.
+    """
 
     def read(context: "RunningContext") -> str:
         value: str = vars(context)[name]
@@ -56,7 +58,7 @@ class RunningContext(Context):
         super().__post_init__()
         self.noticed: dict[str, str] = {}
         self.is_copied = False
-        """True if another process has got it, where nothing is noticed."""
+        """Whether the context was forked or pickled. Reads in other processes are not recorded."""
         self._counting = threading.RLock()
         if self.write_named is not None:
             self.write_named = _add_lock(self.write_named)
@@ -82,9 +84,9 @@ class RunningContext(Context):
         return _copy, (description, {name: self.file(name) for name in self.file_names})
 
     def make_read_only(self) -> None:
-        """Refuse pairs and counts from now on. Until then, `emit` needs no check for each pair."""
+        """Make `emit` and `count` fail, by replacing their targets so that they need no check."""
         self.emitted, self.counters, self.write_named = _NoPairs(), _NoCounts(), _refuse
-        self._counting = threading.RLock()  # a thread may have held it during the fork
+        self._counting = threading.RLock()  # Another thread may have held the old lock at the fork.
 
 
 def _add_lock(function: Callable[..., Any]) -> Callable[..., Any]:

@@ -1,1 +1,1 @@
-"""Programs in any language as mappers, reducers and combiners."""
+"""Programs in any language as mappers, reducers and combiners. Read `streaming.py` first."""

@@ -10,7 +10,7 @@ _PREPARATIONS = ast.Import, ast.ImportFrom, ast.Assign, ast.AnnAssign
 
 
 def advice(script: str) -> str:
-    """How to run what `script` defines; "" unless it is a Python file that does nothing else."""
+    """Return advice on running `script` if it is a Python file of only definitions, else ""."""
     if not script.endswith(".py"):
         return ""
     try:

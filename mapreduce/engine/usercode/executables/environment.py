@@ -35,7 +35,7 @@ NO_FILE = FilePart("", 0, 0)
 
 
 def file_parts(slices: Iterable[Slice]) -> dict[str, FilePart]:
-    """The part of each file that a split covers, by path. The slices of a file must be adjacent.
+    """Return the byte range that a split covers in each file. A file's slices must be adjacent.
 
     >>> list(file_parts([Slice("/a", 0, 9), Slice("/b", 16, 32), Slice("/b", 32, 40)]).values())
     [FilePart(path='/a', start=0, length=9), FilePart(path='/b', start=16, length=24)]
@@ -48,7 +48,7 @@ def file_parts(slices: Iterable[Slice]) -> dict[str, FilePart]:
 
 
 def properties(context: Context) -> dict[str, str]:
-    """The properties of a task, under the names that they have in Hadoop's configuration.
+    """Return a task's properties under their names in Hadoop's configuration.
 
     >>> context = Context("wc", "map-00003.2", run="wc-7", reducers=4)
     >>> for name, value in properties(context).items():
@@ -61,7 +61,8 @@ def properties(context: Context) -> dict[str, str]:
     mapreduce.task.partition=3
     mapreduce.task.ismap=true
     """
-    fields = vars(context)  # reuse notices no use of these; it looks for the properties' names
+    # `vars` bypasses the tracking of reads. Reuse searches the code for the property names instead.
+    fields = vars(context)
     task = fields["task"].rpartition(".")[0]
     kind, _, number = task.rpartition("/")[2].rpartition("-")
     return {
@@ -76,11 +77,10 @@ def properties(context: Context) -> dict[str, str]:
 
 
 def environment(context: Context, part: FilePart, base: Mapping[str, str]) -> dict[str, str]:
-    """The environment of a program in a task that reads `part`.
+    """Return the environment variables for an executable in a task that reads `part`.
 
-    It has the variables of `base`, the job's parameters, and Hadoop's properties under their
-    present and older names. In the names of the last two, `_` replaces all characters except
-    letters and digits.
+    They consist of `base`, the job's parameters, and Hadoop's properties under their current
+    and old names. In parameter and property names, `_` replaces non-alphanumeric characters.
 
     >>> context = Context("wc", "map-00003.2", params={"stop.words": "a"})
     >>> variables = environment(context, FilePart("/books/ulysses.txt", 0, 1_520_000), {})

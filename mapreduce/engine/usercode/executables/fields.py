@@ -24,15 +24,15 @@ from mapreduce.data.formats.text.lines import LineBatch
 FEED_BYTES = 256 << 10
 """The approximate size of a block of lines."""
 _BATCH_BYTES = 4 * FEED_BYTES
-"""The same for its records, which are larger as objects."""
+"""The memory budget for one block's records, which are larger as objects than as lines."""
 _MOST_RECORDS = 8192
 _FEW_VALUES = 16
-"""Most keys have fewer, and are not measured."""
+"""A key with fewer values than this, the usual case, is encoded without measuring their size."""
 _VALUE = operator.itemgetter(1)
 
 
 def lines_of_batches(batches: Iterable[Batch]) -> Iterator[bytes]:
-    """The values of all records, one in a line. Batches of lines are passed on unchanged."""
+    """Yield blocks with one record value per line. Batches of lines are passed on unchanged."""
     for batch in batches:
         if isinstance(batch, LineBatch):
             yield batch.take_text()
@@ -41,7 +41,7 @@ def lines_of_batches(batches: Iterable[Batch]) -> Iterator[bytes]:
 
 
 def lines_of_values(records: Iterator[Pair]) -> Iterator[bytes]:
-    """The values of records, one in a line, in large blocks.
+    """Encode the records' values, one per line, in large blocks.
 
     >>> list(lines_of_values(iter([(0, b"to be"), (6, "or"), (9, {"not": 2})])))
     [b'to be\\nor\\n{"not":2}\\n']
@@ -50,7 +50,7 @@ def lines_of_values(records: Iterator[Pair]) -> Iterator[bytes]:
 
 
 def lines_of_pairs(records: Iterator[Pair], separator: bytes) -> Iterator[bytes]:
-    """Pairs as lines, in large blocks.
+    """Encode pairs as lines of key, separator and value, in large blocks.
 
     >>> list(lines_of_pairs(iter([("to", 1), (b"be", None)]), b"\\t"))
     [b'to\\t1\\nbe\\n']
@@ -67,7 +67,7 @@ def _encoded(items: Iterator[Any], encode: Callable[[list[Any]], bytes]) -> Iter
 def lines_of_groups(
     groups: Iterable[tuple[Any, Iterator[Any]]], separator: bytes
 ) -> Iterator[bytes]:
-    """Keys with their values, one line for each value.
+    """Encode groups in large blocks, with one key-value line for each value.
 
     >>> list(lines_of_groups([(b"a", iter([b"1", b"2"])), (b"b", iter([None]))], b"\\t"))
     [b'a\\t1\\na\\t2\\nb\\n']
@@ -112,7 +112,7 @@ def _joined(values: list[Any]) -> bytes:
 
 
 def as_bytes(value: Any) -> bytes:
-    """A key or a value as a program reads it: text as UTF-8, other objects as JSON.
+    """Encode a key or value for an executable: bytes as is, strings as UTF-8, the rest as JSON.
 
     >>> as_bytes("wāl"), as_bytes(7), as_bytes(["a", 1.5]), as_bytes(b"any")
     (b'w\\xc4\\x81l', b'7', b'["a",1.5]', b'any')

@@ -1,6 +1,6 @@
-"""grep and its kin, whose exit status 1 means that no line has matched.
+"""Special handling of grep and similar tools, which exit with 1 if no line matches.
 
-In a job that is no failure: most splits of a large input may lack a match.
+That must not fail a task, because most splits of a large input may contain no match.
 """
 
 import itertools
@@ -16,7 +16,7 @@ _OPERATORS = "|&;()\n"
 
 
 def found_nothing(words: Sequence[str], status: int, stderr: str) -> bool:
-    """True if the command `words` has only reported that no line matches.
+    """Return whether the exit status of the command `words` only means that no line matched.
 
     >>> found_nothing(["grep", "whale"], 1, ""), found_nothing(["./map.py"], 1, "")
     (True, False)
@@ -26,8 +26,9 @@ def found_nothing(words: Sequence[str], status: int, stderr: str) -> bool:
 
 
 def dropped_matches(stderr: str) -> bool:
-    """True if GNU grep has taken its input for binary. It then prints no more matches, and exits
-    with 0.
+    """Return whether GNU grep treated its input as binary.
+
+    It then stops printing matches, but still exits with 0.
 
     >>> dropped_matches("grep: (standard input): binary file matches")
     True
@@ -46,8 +47,9 @@ def _has_status_of_grep(words: Sequence[str]) -> bool:
 
 
 def _end_of_pipeline(script: str) -> list[str]:
-    """The last command of a shell script that is a single pipeline, and so has its status. Nothing
-    for other scripts, in which any command may have failed.
+    """Return the last command of a single-pipeline script, which sets its exit status.
+
+    Return [] for any other script, because the status could come from any of its commands.
 
     >>> _end_of_pipeline("cut -f 2 | grep 'a|b'"), _end_of_pipeline("test -f x && grep a")
     (['grep', "'a|b'"], [])

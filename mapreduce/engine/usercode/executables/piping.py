@@ -20,15 +20,20 @@ from mapreduce.engine.processes import killing, peak_memory
 from mapreduce.errors import ProgramFailed
 
 PIPE_BYTES = 512 << 10
-"""The size of the pipes for input and output, if the system allows it (pipe(7): 64 MiB for all
-pipes of a user). Large pipes let the program run ahead."""
+"""The requested size of the stdin and stdout pipes. Large pipes let the program run ahead.
+
+The system may refuse, because pipe(7) limits each user's pipes to 64 MiB in total.
+"""
 _POLL_S = 0.05
 _INT = struct.Struct("i")
 
 
 class Ended(NamedTuple):
-    """How a program ended. `status` is its exit status, or the negative number of a signal.
-    `unread` is True if it did not read all of its input."""
+    """How a program ended.
+
+    `status` is its exit status, or a negated signal number. `unread` is true if the program
+    did not read all of its input.
+    """
 
     status: int
     unread: bool
@@ -86,8 +91,7 @@ def why_not_executable(program: str, folder: Path) -> str:
 def piped(
     process: "subprocess.Popen[bytes]", feed: Iterator[bytes], take_error: Callable[[bytes], None]
 ) -> Generator[bytes, None, Ended]:
-    """Write `feed` to a program's input, and yield its output. `take_error` gets its standard
-    error.
+    """Write `feed` to a program's stdin, yield its stdout, and pass its stderr to `take_error`.
 
     If the generator is closed early, the program is killed with all its descendants.
     """
@@ -112,8 +116,7 @@ class _Pipes:
         self._out = process.stdout.fileno()
         self._err = process.stderr.fileno()
         self._unread = -1
-        """The reading end of the program's input, opened here at the end of `feed`. It shows
-        whether the program has left something unread."""
+        """A read descriptor for the stdin pipe, opened after `feed` ends to detect unread input."""
         self._was_refused = False
         self._selector = selectors.DefaultSelector()
         for fd, event in (
@@ -190,7 +193,7 @@ class _Pipes:
         self._process.stdin.close()
 
     def _has_unread(self) -> bool:
-        """True if the program has left data in its input pipe."""
+        """Return whether the program has left data in its input pipe."""
         if self._unread < 0:
             return False
         data = fcntl.ioctl(self._unread, termios.FIONREAD, _INT.pack(0))

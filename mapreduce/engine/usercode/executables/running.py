@@ -29,7 +29,7 @@ Role = Literal["mapper", "reducer", "combiner"]
 
 
 class Command(NamedTuple):
-    """What a task needs of an `Executable`, which describes these."""
+    """The settings of an `Executable` that a task needs. See that class for their meaning."""
 
     name: str
     words: Sequence[str]
@@ -50,23 +50,25 @@ class ExecutableTask:
     def run_mapper(
         self, batches: Iterator[Batch], slices: Sequence[Slice], *, are_pairs: bool = False
     ) -> LinePairs:
-        """The output for the records of `slices`. The program runs once for each file. `are_pairs`
-        is True if the keys of the records are data, as those of another step are."""
+        """Run the program as a mapper, once per input file, and return its output.
+
+        `are_pairs` is true if the records' keys are data, as in the output of another step.
+        """
         with_keys = are_pairs or self._command.reads_keys
         return self._pairs("mapper", self._mapped(batches, slices, with_keys))
 
     def run_reducer(self, groups: Iterable[Group], counters: Counter[str]) -> LinePairs:
-        """The output for the groups of a partition. Counts the groups."""
+        """Run the program as a reducer over a partition's groups, and count the groups."""
         return self._pairs("reducer", self._reduced(self._input(groups, counters)))
 
     def run_combiner(self, groups: Iterable[Group]) -> LinePairs:
-        """The output for the buffered pairs of a map task."""
+        """Run the program as a combiner over the buffered pairs of a map task."""
         return self._pairs("combiner", self._run(self._input(groups, Counter())))
 
     def _input(self, groups: Iterable[Group], counters: Counter[str]) -> Iterator[bytes]:
         separator = self._command.input_separator
         if isinstance(groups, LineGroups) and groups.form.separator == separator:
-            return groups.texts(counters)  # they have the right form already
+            return groups.texts(counters)  # The shuffled lines need no conversion.
         return fields.lines_of_groups(_counted(groups, counters), separator)
 
     def _pairs(self, role: Role, texts: Iterator[bytes]) -> LinePairs:
@@ -75,8 +77,10 @@ class ExecutableTask:
         return LinePairs(texts, self._command.form)
 
     def _reduced(self, feed: Iterator[bytes]) -> Iterator[bytes]:
-        """The output for a partition. For one without records it is dropped, as in Hadoop: at the
-        end of their input many programs write a result for the last key, even if there was none."""
+        """Yield the reducer's output, or discard it if the partition is empty, as Hadoop does.
+
+        Many programs print a result for the last key at the end, even if there was no key.
+        """
         first = next(feed, None)
         if first is None:
             for _ in self._run(iter(())):
@@ -92,7 +96,8 @@ class ExecutableTask:
         was_run = False
         for path, of_file in itertools.groupby(batches, lambda _: context.input):
             was_run = True
-            part = parts.get(path) or FilePart(path, 0, 0)  # in an archive, of unknown length
+            # A member of an archive is not in `parts`, and its length is unknown.
+            part = parts.get(path) or FilePart(path, 0, 0)
             if self._command.whole_files:
                 for _, content in _records(of_file):
                     yield from self._run(iter([fields.as_bytes(content)]), part)
@@ -107,14 +112,14 @@ class ExecutableTask:
         return fields.lines_of_batches(batches)
 
     def _run(self, feed: Iterator[bytes], part: FilePart = NO_FILE) -> Iterator[bytes]:
-        """The program's output, in blocks of whole lines."""
+        """Run the program on `feed`, and return its output in blocks of whole lines."""
         return whole_lines(self._blocks(feed, part))
 
     def _blocks(self, feed: Iterator[bytes], part: FilePart) -> Iterator[bytes]:
-        """The program's output. Raises `ProgramFailed` if it fails or leaves input unread."""
+        """Yield the program's output. Raise `ProgramFailed` if it fails or leaves input unread."""
         context = self.context
         stderr = StderrParser(self.context)
-        first = next(feed, b"")  # an early reduce waits here, before the program starts
+        first = next(feed, b"")  # A reduce waits here for its maps, before the program starts.
         variables = environment(context, part, os.environ)
         try:
             process = started(self._words, self._folder, variables)
@@ -147,9 +152,10 @@ class ExecutableTask:
 
     @property
     def _words(self) -> Sequence[str]:
-        """The command. As in Hadoop, a program among the job's files precedes one of the same name
-        in the PATH. But a file that is not executable and named by an argument is taken for
-        data."""
+        """The command line, in which a side file takes precedence over the PATH, as in Hadoop.
+
+        A side file that is not executable and is also an argument is treated as data instead.
+        """
         program, *arguments = self._command.words
         sent = self._folder / program
         is_argument = any(Path(word).name == program for word in arguments)
@@ -159,7 +165,7 @@ class ExecutableTask:
 
     @functools.cached_property
     def _folder(self) -> Path:
-        """The folder of this task in which the program runs. It has the job's side files."""
+        """The program's temporary working folder, with links to the job's side files."""
         context = self.context
         folder = Path(
             context.ending.enter_context(

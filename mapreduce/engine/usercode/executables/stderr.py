@@ -6,14 +6,14 @@ import sys
 from mapreduce.api import Context
 
 STDERR_BYTES = 4 << 10
-"""How much of a program's standard error is shown if it fails: the end."""
+"""How many of the last bytes of a program's stderr are shown if it fails."""
 _REPORT = b"reporter:"
 _COUNTER = re.compile(r"reporter:counter:([^,]*),([^,]*),\s*(-?\d+)\s*")
 _STATUS = "reporter:status:"
 
 
 class StderrParser:
-    """Parses reports of counters and status. All other lines are a log."""
+    """Extracts Hadoop's `reporter:` counter and status lines from stderr, and logs the rest."""
 
     def __init__(self, context: Context) -> None:
         self._context = context

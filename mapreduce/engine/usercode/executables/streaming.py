@@ -33,19 +33,19 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Executable:
-    """A program as a mapper, reducer or combiner, instead of a class.
+    """An external program to use as a mapper, reducer or combiner.
 
-    `command` is a program with its arguments, quoted as for a shell. It is run without a shell: for
-    pipes write `bash -c '...'`. Files that it names by a relative path are sent with the job.
+    Python code in the same job receives the program's keys and values as bytes.
 
-    `input_separator`   separates key and value in the lines that it reads
-    `output_separator`  separates the fields of the lines that it writes
-    `key_fields`        the number of fields that form the key; the rest of the line is the value
-    `reads_keys`        for a mapper: it reads lines of key and value, as it does from another step
-    `whole_files`       for a mapper: it runs once for each file, and reads the unchanged file; the
-                        input format must be whole
-
-    Python code of the job gets its keys and values as bytes.
+    Args:
+        command: The program and its arguments, quoted as for a shell. No shell is used, so
+            write `bash -c '...'` for pipes. Files named by a relative path are sent with the job.
+        input_separator: The separator between key and value in the program's input.
+        output_separator: The separator between fields in the program's output.
+        key_fields: How many output fields form the key. The rest of the line is the value.
+        reads_keys: Whether a mapper's input lines include the key, as they do after another step.
+        whole_files: Whether a mapper runs once per file and reads the file's raw bytes. The
+            input format must be "whole".
 
     >>> import pathlib, tempfile
     >>> from mapreduce import Executable, Job
@@ -99,13 +99,12 @@ class Executable:
 
     @property
     def form(self) -> LineForm:
-        """Internal: the form of the lines that it writes."""
+        """Internal: the separator and key field count of the program's output lines."""
         return LineForm(self.output_separator.encode(), self.key_fields)
 
     def __call__(self) -> "ExecutableTask":
-        from mapreduce.engine.usercode.executables import (
-            running,  # with the shuffle; only tasks need it
-        )
+        # Imported late, because it loads the shuffle, which only tasks need.
+        from mapreduce.engine.usercode.executables import running
 
         separator = self.input_separator.encode()
         return running.ExecutableTask(
@@ -115,7 +114,7 @@ class Executable:
         )
 
     def files(self) -> list[str]:
-        """The local files that the command names. They are sent with the job.
+        """Return the local files that the command names, which are sent with the job.
 
         Raises `JobError` for a program that does not exist or is not executable.
         """
@@ -124,7 +123,7 @@ class Executable:
         if "/" in program or not shutil.which(program):
             local[:0] = _local_program(program)
         script = arguments[0] if arguments and Path(program).name.startswith("python") else program
-        if advice := definitions.advice(script):  # no error, as an import may do the work
+        if advice := definitions.advice(script):  # Only warn, since an import may do the work.
             print(f"warning: {advice}", file=sys.stderr)
         for word in local:
             if ".." in Path(word).parts:
@@ -137,14 +136,13 @@ class Executable:
 
 
 def _for_a_shell(command: str) -> str:
-    """The first operator outside of quotes that needs a shell, or "".
+    """Return the first unquoted shell operator in a command, or "".
 
     >>> _for_a_shell("sort | uniq -c"), _for_a_shell("cut -d '|' -f 1")
     ('|', '')
     """
-    signs = shlex.shlex(
-        command, posix=False, punctuation_chars="|&;<>"
-    )  # leaves quotes as they are
+    # With `posix=False` quotes are kept, so a quoted operator is not mistaken for a real one.
+    signs = shlex.shlex(command, posix=False, punctuation_chars="|&;<>")
     signs.whitespace_split = True
     signs.commenters = ""
     with contextlib.suppress(ValueError):
@@ -160,8 +158,10 @@ def _is_local_file(word: str) -> bool:
 
 
 def _local_program(program: str) -> list[str]:
-    """The program if it has to be sent with the job, else nothing. One without a slash that is not
-    in the current folder may be installed where the job runs."""
+    """Return `[program]` if the program must be sent with the job, and otherwise [].
+
+    A bare name that is not in the current folder is accepted, because workers may have it.
+    """
     if not Path(program).is_file():
         if "/" not in program:
             return []
@@ -200,7 +200,7 @@ def _executable(command: str | None, *lines: Any) -> Executable | None:
 
 
 def files_of(steps: Iterable[Step], mappers: Iterable[Any] = ()) -> list[str]:
-    """The local files that the commands of a job name: see `Executable.files`."""
+    """Return the local files that a job's commands name. See `Executable.files`."""
     codes = [code for step in steps for code in (step.mapper, step.combiner, step.reducer)]
     executables = (code for code in [*codes, *mappers] if isinstance(code, Executable))
     return [file for executable in executables for file in executable.files()]
@@ -221,7 +221,7 @@ def _is_installed(program: str) -> bool:
 
 
 def input_format(mapper: Any, name: str) -> str:
-    """The format in which an input is read for a mapper. An executable gets the bytes unchanged.
+    """Return the input format for a mapper, adjusted so that an executable receives raw bytes.
 
     >>> input_format(Executable("cat"), "text"), input_format(Executable("cat"), "csv")
     ('text:bytes=yes', 'csv')

@@ -1,1 +1,1 @@
-"""Gives each task the same initial state, although many tasks share a process."""
+"""Giving each task the same initial state in a shared process. Read `taskcode.py` first."""

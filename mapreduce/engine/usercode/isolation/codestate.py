@@ -36,7 +36,7 @@ from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.engine.usercode.shipping.ownership import forget_modules, is_own
 
 KEPT_BYTES = 64 << 20
-"""Of a larger pickle only a digest is kept. If a task changes it, the code is loaded again."""
+"""The size above which a snapshot is kept only as a digest, so that a change forces a reload."""
 LARGE_BYTES = 64 << 10
 """A pickle of this size takes about a millisecond to compare."""
 
@@ -44,11 +44,15 @@ _SHARED_IF_NAMED = (
     *(type(threading.Lock()), type(threading.RLock()), threading.local),
     *(weakref.ref, weakref.WeakKeyDictionary, weakref.WeakValueDictionary, weakref.WeakSet),
 )
-"""Types whose objects all tasks share if a name refers to them directly. An object that contains
-one, such as a queue, can't be copied: a thread may wait for it."""
+"""Types whose objects are shared by all tasks if a variable refers to them directly.
+
+An object that contains one, such as a queue, can't be copied, because a thread may wait on it.
+"""
 _OF_PROGRAM = (Program.__module__, Step.__module__, "mapreduce.dataset.")
-"""The modules of the objects that a program is built of. Most jobs have no others, and are spared
-the slow look at all installed modules."""
+"""The modules whose classes make up a `Program`.
+
+Their objects skip the slow search of installed modules, which most jobs thus never need.
+"""
 _PYTHON_NAMES = {
     *("__annotations__", "__builtins__", "__dataclass_fields__", "__dataclass_params__"),
     *("__loader__", "__orig_bases__", "__parameters__", "__path__", "__spec__"),
@@ -59,12 +63,12 @@ _PYTHON_NAMES = {
 
 
 class CodeState:
-    """All that tasks can change in a program's code, as it was when this object was created."""
+    """A restorable snapshot of the variables and objects that a program's tasks can change."""
 
     def __init__(
         self, program: Program, kept_bytes: float = KEPT_BYTES, whole: "CodeState | None" = None
     ) -> None:
-        """`whole` is the state of a program of which this one is a part."""
+        """Take the snapshot. If `program` is part of a larger one, `whole` is that one's state."""
         self._whole = whole
         self._program = {"program": program}
         self._kept_bytes = kept_bytes
@@ -72,7 +76,7 @@ class CodeState:
         self._names: dict[int, Names] = {}
         """The names of each module, class or function, by the id of its namespace."""
         self._empty_attributes: list[dict[str, Any]] = []
-        """The attribute dicts of functions without attributes."""
+        """The function `__dict__`s that were empty, and that `restore` empties again."""
         self.caches: list[Any] = []
         """The user's functions with `functools.cache` or `lru_cache`."""
         self.own_code: list[CodeType] = []
@@ -83,9 +87,9 @@ class CodeState:
         self._is_complete = False
         self._todo: deque[Any] = deque()
         self._changeable: list[tuple[Names, int]] = []
-        """The places of objects that can change."""
+        """The location of each mutable object, as its namespace and its index there."""
         self._sizes: Counter[str] = Counter()
-        """The bytes of their pickles, by name."""
+        """The pickled size of the mutable objects in bytes, by variable name."""
         self.uncopied: list[str] = []
         """The names of objects that can't be copied, and may have been changed."""
         self._generators: list[Any] = []
@@ -103,7 +107,7 @@ class CodeState:
 
     @property
     def generators(self) -> list[Any]:
-        """The random generators among the objects."""
+        """The random number generators that the program's code can reach."""
         return self._generators + self._uncopied_generators
 
     @property
@@ -112,8 +116,10 @@ class CodeState:
         return self._saved.size_bytes
 
     def restore(self) -> bool:
-        """Undo the changes of tasks. Returns False if changes can't be undone or detected: then the
-        code has to be loaded again."""
+        """Undo the changes that tasks have made.
+
+        Return False if changes can't be detected or undone, so the code must be reloaded.
+        """
         for names in self._names.values():
             names.restore()
         if any(self._empty_attributes):
@@ -129,8 +135,10 @@ class CodeState:
         return not self.uncopied
 
     def forget_modules(self, kept: Callable[[], Set[str]] = set) -> None:
-        """Forget the user's modules that a task was the first to import: the next imports them.
-        `kept` returns those that have to stay."""
+        """Unload the user modules that a task imported, so the next task imports them afresh.
+
+        `kept` returns the modules that must stay loaded.
+        """
         if len(sys.modules) != len(self._modules):
             if any(map(is_own, sys.modules.keys() - self._modules)):
                 forget_modules(self._modules | kept())
@@ -162,20 +170,21 @@ class CodeState:
         for (names, place), value in zip(self._changeable, copies, strict=True):
             names.put(place, value)
         if self._unchanged is self._saved:
-            self._unchanged = self._pickled()  # a copied set may have another order
+            # Compare with the copies from now on, because a copied set may pickle in another order.
+            self._unchanged = self._pickled()
 
     def _pickled(self) -> SavedPickle:
-        """A pickle of the current state of all objects that can change."""
+        """Pickle the current state of all mutable objects."""
         pickled = SavedPickle(self._kept_bytes)
         objects = [names.objects[place] for names, place in self._changeable]
-        with contextlib.suppress(Exception):  # a task may have stored an object without a pickle
+        with contextlib.suppress(Exception):  # A task may have stored an unpicklable object.
             Pickler(cast(BinaryIO, pickled), self._is_shared).dump([*objects, self._generators])
         return pickled
 
     # Finding all names ---------------------------------------------------------------------------
 
     def _save(self, space: dict[str, Any], wanted: Set[str] | None) -> None:
-        """Save the `wanted` names of a namespace; None: all, also those that tasks add."""
+        """Track the `wanted` names of a namespace. None tracks all, even those that tasks add."""
         names = self._names.get(id(space))
         if names is None:
             names = self._names[id(space)] = Names(space, space.__setitem__, space.__delitem__)
@@ -213,8 +222,8 @@ class CodeState:
         return pickled.size_bytes
 
     def _is_constant(self, value: Any) -> bool:
-        """True if the object itself can't change. Code that it refers to is followed."""
-        kind = type(value)  # not `__class__`: a proxy returns the class of another object there
+        """Return whether an object needs no copy, and queue any code in it for `_follow`."""
+        kind = type(value)  # A proxy's `__class__` would be the class of its target.
         if kind in PLAIN:
             return True
         if kind is Step:
@@ -230,13 +239,13 @@ class CodeState:
         return self._whole._installed if self._whole else Installed()
 
     def _is_foreign(self, value: Any) -> bool:
-        """True if the object is no part of the job's data, whoever refers to it."""
+        """Return whether an object is of a shared type, from `per_process`, or a library's."""
         if is_shared(value) or id(value) in self._made:
             return True
         return not str(type(value).__module__).startswith(_OF_PROGRAM) and value in self._installed
 
     def _is_shared(self, value: Any) -> bool:
-        """True if all tasks share the object. Code among them is followed."""
+        """Return whether all tasks share an object. If it is code, queue it for `_follow`."""
         if id(value) in self._shared:
             return True
         if not self._is_foreign(value):
@@ -300,7 +309,7 @@ class CodeState:
 
 
 def _modules(space: Mapping[str, Any], names: Set[str]) -> Iterator[dict[str, Any]]:
-    """The namespaces of the user's modules that have one of these names in `space`."""
+    """Yield the namespaces of the user modules that `space` binds to any of `names`."""
     for name in names & space.keys():
         module = space[name]
         if issubclass(type(module), ModuleType) and is_own(module.__name__):

@@ -1,5 +1,7 @@
-"""The objects in installed modules, such as settings and registries. They are no part of a job's
-data, even if its code refers to them."""
+"""Recognising the global objects of installed modules, such as settings and registries.
+
+Task isolation never copies them, even if the job's code refers to them.
+"""
 
 import sys
 from collections.abc import Iterable, Iterator
@@ -13,15 +15,19 @@ _noted_objects: dict[int, Any] = {}
 
 
 def note_for_forks() -> None:
-    """Note the objects of the present modules, so that forks need not look at them: each look
-    writes a reference count, and so copies a page of memory."""
+    """Index the globals of the loaded libraries before forking, so that children need not.
+
+    In a child, touching an object updates its reference count and so copies a memory page.
+    """
     _noted_modules.update(sys.modules)
     _noted_objects.update((id(value), value) for value in _objects_in(_noted_modules))
 
 
 class Installed:
-    """There are tens of thousands, and `id` calls the audit hooks: so only those of a type in
-    question get one."""
+    """The set of all global objects of installed modules, compared by identity.
+
+    There are tens of thousands and `id` triggers audit hooks, so ids are computed lazily by type.
+    """
 
     def __init__(self) -> None:
         self._values = list(_objects_in(sys.modules.keys() - _noted_modules))

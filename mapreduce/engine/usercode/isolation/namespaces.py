@@ -30,8 +30,10 @@ class Names:
         self.objects: list[Any] = []
 
     def add(self, wanted: Set[str] | None) -> range:
-        """Save the `wanted` names that exist; None: all. Returns the places of the new ones in
-        `names` and `objects`. If a task adds the others, `restore` removes them."""
+        """Save the `wanted` names, or all if None, and return their new indexes in `names`.
+
+        If a wanted name does not exist yet and a task creates it, `restore` removes it.
+        """
         self._all = self._all or wanted is None
         before = len(self.names)
         new = (self._known if wanted is None else wanted & self._known) - self._wanted
@@ -41,7 +43,7 @@ class Names:
         return range(before, len(self.names))
 
     def restore(self) -> None:
-        """Let each name refer to its saved object again."""
+        """Rebind each name to its saved object, and remove tracked names that tasks added."""
         current = map(self._space.get, self.names)
         if len(self._space) == len(self._known) and all(map(is_, current, self.objects)):
             return
@@ -53,7 +55,7 @@ class Names:
                 self._write(name, value)
 
     def put(self, place: int, value: Any) -> None:
-        """Bind a name to another object, and save that one."""
+        """Bind the name at index `place` to `value`, which also becomes its saved object."""
         self.objects[place] = value
         self._write(self.names[place], value)
 
@@ -93,6 +95,6 @@ class Parts(Mapping[str, Any]):
 
 
 def names_in(code: CodeType) -> frozenset[str]:
-    """All names of globals, attributes and modules in a code object and the functions inside it."""
+    """Return the global, attribute and module names in a code object and its nested functions."""
     inner = (names_in(part) for part in code.co_consts if isinstance(part, CodeType))
     return frozenset(code.co_names).union(*inner)

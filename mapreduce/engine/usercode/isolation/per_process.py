@@ -1,7 +1,7 @@
 """`per_process`: objects that all tasks of a run in one process share, such as models.
 
 The results are kept here, in the `Scope` of the run, and not in the decorated function. So
-isolation does not see them, and they are in no pickle of the job's code.
+task isolation does not reset them, and they are never pickled with the job's code.
 """
 
 import contextlib
@@ -31,16 +31,18 @@ def per_process(function: Callable[P, T], *, keep: bool | None = None) -> Callab
 @overload
 def per_process(*, keep: bool | None = None) -> Callable[[Callable[P, T]], Callable[P, T]]: ...
 def per_process(function: Any = _MISSING, *, keep: bool | None = None) -> Any:
-    """Decorate a function that loads a model, builds a table or opens a connection.
+    """Cache a function's result for all tasks in a process, such as a model or a connection.
 
-    Its result is made at the first call in each process of a run, once for equal arguments, which
-    must be hashable. Later calls return the same object, also in other tasks and threads, until the
-    run ends. What tasks change in it is not undone. An error is not kept: the next call tries
-    again. The function may be `async`. Outside of a run, a result lives as long as the function.
+    The function runs once per process of a run for each set of arguments, which must be
+    hashable. Later calls from any task or thread return the same object until the run ends.
+    Changes that tasks make to the object are not undone. Errors are not cached, so the next
+    call tries again. Outside of a run, a result lives as long as the function.
 
-    With `keep=True` and the runner "local", the program's next runs get the result too, while the
-    function, its values and its files are the same. Without `keep`, a note says so when a slow
-    function is called again; `keep=False` turns that note off.
+    Args:
+        function: The function to decorate. It may be `async`.
+        keep: If True, the program's later runs with the "local" runner reuse the result, as
+            long as the function and the values and files that it uses are unchanged. By
+            default, a note suggests this when a slow function runs again. False hides the note.
 
     >>> @per_process
     ... def squares(count):
@@ -56,7 +58,8 @@ def per_process(function: Any = _MISSING, *, keep: bool | None = None) -> Any:
         return functools.partial(per_process, keep=keep)
     _check(function)
 
-    # These two are pickled by value with the user's code, so they use only functions from here.
+    # These wrappers are pickled by value with the user's code. They refer only to this module's
+    # functions, so that its state is not pickled with them.
     def call(*args: Any, **kwargs: Any) -> Any:
         return _result(function, args, kwargs, keep).value
 
@@ -68,7 +71,7 @@ def per_process(function: Any = _MISSING, *, keep: bool | None = None) -> Any:
 
 
 def kept_function_in(wrapper: FunctionType) -> Callable[..., Any] | None:
-    """The function that `per_process(keep=True)` has wrapped, if it has returned `wrapper`."""
+    """Return the function inside a `per_process(keep=True)` wrapper, or None for anything else."""
     code = wrapper.__code__
     if code.co_qualname != "per_process.<locals>.call":
         return None
@@ -96,7 +99,7 @@ def _check(function: Callable[..., Any]) -> None:
 
 
 class _Result:
-    """What one function returns for one set of arguments."""
+    """The cached result of one function for one set of arguments."""
 
     def __init__(self, arguments: Hashable) -> None:
         self.arguments = arguments
@@ -121,14 +124,17 @@ def _without_code(parts: list[Any]) -> list[Any]:
 _Results = dict[Hashable, _Result]
 """The results of one function, by their arguments."""
 Seeded = Callable[[str], contextlib.AbstractContextManager[object]]
-"""Gives a block its own random numbers, which follow from a name."""
+"""A function that returns a context manager within which random numbers are seeded by a name."""
 Keep = Callable[..., Any]
-"""Gets a job's specification, a function, its arguments, a call that makes the result, and the
-user's `keep`. Returns that result, or the one of an earlier run."""
+"""A callback that computes a `per_process` result, or returns one kept from an earlier run.
+
+It takes the job's spec, the function, its arguments, a callable that computes the result, and
+the user's `keep` option.
+"""
 
 
 class Scope:
-    """The results of one run in this process."""
+    """The cached `per_process` results of one run in this process."""
 
     def __init__(
         self,
@@ -139,19 +145,19 @@ class Scope:
     ) -> None:
         self._keep = keep
         self.ending = contextlib.ExitStack()
-        """What to close before the results are dropped."""
+        """Cleanup callbacks that run before the results are dropped."""
         self.listeners: list[Callable[[Any], object]] = []
-        """These are called with each result that code asks for."""
+        """Callbacks that receive the result of every `per_process` call, cached or not."""
         self._seeded = seeded
         self._imported: set[str] = set()
         """The modules that were first imported while a result was made."""
         self._is_run = is_run
         self._of_function: weakref.WeakKeyDictionary[Any, _Results] = weakref.WeakKeyDictionary()
         self._of_definition: dict[Hashable, _Results] = {}
-        """The same for functions that can be recognised after their module was loaded again."""
+        """The results keyed by `_definition`, so that they survive a reload of their module."""
 
     def results(self, function: Callable[..., Any]) -> _Results:
-        """The results of a function. Threads race only through `setdefault`, which is atomic."""
+        """Return a function's result cache. This is thread-safe because `setdefault` is atomic."""
         if (results := self._of_function.get(function)) is None:
             results = {}
             if self._is_run and (definition := _definition(function)):
@@ -166,8 +172,11 @@ class Scope:
         arguments: object,
         keep: bool | None,
     ) -> Any:
-        """A new result. It is the same in every process, and leaves the random numbers of the task
-        that happens to make it as they are."""
+        """Compute a new result with its own random seed.
+
+        The result is thus the same in every process, and computing it does not affect the
+        random numbers of whichever task happens to call first.
+        """
         name = f"{getattr(function, '__qualname__', '')} {arguments!r}"
         with self._seeded(name), self._noting_imports():
             value = self._keep(function, arguments, call, keep) if self._keep else call()
@@ -188,7 +197,7 @@ class Scope:
         self._imported |= sys.modules.keys() - before
 
     def modules(self) -> set[str]:
-        """The modules that belong to the results."""
+        """Return the modules that must stay loaded because cached results depend on them."""
         return self._imported.union(*(one.modules for one in self if one.value is not _MISSING))
 
     @property
@@ -196,8 +205,10 @@ class Scope:
         return any(self._tables())
 
     def forget(self, modules: Set[str]) -> None:
-        """Drop the results with objects of `modules`, which will be loaded again: they would not be
-        instances of the new classes."""
+        """Drop the results that contain objects from `modules`, which are about to be reloaded.
+
+        Those objects would not be instances of the reloaded classes.
+        """
         for results in self._tables() if modules else ():
             for key, result in list(results.items()):
                 if result.value is _MISSING or not modules.isdisjoint(result.modules):
@@ -209,10 +220,10 @@ class Scope:
         self._of_function.clear()
         self._of_definition.clear()
         if had_results and not self._keep:
-            gc.collect()  # models have reference cycles
+            gc.collect()  # Free large results such as models now, despite their reference cycles.
 
     def unlock(self) -> None:
-        """After a fork, the threads that were making results don't exist."""
+        """Replace the results' locks after a fork, because the threads that held them are gone."""
         for result in self:
             result.making = threading.RLock()
 
@@ -224,8 +235,10 @@ class Scope:
 
 
 def _definition(function: Callable[..., Any]) -> Hashable | None:
-    """A value that is equal for a function and its twin in a reloaded module. None for closures and
-    other callables, which may differ although their code is equal."""
+    """Return a key that identifies a function even after its module is reloaded.
+
+    Return None for closures and other callables, which may differ despite equal code.
+    """
     if not isinstance(function, FunctionType) or function.__closure__:
         return None
     named_defaults = tuple((function.__kwdefaults__ or {}).items())
@@ -238,7 +251,7 @@ def _definition(function: Callable[..., Any]) -> Hashable | None:
 
 
 _scopes = [Scope(is_run=False)]
-"""The last is the current one. The runner `inline` adds its run's to that of the program."""
+"""The stack of scopes. The first is for calls outside any run, and the last is the current one."""
 os.register_at_fork(after_in_child=lambda: current_scope().unlock())
 
 
@@ -247,13 +260,13 @@ def current_scope() -> Scope:
 
 
 def result_ids() -> set[int]:
-    """The ids of all results, for those that code has put into globals while it was loaded."""
+    """Return the ids of all cached results, so that isolation does not copy those in globals."""
     return {id(result.value) for scope in _scopes for result in scope}
 
 
 @contextlib.contextmanager
 def new_scope(seeded: Seeded = contextlib.nullcontext, keep: Keep | None = None) -> Iterator[Scope]:
-    """Make all results anew inside the `with` block, and drop them at its end."""
+    """Use an empty `per_process` cache during the block, and drop its results at the end."""
     scope = Scope(seeded, keep)
     _scopes.append(scope)
     try:
@@ -269,7 +282,7 @@ def _result(
     kwargs: dict[str, Any],
     keep: bool | None = None,
 ) -> _Result:
-    """The result of a call, made now if there is none. Other threads wait for it."""
+    """Return the cached result of a call, computing it if needed while other threads wait."""
     scope = _scopes[-1]
     results = scope.results(function)
     spelling = args, tuple(kwargs.items())
@@ -286,7 +299,7 @@ def _result(
     if result.value is _MISSING:
         with result.making:
             if result.value is _MISSING:
-                # By this frame, `frames` sees that the function works for the user.
+                # The lambda adds a stack frame by which `frames` attributes the call to the user.
                 call = lambda: function(*args, **kwargs)  # noqa: E731
                 result.value = scope.made(function, call, result.arguments, keep)
     for listener in scope.listeners.copy():
@@ -295,8 +308,7 @@ def _result(
 
 
 def _bound(function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Hashable:
-    """The arguments of a call, the same however they were written: by position, by name or not at
-    all."""
+    """Return a cache key that is the same for positional, keyword and default arguments."""
     try:
         bound = inspect.signature(function).bind(*args, **kwargs)
         bound.apply_defaults()

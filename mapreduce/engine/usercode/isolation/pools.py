@@ -35,7 +35,8 @@ def code_importable(spec: JobSpec, code: bytes, run: str, scratch: Path) -> Iter
         loader.write_text(_LOADER)
         sys.path.append(folder)
         stack.callback(sys.path_importer_cache.pop, folder, None)
-        stack.callback(lambda: sys.path.remove(folder))  # nltk replaces the list by a copy
+        # Look up `sys.path` only at exit, because nltk replaces the list with a copy.
+        stack.callback(lambda: sys.path.remove(folder))
         if spec.code.kind == "pickle":
             stack.callback(sys.modules.update, __main__=sys.modules["__main__"])
             main = sys.modules["__main__"] = ModuleType("__main__")
@@ -44,7 +45,7 @@ def code_importable(spec: JobSpec, code: bytes, run: str, scratch: Path) -> Iter
 
 
 def load_beside(loader: str) -> dict[str, Any]:
-    """Load the job's code in a process of a pool. Returns the names of its `__main__`."""
+    """Load the job's code in a pool's child process, and return the globals of its `__main__`."""
     data = Path(loader).with_name(_JOB_FILE).read_bytes()
     loading.load(*msgspec.msgpack.decode(data, type=tuple[JobSpec, bytes, str]))
     names = vars(sys.modules["__main__"])
@@ -52,8 +53,10 @@ def load_beside(loader: str) -> dict[str, Any]:
 
 
 def may_have_servers() -> bool:
-    """True if `multiprocessing` may have started its resource tracker or its fork server. It does
-    not recover cleanly once they have been killed."""
+    """Return whether `multiprocessing` may have started its resource tracker or fork server.
+
+    `multiprocessing` does not recover cleanly if these helper processes are killed.
+    """
     return "multiprocessing.resource_tracker" in sys.modules
 
 

@@ -1,5 +1,4 @@
-"""Saves and restores the state of a process that tasks may change: environment variables, signal
-handlers, and other settings that Python has once for each process."""
+"""Saving and restoring process-wide state, such as environment variables and signal handlers."""
 
 import _signal  # type: ignore[import-not-found]
 import copy
@@ -20,13 +19,13 @@ from collections.abc import Callable
 from typing import Any, cast
 
 _getsignal = _signal.getsignal
-"""`signal.getsignal` converts each handler to an enum, which takes 20 times as long."""
+"""The raw form of `signal.getsignal`, whose conversion to enums makes it 20 times slower."""
 _SIGNALS = [int(number) for number in signal.valid_signals()]
 _TIMERS: dict[int, int] = {
     signal.SIGVTALRM: signal.ITIMER_VIRTUAL,
     signal.SIGPROF: signal.ITIMER_PROF,
 }
-"""Signal -> its timer, which is stopped first: without a handler these signals kill the process."""
+"""The timer behind each signal. It is stopped before the handler goes, or the process would die."""
 _LAST_RESORT = logging.lastResort or logging.NullHandler()
 _OF_SYS = (
     *("path", "argv", "stdin", "stdout", "stderr"),
@@ -44,13 +43,13 @@ class ProcessState:
         self._saved = [(read, write, copy.copy(read())) for read, write in _SETTINGS]
 
     def restore(self) -> None:
-        """Undo all changes since then."""
+        """Undo all changes made since this object was created."""
         for read, write, value in self._saved:
             if read() != value:
                 write(value)
 
     def changes(self) -> Changes:
-        """All changes since then. Each environment variable counts as a setting of its own."""
+        """Return the settings changed since the snapshot, with one entry per changed variable."""
         (_, _, variables), *others = self._saved
         names = {name for name, _ in variables.items() ^ _environment.items()}
         saved = [*((*_variable(name), variables.get(name)) for name in names), *others]
@@ -60,8 +59,11 @@ class ProcessState:
 
 
 def repeat(changes: Changes) -> bool:
-    """Make the changes again. Returns False, and makes none, if a setting has a third value now.
-    Loggers and warning filters may, as they depend on whether a library was imported before."""
+    """Apply recorded changes again, and return whether that was possible.
+
+    Nothing is applied if a setting has neither its old nor its new value. Loggers and warning
+    filters are exempt, because they depend on which libraries were imported before.
+    """
     exact = (change for change in changes if change[0] not in (_loggers, _filters))
     if any(read() not in values for read, _, *values in exact):
         return False
@@ -71,7 +73,7 @@ def repeat(changes: Changes) -> bool:
 
 
 _environment: dict[bytes, bytes] = vars(os.environ)["_data"]
-"""The undecoded variables. Decoding them takes a hundred times as long."""
+"""The raw bytes behind `os.environ`. Decoding them for a comparison is a hundred times slower."""
 
 
 def _set_environment(variables: dict[bytes, bytes]) -> None:
@@ -82,7 +84,7 @@ def _set_environment(variables: dict[bytes, bytes]) -> None:
 
 
 def _variable(name: bytes) -> tuple[Callable[[], Any], Callable[[Any], object]]:
-    """The functions that read and set it. None stands for a missing one."""
+    """Return a getter and a setter for an environment variable. The value None means unset."""
 
     def write(value: bytes | None) -> None:
         variables = _environment | {name: value}
@@ -112,13 +114,13 @@ def _set_handlers(handlers: list[Any]) -> None:
 
 
 def _alarm() -> tuple[float, float]:
-    """The time of the next alarm, or 0 if there is none, and the interval between alarms."""
+    """Return the time of the next alarm, or 0 if there is none, and the alarm's interval."""
     left_s, interval_s = signal.getitimer(signal.ITIMER_REAL)
     return left_s and time.monotonic() + left_s, interval_s
 
 
 def _set_alarm(alarm: tuple[float, float]) -> None:
-    """Restore the alarm. One whose time has passed meanwhile is not restored."""
+    """Restore the alarm timer, unless its time has already passed."""
     at, interval_s = alarm
     now = time.monotonic()
     if not at or at > now:
@@ -135,7 +137,7 @@ def _filters() -> list[Any]:
 
 
 def _merged_filters(old: list[Any], new: list[Any]) -> list[Any]:
-    """`new`, in which the current filters stand for those that were left of `old`."""
+    """Apply the change from the warning filters `old` to `new` on top of the current filters."""
     others = [one for one in _filters() if one not in old and one not in new]
     place = next((index for index, one in enumerate(new) if one in old), len(new))
     rest = [one for one in new[place:] if one in _filters() or one not in old]
@@ -153,7 +155,7 @@ def _set_decimals(reduced: Any) -> None:
 
 
 def _loggers() -> list[tuple[logging.Logger, list[logging.Handler], int]]:
-    """All loggers with handlers or a level."""
+    """Return each configured logger with its handlers and level."""
     loggers = (logging.root, *logging.root.manager.loggerDict.values())
     return [
         (logger, logger.handlers.copy(), logger.level)
@@ -172,8 +174,11 @@ def _set_loggers(saved: list[tuple[logging.Logger, list[logging.Handler], int]])
 
 
 def _event_loop() -> tuple[Any, dict[str, Any], bool]:
-    """asyncio's policy, its state for this thread, and whether the current loop is closed. The
-    public functions would create a loop, and importing asyncio takes longer than a small task."""
+    """Return asyncio's policy, its state for this thread, and whether the current loop is closed.
+
+    Private attributes are used because the public functions would create a loop, and because
+    importing asyncio takes longer than a small task.
+    """
     policy = getattr(sys.modules.get("asyncio.events"), "_event_loop_policy", None)
     state = dict(vars(policy._local)) if policy and hasattr(policy, "_local") else {}
     loop = state.get("_loop")
@@ -211,4 +216,4 @@ _SETTINGS: tuple[tuple[Callable[[], Any], Callable[[Any], object]], ...] = (
     (lambda: _LAST_RESORT.level, _LAST_RESORT.setLevel),
     (_event_loop, _set_event_loop),
 )
-"""A function that reads each setting, and one that sets it. The environment comes first."""
+"""A getter and a setter for each setting. `changes` relies on the environment being first."""

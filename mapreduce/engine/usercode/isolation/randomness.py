@@ -1,7 +1,8 @@
-"""Makes `random` and `numpy.random` deterministic: all attempts at a task get the same numbers, in
-every runner, and each task gets others.
+"""Deterministic seeding of `random` and `numpy.random` for tasks.
 
-A map may run again after some reducers have read its first output. The new output must match that.
+Each task gets different numbers, but all its attempts get the same numbers in every runner.
+This matters because a map may rerun after some reducers have read its first output, and the
+new output must match.
 """
 
 import contextlib
@@ -43,7 +44,7 @@ class Randomness:
         """Seed the generators before the job's code is loaded."""
         self._task = ""
         self._drawn: dict[str, int] = {}
-        """Module -> a number drawn after loading. It depends on seeds that the code has set."""
+        """For each random module, a number drawn after loading, which captures the user's seed."""
         for module in _imported():
             _seed(module, self._job)
 
@@ -55,8 +56,9 @@ class Randomness:
 
     @contextlib.contextmanager
     def reseeded(self, generators: Iterable[Any]) -> Iterator[None]:
-        """Give the code's own generators new numbers for the task that has begun. These follow from
-        the task, and from the state that the code has given to each generator.
+        """Reseed the user's own generator objects for the current task, during the block.
+
+        Each seed depends on the task and on the state that the user gave the generator.
 
         The states are put back afterwards. Otherwise every object with a generator would count as
         changed, and be copied for each task.
@@ -72,7 +74,7 @@ class Randomness:
                 _set_own_state(generator, state)
 
     def common_seeds(self) -> str:
-        """The generators that the job's code has seeded or drawn from while it was loaded."""
+        """Describe the state of the global generators that the code seeded or used at import."""
         used = {}
         with kept():
             for module in _imported():
@@ -90,7 +92,7 @@ class Randomness:
 
     @contextlib.contextmanager
     def apart(self, name: str) -> Iterator[None]:
-        """Give a block its own numbers, whichever task runs it. They follow from `name`."""
+        """Seed the global generators from `name` during the block, whichever task runs it."""
         task = self._task
         drawn = self._drawn.copy()
         states = {module: _state(module) for module in _imported()}
@@ -114,7 +116,7 @@ class Randomness:
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        """Called by Python for each imported module (`importlib.abc.MetaPathFinder`)."""
+        """Hook the import of `numpy.random` to seed it. See `importlib.abc.MetaPathFinder`."""
         if name != _NUMPY:
             return None
         others = (finder for finder in sys.meta_path if finder is not self)
@@ -137,8 +139,10 @@ class Randomness:
 
 
 def common_seeds(spec: JobSpec) -> list[str]:
-    """For each step of the job that is loaded now, what the numbers of all its tasks depend on
-    besides the job's parameters."""
+    """Return, for each step of the loaded job, a string for the seed that its tasks share.
+
+    The job's parameters also affect the seed, but are not included.
+    """
     used = next((one.common_seeds() for one in sys.meta_path if isinstance(one, Randomness)), "")
     return [
         f"{_file(spec)} {used} {_described_step(spec, step)}" for step in range(len(spec.steps))
@@ -160,19 +164,19 @@ def kept() -> Iterator[None]:
 
 
 def states() -> dict[str, bytes]:
-    """The states of the global generators, to be compared."""
+    """Return the pickled states of the global generators, for comparison."""
     return {module.__name__: pickle.dumps(_state(module)) for module in _imported()}
 
 
 def is_generator(value: Any) -> bool:
-    """True for a generator of `random` or numpy whose numbers follow from its state."""
+    """Return whether a value is a seedable random number generator of `random` or numpy."""
     numpy = sys.modules.get(_NUMPY)
     kinds = (random.Random, numpy.Generator, numpy.RandomState) if numpy else random.Random
     return issubclass(type(value), kinds) and not isinstance(value, random.SystemRandom)
 
 
 def generators_in(value: Any, is_left_out: Callable[[Any], bool]) -> list[Any]:
-    """The generators that `value` refers to, directly or through objects that are not left out.
+    """Return the random generators reachable from `value`, skipping `is_left_out` objects.
 
     >>> import threading
     >>> dice = random.Random(1)
@@ -199,14 +203,14 @@ def _set_own_state(generator: Any, state: Any) -> None:
 
 
 def _peek(generator: Any) -> int:
-    """The next number of a generator, whose state stays as it is."""
+    """Return a generator's next number without advancing the generator."""
     twin = _seeded_like(generator, "")
     _set_own_state(twin, _own_state(generator))
     return twin.getrandbits(64) if isinstance(twin, random.Random) else _draw(twin)
 
 
 def _seeded_like(generator: Any, seed: str) -> Any:
-    """A new generator with the same algorithm."""
+    """Return a new generator with the same algorithm as `generator`, seeded with `seed`."""
     numbers = random.Random(seed)
     if isinstance(generator, random.Random):
         return numbers
@@ -222,7 +226,7 @@ def _imported() -> list[ModuleType]:
 
 
 def _described(spec: JobSpec) -> str:
-    """What is the same in every runner: the job's file name and parameters."""
+    """Return the job's part of a seed: its file name and parameters, equal in all runners."""
     return f"{_file(spec)} {sorted(spec.params.items())}"
 
 
@@ -231,7 +235,10 @@ def _file(spec: JobSpec) -> str:
 
 
 def _described_step(spec: JobSpec, step: int) -> str:
-    """Its reducer and other steps don't count, so that its maps can be reused when these change."""
+    """Return a step's part of a seed: its number and its mapper's name.
+
+    The reducer and other steps are omitted, so that changing them does not prevent map reuse.
+    """
     return re.sub(" at 0x[0-9a-f]+", "", f"{step} {spec.steps[step].mapper}")
 
 

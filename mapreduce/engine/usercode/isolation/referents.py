@@ -6,9 +6,10 @@ from typing import Any
 
 
 def levels_below(root: Any, to_enter: Callable[[list[Any]], Iterable[Any]]) -> Iterator[list[Any]]:
-    """Yield the objects that `root` refers to, then those that these refer to, and so on, each
-    once. `to_enter` chooses the objects of a level whose parts follow. What the collector does not
-    track, such as a number or a text, is left out.
+    """Yield the objects reachable from `root` breadth first, as one list per level.
+
+    Each object appears once. `to_enter` selects the objects of a level to descend into.
+    Objects that the garbage collector does not track, such as numbers and strings, are omitted.
 
     >>> list(levels_below([1, [[2]]], lambda level: level))
     [[[[2]]], [[2]]]

@@ -1,4 +1,4 @@
-"""Pickles objects without copying what all tasks share, above all code."""
+"""Pickling for in-process snapshots, with code and other shared objects stored by reference."""
 
 import abc
 import enum
@@ -22,7 +22,7 @@ CODE = (
     *(type, FunctionType, functools._lru_cache_wrapper),
     *(classmethod, staticmethod, property, functools.cached_property),
 )
-"""Types of code: its objects have names of their own, or refer to objects that do."""
+"""The types of classes, functions and their wrappers, whose variables `CodeState` tracks."""
 _SHARED = (
     *(ModuleType, CodeType, logging.Logger, enum.Enum, types.MappingProxyType),
     *(types.WrapperDescriptorType, types.MethodDescriptorType, types.ClassMethodDescriptorType),
@@ -32,16 +32,18 @@ _SHARED = (
 
 
 def is_shared(value: Any) -> bool:
-    """True if the object is never copied, like all code."""
+    """Return whether an object is of a kind that tasks share instead of copying, such as code."""
     if type(value) is BuiltinFunctionType:
-        owner = value.__self__  # a method of a list belongs to that list
+        owner = value.__self__  # A bound method such as `items.append` is copied with its object.
         return owner is None or isinstance(owner, ModuleType | type) or type(owner) in PLAIN
     return issubclass(type(value), (*CODE, *_SHARED)) or is_mock(value)
 
 
 def is_mock(value: Any) -> bool:
-    """Mocks are shared, so that a test can read the calls that they got. That of a function with
-    `autospec` is a function too."""
+    """Return whether a value is a mock, or a function that `autospec` has made.
+
+    Mocks are not copied, so that the user's test can inspect the calls that they received.
+    """
     if (mock := sys.modules.get("unittest.mock")) is None:
         return False
     inner = getattr(value, "mock", None) if type(value) is FunctionType else value
@@ -49,7 +51,7 @@ def is_mock(value: Any) -> bool:
 
 
 def same(identity: int) -> Any:
-    """Represents a shared object in a pickle. `Unpickler` replaces this function."""
+    """Stand in for a shared object in a pickle. `Unpickler` replaces this function by a lookup."""
     raise LookupError(identity)
 
 
@@ -63,7 +65,7 @@ class SavedPickle:
         self._hash: Any = None
 
     def write(self, data: bytes) -> None:
-        """Called by the pickler."""
+        """Append data, switching to a digest once the size limit is exceeded."""
         self.size_bytes += memoryview(data).nbytes
         if self.size_bytes <= self._most:
             self._written.append(bytes(data))
@@ -95,7 +97,7 @@ class Pickler(pickle.Pickler):
         self._is_same = is_same
 
     def reducer_override(self, value: Any) -> Any:
-        """Called by Python for each object that is not of a simple built-in type."""
+        """Pickle a shared object as its id, and any other object normally."""
         if value is same or not self._is_same(value):
             return NotImplemented
         return same, (id(value),)
@@ -109,7 +111,7 @@ class Unpickler(pickle.Unpickler):
         self._objects = objects
 
     def find_class(self, module: str, name: str) -> Any:
-        """Called by Python for each name in the pickle: `same`, and a few singletons."""
+        """Resolve `same` to a lookup in the shared objects, and other names normally."""
         if (module, name) == (same.__module__, same.__name__):
             return self._objects.__getitem__
         return super().find_class(module, name)

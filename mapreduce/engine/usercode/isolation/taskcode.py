@@ -26,15 +26,15 @@ from mapreduce.engine.usercode.shipping.ownership import forget_modules
 from mapreduce.errors import JobError
 
 FEW_PARTS = 16
-"""A program with so many steps and mappers is compared as a whole after each task."""
+"""Up to this many steps and mappers, the whole program is checked for changes after each task."""
 
 
 class LoadedOnce(JobError):
-    """The job's code needs a new process, because of what this one has loaded before."""
+    """The job's code cannot be loaded in this process again, so a new process is needed."""
 
 
 class TaskCode:
-    """The program that `load` returns, used by one task after the other.
+    """A job's loaded code, which successive tasks use without affecting each other.
 
     Changes of a task are undone before the next one. If they can't be undone or detected, the code
     is loaded again. Results of `per_process` stay until `close`. Between tasks, the current folder
@@ -51,20 +51,20 @@ class TaskCode:
     ) -> None:
         """Load the code. Its errors are raised unchanged.
 
-        `is_running` is True if the code belongs to the program of this process. Then tasks get
-        copies of its objects, and it is never loaded again. `keep` has the results of `per_process`
+        `is_running` is true if the code belongs to this process's own program. Tasks then use
+        copies of its objects, and it is never reloaded. `keep` provides the `per_process` results
         that outlast a run.
         """
         self._load = load
         self._is_running = is_running
         self._is_used = False
         self.cost: IsolationCost | None = None
-        """What the isolation of the latest task has taken, if some objects are to blame."""
+        """The time spent isolating the latest task, if large or uncopyable objects caused it."""
         self._saving_s = 0.0
-        """The time to save the code's first state, until a task has reported it."""
+        """The duration of the initial snapshot, which is added to the first task's `cost`."""
         self._has_parts = False
         self._part: CodeState | None = None
-        """What the latest task could reach; None if all code has to be compared."""
+        """A snapshot of only the latest task's step and mapper, or None to check all code."""
         self._part_key = 0, 0
         self._resources = contextlib.ExitStack()
         self._modules = set(sys.modules)
@@ -93,7 +93,7 @@ class TaskCode:
 
     @contextlib.contextmanager
     def task(self, subjob: SubjobSpec, task_spec: Task) -> Iterator[Program]:
-        """The program for one task. Raises `LoadedOnce` if the task needs a new process."""
+        """Provide the program in its initial state for one task, or raise `LoadedOnce`."""
         began = time.perf_counter() - self._saving_s
         uncopied = self._isolate() if self._is_used else ()
         seconds = time.perf_counter() - began
@@ -120,8 +120,7 @@ class TaskCode:
         self._resources.close()
 
     def _isolate(self) -> tuple[str, ...]:
-        """Undo what the last task has changed. Returns the names of the objects because of which
-        the code was loaded again."""
+        """Undo the last task's changes, and return the variables that forced a reload, if any."""
         self._code.forget_modules(kept=self._scope.modules)
         if self._part and self._part.restore():
             return ()
@@ -133,9 +132,11 @@ class TaskCode:
         return uncopied
 
     def _watch_part(self, subjob: SubjobSpec, task_spec: Task) -> None:
-        """A union of N datasets has N mappers and N tasks. To compare all code after each task
-        would take quadratic time. So only the task's own step and mapper are compared, with all
-        that they reach. The whole is restored only if they have changed."""
+        """Snapshot only the task's own step and mapper, if the program is large.
+
+        A union of N datasets has N mappers and N tasks, so checking all code after each task
+        would take quadratic time. The whole program is restored only if this part changes.
+        """
         program = self._code.program
         if not (self._has_parts and isinstance(task_spec, TaskSpec)):
             self._part = None
@@ -146,7 +147,8 @@ class TaskCode:
             own = Program((program.mappers[key[1]],), (program.steps[subjob.step],))
             self._part = CodeState(own, kept_bytes=0, whole=self._code)
             self._part_key = key
-            # A large object that all parts share would be pickled more often than before.
+            # Stop using parts if one is half the whole or more: a large object that all parts
+            # share would be pickled more often than without them.
             self._has_parts = 2 * self._part.size_bytes < self._code.size_bytes
 
     def _load_code(self) -> None:
@@ -154,7 +156,7 @@ class TaskCode:
         before = sys.modules.copy()
         with working_in(current_folder()):
             program = self._load()
-            self._folder = current_folder()  # the code may have changed it for its tasks
+            self._folder = current_folder()  # If the code called `chdir`, its tasks run there.
         # An earlier run in this process may have had a source file of the same name.
         self._replaced = {name for name in before if sys.modules.get(name) is not before[name]}
         began = time.perf_counter()
@@ -169,7 +171,7 @@ class TaskCode:
             f"because {', '.join(self._code.uncopied)} may have changed and can't be copied: "
             "create it in a function with @mapreduce.per_process, or in setup()"
         )
-        del self._code  # its objects may be too large to have them twice in memory
+        del self._code  # Free the old objects first, since two copies may not fit in memory.
         self._scope.forget(forget_modules(self._modules) | self._replaced)
         gc.collect()
         self._before.restore()

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 
 def current_folder() -> str:
-    """The current folder; "" if it has been deleted."""
+    """Return the current folder, or "" if it has been deleted."""
     try:
         return os.getcwd()  # noqa: PTH109 - five times as fast
     except FileNotFoundError:
@@ -15,7 +15,7 @@ def current_folder() -> str:
 
 @contextlib.contextmanager
 def working_in(folder: str) -> Iterator[None]:
-    """Like `contextlib.chdir`, but stays where it is if this machine does not have a folder."""
+    """Change to `folder` during the block like `contextlib.chdir`, ignoring missing folders."""
     before = current_folder()
     if folder != before:
         _change_to(folder)

@@ -1,1 +1,4 @@
-"""Packs the user's code, modules and side files, and loads them where tasks run."""
+"""Packing the user's code, modules and side files, and loading them where tasks run.
+
+Read `pickling.py` and then `loading.py`.
+"""

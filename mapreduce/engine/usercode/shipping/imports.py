@@ -30,8 +30,10 @@ _LOADERS = ((ExtensionFileLoader, EXTENSION_SUFFIXES), (SourceFileLoader, SOURCE
 
 
 def modules_beside(source: bytes, path: Path) -> list[Path]:
-    """The modules in the folder of the source file at `path` that it imports, directly or through
-    each other, also inside functions. Returns files, and the folders of packages."""
+    """Return the module files and package folders next to `path` that its source imports.
+
+    Indirect imports and imports inside functions are included.
+    """
     path = path.resolve()
     folder = _Folder(path.parent)
     modules: dict[str, Path] = {}
@@ -53,14 +55,14 @@ def modules_beside(source: bytes, path: Path) -> list[Path]:
 
 
 class _Folder:
-    """A folder of modules that is first in Python's path."""
+    """Resolves imports as if a folder were first on `sys.path`."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
         self._finders: dict[str, FileFinder] = {}
 
     def find(self, name: str) -> ModuleSpec | None:
-        """The module that Python would import by this name, if it is in this folder."""
+        """Return the spec of the module that `import name` would load from this folder, if any."""
         if parent := name.rpartition(".")[0]:
             package = self.find(parent)
             folders = package and package.submodule_search_locations
@@ -80,8 +82,10 @@ class _Folder:
         return self._finders[folder].find_spec(name)
 
     def needed_by(self, source: bytes, package: str) -> list[str]:
-        """The names of the modules, and of their packages, that a module of `package` may import.
-        Empty for a source that can't be parsed: importing it will raise the error."""
+        """Return the modules, with their parent packages, that a module in `package` may import.
+
+        Invalid source gives an empty list, because importing it will report the error later.
+        """
         try:
             tree = parsed(source)
         except (SyntaxError, ValueError):
@@ -95,9 +99,11 @@ class _Folder:
         return [name for name in names if not self._means_library(name, tree)]
 
     def _means_library(self, name: str, tree: ast.Module) -> bool:
-        """True if code that imports `name` means a module of Python's library and not the file of
-        the same name in this folder, because it uses names that the file lacks. Python itself would
-        import the file, and the code would fail."""
+        """Return whether `import name` means the standard library, despite a local file `name`.
+
+        That is assumed if the code uses names that the local file lacks. Python itself would
+        import the local file, and the code would fail.
+        """
         spec = self.find(name) if name in sys.stdlib_module_names else None
         if spec is None or spec.submodule_search_locations or not str(spec.origin).endswith(".py"):
             return False
@@ -109,7 +115,7 @@ class _Folder:
 
 
 def _used_names(module: str, tree: ast.Module) -> set[str]:
-    """The names of a module that code uses."""
+    """Return the attributes of `module` that the code in `tree` imports or accesses."""
     aliases = {module}
     used = set()
     for node in ast.walk(tree):
@@ -124,13 +130,13 @@ def _used_names(module: str, tree: ast.Module) -> set[str]:
 
 
 def with_packages(name: str) -> Iterator[str]:
-    """`a`, `a.b` and `a.b.c` for `a.b.c`."""
+    """Return a module's parent packages and itself: "a", "a.b" and "a.b.c" for "a.b.c"."""
     parts = name.split(".")
     return (".".join(parts[:count]) for count in range(1, len(parts) + 1))
 
 
 def named_by(statement: ast.AST, package: str) -> list[str]:
-    """The modules that a statement in a module of `package` may import."""
+    """Return the modules that a statement in a module of `package` may import."""
     if isinstance(statement, ast.Import):
         return [alias.name for alias in statement.names]
     if not isinstance(statement, ast.ImportFrom):
@@ -140,7 +146,7 @@ def named_by(statement: ast.AST, package: str) -> list[str]:
 
 
 def _absolute(level: int, module: str, names: Iterable[str], package: str) -> list[str]:
-    """What `from ..module import names` may import in a module of `package`."""
+    """Return the absolute module names that `from ..module import names` may import."""
     try:
         source = importlib.util.resolve_name("." * level + module, package)
     except ImportError:  # a relative import outside a package
@@ -149,7 +155,7 @@ def _absolute(level: int, module: str, names: Iterable[str], package: str) -> li
 
 
 def location_of_name(module: str) -> str | None:
-    """The file or folder of a module, which may not be imported yet."""
+    """Return the file or folder of a module, which need not be imported yet."""
     if (spec := spec_of(module)) is None:
         return None
     folders = spec.submodule_search_locations or ()
@@ -157,7 +163,7 @@ def location_of_name(module: str) -> str | None:
 
 
 def imported_by(function: FunctionType) -> Iterator[str]:
-    """The names of the modules that a function may import when it is called."""
+    """Yield the names of the modules that a function may import when it is called."""
     package = function.__globals__.get("__package__") or ""
     for code in codes_in(function.__code__):
         if _IMPORT not in code.co_code[::2]:
@@ -172,7 +178,7 @@ def imported_by(function: FunctionType) -> Iterator[str]:
 
 
 def codes_in(code: CodeType) -> Iterator[CodeType]:
-    """The code of a function, and of all functions inside it."""
+    """Yield a code object and all code objects nested in it."""
     yield code
     for part in code.co_consts:
         if isinstance(part, CodeType):

@@ -19,8 +19,10 @@ from mapreduce.engine.plan.specs import ITEMS_FILE, SideFile
 
 
 def paths_of(steps: Sequence[Step], job_inputs: Sequence[Input]) -> dict[Items, str]:
-    """All `Items` that a job reads, with their paths. Equal ones are numbered, because a step reads
-    each path once."""
+    """Assign an input path to each `Items` object that a job reads.
+
+    Objects with equal content get distinct paths, because a step reads each path only once.
+    """
     inputs = [*(given for step in steps for given in inputs_in(step.inputs)), *job_inputs]
     equals: Counter[str] = Counter()
     paths = {}
@@ -48,7 +50,7 @@ class ReadItems(ReadFormat):
         yield Batch(items, functools.partial(range, part.start, part.stop))
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
-        """The records as the columns `key` and `value`."""
+        """Yield the slice's records as tables with the columns `key` and `value`."""
         from mapreduce.data.formats.arrow import table_frames  # it needs pyarrow
 
         for batch in self.read(part, reader):

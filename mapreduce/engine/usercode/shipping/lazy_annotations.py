@@ -1,8 +1,8 @@
 """Pickles what newer Pythons evaluate lazily: `type` aliases, and from 3.14 on annotations.
 
 cloudpickle drops the annotations of a class, so pydantic would find a `TypedDict` without fields.
-Here all of these travel as their values. What has no value, as a name that only type checkers
-import, travels as a reference by name, like an annotation in quotes. Sources: PEP 649 and PEP 695.
+This module pickles their evaluated values. A name that can't be evaluated, such as one that only
+type checkers import, becomes a forward reference. Sources: PEP 649 and PEP 695.
 """
 
 import contextlib
@@ -23,14 +23,17 @@ Reduced = tuple[Any, ...]
 
 
 def annotate(annotations: dict[str, Any], format: int) -> Any:
-    """With its first argument bound, an `__annotate__`. Stored jobs name this function."""
+    """Return `annotations` in `format`, as an `__annotate__` function does.
+
+    Stored jobs refer to this function by name.
+    """
     if format == _library.Format.STRING:
         return _library.annotations_to_string(annotations)
     return dict(annotations)
 
 
 def with_annotations(kind: type, reduced: Reduced, can_pickle: Callable[[Any], bool]) -> Reduced:
-    """Complete what cloudpickle has `reduced` the class `kind` to."""
+    """Add the annotations of the class `kind` to cloudpickle's reduce tuple for it."""
     if not vars(kind).get("__annotate_func__"):
         return reduced
     make, arguments, (attributes, slots), *rest = reduced
@@ -46,7 +49,7 @@ def with_annotations(kind: type, reduced: Reduced, can_pickle: Callable[[Any], b
 
 
 def evaluated(function: FunctionType) -> FunctionType:
-    """A twin whose `__annotations__` raises no `NameError`."""
+    """Copy a function, with forward references for the undefined names in its annotations."""
     twin = FunctionType(function.__code__, function.__globals__, closure=function.__closure__)
     for name in ("name", "qualname", "module", "doc", "dict", "defaults", "kwdefaults"):
         setattr(twin, f"__{name}__", getattr(function, f"__{name}__"))
@@ -55,19 +58,22 @@ def evaluated(function: FunctionType) -> FunctionType:
 
 
 def without_scope(value: Any) -> Reduced | None:
-    """For the two objects that hold all globals or a whole class body, to evaluate them later. None
-    for others."""
+    """Return a reduce tuple for a `ForwardRef` or `__annotate__` function, or else None.
+
+    The tuple omits the globals or class body that these objects hold for later evaluation.
+    """
     if type(value) is typing.ForwardRef:
         make = functools.partial(typing.ForwardRef, module=value.__forward_module__)
         return make, (value.__forward_arg__,)
-    if type(value) is FunctionType and value.__name__ == "__annotate__":  # wrappers copy it
+    # `functools.wraps` copies `__annotate__` to wrappers, so it can turn up as an attribute.
+    if type(value) is FunctionType and value.__name__ == "__annotate__":
         values = _library.call_annotate_function(value, _library.Format.FORWARDREF)
         return functools.partial, (annotate, values)
     return None
 
 
 def reduced_alias(alias: Any, *, is_recursive: bool) -> Reduced:
-    """pickle would send only its name, which the task's module lacks."""
+    """Reduce a `type` alias by value, because a task could not look it up by name."""
     with contextlib.suppress(NameError):
         if not is_recursive:
             make = functools.partial(ALIAS, type_params=alias.__type_params__)

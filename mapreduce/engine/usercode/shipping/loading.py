@@ -23,10 +23,9 @@ from mapreduce.errors import NO_MODULE, JobError, SourceError
 from mapreduce.old_names import current_global
 
 PYTHON = f"{sys.version_info.major}.{sys.version_info.minor}"
-"""The version of Python. Only the version that has pickled code can load it."""
+"""This process's Python version. Pickled code loads only on the version that pickled it."""
 MODULE = "mapreduce_job"
-"""The module that a job's source file becomes. Pickles of its objects have this name, and a later
-run may reuse them."""
+"""The module name of a job's source file. It is fixed because reused pickles refer to it."""
 
 
 class Program(NamedTuple):
@@ -37,8 +36,10 @@ class Program(NamedTuple):
 
 
 def program_of(steps: Sequence[Step], job_inputs: Sequence[Input]) -> Program:
-    """The code of a `Job`. Its steps lose their inputs, which tasks know from the specification,
-    and of which results can't be pickled."""
+    """Return a job's code, with the inputs removed from its steps.
+
+    Tasks get the inputs from the job's spec, and inputs that are run results can't be pickled.
+    """
     bare = (
         dataclasses.replace(step, inputs=None, broadcast=())
         if step.inputs or step.broadcast
@@ -49,7 +50,7 @@ def program_of(steps: Sequence[Step], job_inputs: Sequence[Input]) -> Program:
 
 
 def module_name(run: str) -> str:
-    """The name of `MODULE` in the pickles of a run that an earlier version has begun."""
+    """Return the per-run alias of `MODULE` that pickles from earlier releases refer to."""
     return f"{MODULE}_{run.replace('.', '_')}"
 
 
@@ -83,8 +84,9 @@ def make_cached(function: Callable[..., Any], maxsize: int | None, typed: bool) 
 
 
 def load(spec: JobSpec, data: bytes, run: str, *, beside_program: bool = False) -> Program:
-    """Load the code of a job from its stored form `data`. A source file is run. `beside_program`
-    is True in the process that has pickled the code.
+    """Load a job's code from its stored form `data`, executing it if it is a source file.
+
+    `beside_program` is true in the process that pickled the code.
 
     Errors of the user's code are raised unchanged. Raises `SourceError` for a missing class.
     """
@@ -114,8 +116,7 @@ def _loaded(spec: JobSpec, data: bytes, run: str) -> Program:
 
 
 def job_in(module: ModuleType, code: Code, params: Mapping[str, str]) -> Any:
-    """The `Job` or `Dataset` that a source file defines, or that a function in it returns for the
-    parameters."""
+    """Return the `Job` or `Dataset` in a source file, calling its factory function if needed."""
     value = _named(module, code, code.job)
     job = value if _is_job(value) else _call(value, code, params)
     if not _is_job(job):
@@ -127,12 +128,12 @@ def job_in(module: ModuleType, code: Code, params: Mapping[str, str]) -> Any:
 
 
 def compiled(job: Any, code: Code, **options: Any) -> Any:
-    """The `Job` for what `job_in` has found."""
+    """Compile a `Dataset` to a `Job`, or return a `Job` unchanged."""
     return job.to_job(**code.pipeline, **options) if is_pipeline(job) else job
 
 
 def is_pipeline(value: Any) -> bool:
-    """True for a `Dataset`. Like `Job`, that class is in a layer above."""
+    """Return whether a value is a `Dataset`, a class that this layer must not import."""
     return hasattr(value, "to_job")
 
 
@@ -141,8 +142,10 @@ def _is_job(value: Any) -> bool:
 
 
 def _accepted_params(module: ModuleType, spec: JobSpec) -> Mapping[str, str]:
-    """The job's parameters that the function which creates the job accepts. The job may have more,
-    which that function has set."""
+    """Return the job parameters that the job's factory function accepts.
+
+    The job may have further parameters, which the function itself has set.
+    """
     value = _named(module, spec.code, spec.code.job)
     if _is_job(value):
         return {}
@@ -184,8 +187,7 @@ _TYPES: Mapping[Any, Callable[[str], Any]] = {
     float: float,
     bool: {"yes": True, "no": False, "True": True, "False": False}.__getitem__,
 }
-"""Parameter type -> a function that converts the text of `--set`. `Job(params=...)` writes "True"
-and "False"."""
+"""The parser for `--set` values of each type. "True" and "False" come from `Job(params=...)`."""
 
 
 def _unpickled(spec: JobSpec, data: bytes, unpickler: type[pickle.Unpickler]) -> Program:
@@ -196,7 +198,8 @@ def _unpickled(spec: JobSpec, data: bytes, unpickler: type[pickle.Unpickler]) ->
             "the job as a source file (`mapreduce new_job`)"
         )
     loaded = unpickler(io.BytesIO(stored_code.pickle_of(spec, data))).load()
-    program, others, sources, copies = (*loaded, {}, {})[:4]  # older versions sent fewer
+    # Pickles from earlier releases lack the last one or two elements.
+    program, others, sources, copies = (*loaded, {}, {})[:4]
     for filename, text in sources.items():
         _show_lines(filename, text)
     for module in copies:
@@ -208,38 +211,47 @@ def _unpickled(spec: JobSpec, data: bytes, unpickler: type[pickle.Unpickler]) ->
 
 
 class _Unpickler(pickle.Unpickler):
-    """Also loads the jobs that earlier releases have stored. Their objects lack the fields that
-    were added since, so a new field of `Step`, `Input` or `Executable` needs a default."""
+    """An unpickler that translates old names, so that it loads the jobs of earlier releases.
+
+    Their objects lack newer fields, so a new field of `Step`, `Input` or `Executable` needs
+    a default.
+    """
 
     def find_class(self, module: str, name: str) -> Any:
         return super().find_class(*current_global(module, name))
 
 
 class _NewClasses(_Unpickler):
-    """Where cloudpickle finds the original of a class, it gives that the methods of the pickle."""
+    """An unpickler that creates new classes even in the process that pickled them.
+
+    Otherwise cloudpickle would find each original class and overwrite its methods.
+    """
 
     def find_class(self, module: str, name: str) -> Any:
         found = super().find_class(module, name)
         if name in ("_make_skeleton_class", "_make_skeleton_enum"):
-            return lambda *parts: found(*parts[:-2], None, parts[-1])  # without the class's id
+            # Pass None for the tracking ID by which cloudpickle would find the original class.
+            return lambda *parts: found(*parts[:-2], None, parts[-1])
         return found
 
 
-# Modules that travel by value. Stored jobs name the public functions here. ------------------------
+# Modules pickled by value. Stored jobs refer to these functions, so don't rename them. ------------
 
 
 class SentModule(ModuleType):
-    """The one copy of a module of the program. It is the globals of the module's functions, the
-    value of all variables that refer to the module, and what `import` finds."""
+    """A task process's only copy of a module that was pickled by value.
+
+    The module's functions, variables that refer to it, and `import` all share this object.
+    """
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """For libraries that pickle the job's functions again, such as joblib."""
+        """Pickle the module by value, for libraries like joblib that pickle the job's functions."""
         names = {name: value for name, value in vars(self).items() if name != "__builtins__"}
         return make_module, ({"__name__": self.__name__},), names
 
 
 class _PartialModule(SentModule):
-    """It has only the names that the job's code uses."""
+    """A `SentModule` that contains only the globals that the job's code uses."""
 
     def __getattr__(self, name: str) -> Any:
         raise AttributeError(
@@ -249,14 +261,14 @@ class _PartialModule(SentModule):
 
 
 def make_module(names: Mapping[str, Any]) -> ModuleType:
-    """A module with its name and place. Its functions add the globals that they use."""
+    """Create a module with only `names`. Unpickling its functions adds the globals they use."""
     module = _PartialModule(names["__name__"])
     vars(module).update(names)
     return module
 
 
 def whole_module(module: ModuleType) -> ModuleType:
-    """A module from `make_module`, to which the pickle then gives all its names."""
+    """Mark a module from `make_module` as complete, before the pickle fills in all its globals."""
     module.__class__ = SentModule
     return module
 
@@ -266,14 +278,17 @@ def fill_module(module: ModuleType, names: Mapping[str, Any]) -> None:
 
 
 def _module_for(name: str, copies: Mapping[str, ModuleType]) -> ModuleType:
-    """The module that gets the names which were sent. `import` needs the packages above it too:
-    they are among the `copies`, or, in a pickle of an older version, may be on this machine."""
+    """Return the module `name`, registering its copy in `sys.modules` if it is missing.
+
+    `import` also needs the parent packages. They are among `copies`, except in pickles from
+    earlier releases, where they may be installed on this machine.
+    """
     if name not in sys.modules:
         package, _, last = name.rpartition(".")
         needs_package = package in copies or (package and _is_missing(name.partition(".")[0]))
         sys.modules[name] = copies.get(name) or _PartialModule(name)
         if needs_package:
-            # `from .prices import prices` has given the name to something else.
+            # Keep an existing attribute: `from .prices import prices` shadows the submodule.
             vars(_module_for(package, copies)).setdefault(last, sys.modules[name])
     return sys.modules[name]
 
@@ -285,7 +300,7 @@ def _is_missing(package: str) -> bool:
 
 
 def _remove_sent_modules() -> None:
-    """Remove those of the last job: the next job may have other modules of their names."""
+    """Unload the previous job's pickled modules, because the next job may reuse their names."""
     for name, module in list(sys.modules.items()):
         if isinstance(module, SentModule):
             del sys.modules[name]
@@ -304,7 +319,7 @@ def _step(module: ModuleType, code: Code, step: StepSpec) -> Step:
 
 
 def _named(module: ModuleType, code: Code, name: str | None) -> Any:
-    """The class, function or job with this name in the user's module."""
+    """Return the class, function or job with this name in the user's module."""
     value = getattr(module, name or "", None)
     if value is None or not (callable(value) or _is_job(value)):
         raise SourceError(f"{code.filename} has no class {name} after it has run")

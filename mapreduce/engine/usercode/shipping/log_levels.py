@@ -9,8 +9,8 @@ from collections.abc import Iterator, Mapping
 
 
 def of_program() -> dict[str, int]:
-    """Name -> the least level that the logger shows, unless it inherits that. The root is ""."""
-    # A library that has its own class of loggers must be the one that creates them.
+    """Return the lowest level that each logger shows, unless inherited. "" names the root."""
+    # Skip subclasses of `Logger`, because only their own library can create them in a task.
     known = list(logging.root.manager.loggerDict.values())
     named = [one for one in known if type(one) is logging.Logger and (one.level or one.handlers)]
     levels = {one.name: _shown(one) for one in named if _shown(one) != _shown(one.parent)}

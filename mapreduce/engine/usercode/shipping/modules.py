@@ -1,5 +1,4 @@
-"""Prepares the Python modules that are sent with a job: files such as `helper.py`, folders of
-packages, zips and wheels. Each is sent as a zip."""
+"""Zipping the modules sent with a job, which may be files, package folders, zips or wheels."""
 
 import contextlib
 import itertools
@@ -23,7 +22,7 @@ _CODE = (*SOURCE_SUFFIXES, *EXTENSION_SUFFIXES)
 
 
 def with_beside(given: Iterable[SideFile], source: bytes, path: Path) -> tuple[SideFile, ...]:
-    """The `given` modules of a job, and those in the folder of its source file that it imports."""
+    """Return a job's explicit modules, plus those next to its source file that it imports."""
     given = tuple(given)
     names = {_import_name(module.name) for module in given}
     others = (one for one in modules_beside(source, path) if _import_name(one.name) not in names)

@@ -20,18 +20,21 @@ _INSTALLERS = ("site-packages", "dist-packages")
 
 
 def is_own(name: str) -> bool:
-    """True for a module of the user: one that is not installed, or of which only the name is known,
-    like those of a program that runs on another machine."""
+    """Return whether a module is the user's own code rather than an installed package.
+
+    A module that is not loaded here is treated as the user's, because it may belong to a
+    program on another machine.
+    """
     module = sys.modules.get(name)
     if module is None or name == "__main__" or type(module).__module__ == loading.__name__:
         return True
     spec = getattr(module, "__spec__", None)
-    is_source = spec is not None and spec.loader is None  # the job's source file
+    is_source = spec is not None and spec.loader is None  # The job's source file has no loader.
     return is_source or is_own_file(location_of(module))
 
 
 def location_of(module: ModuleType) -> str | None:
-    """The file of a module, or the folder of a package without `__init__.py`."""
+    """Return a module's file, or the folder of a package without `__init__.py`."""
     if file := getattr(module, "__file__", None):
         return str(file)
     with contextlib.suppress(KeyError):  # its parent package may have been removed
@@ -40,14 +43,15 @@ def location_of(module: ModuleType) -> str | None:
 
 
 def forget_modules(known: Set[str]) -> set[str]:
-    """Remove the user's modules from `sys.modules`, so that they are imported again. `known`
-    modules stay. Returns the names of the removed ones."""
+    """Unload the user's modules that are not in `known`, and return their names."""
     return unload(name for name in sys.modules.keys() - known if is_own(name))
 
 
 def unload(names: Iterable[str]) -> set[str]:
-    """Remove modules from `sys.modules`, and return their names. Packages with machine code stay,
-    as some of these can be loaded only once."""
+    """Remove modules from `sys.modules`, and return the names of those removed.
+
+    Packages with compiled extensions are kept, because some can be loaded only once.
+    """
     new = {name: sys.modules[name] for name in names}
     files = {name: getattr(module, "__file__", None) or "" for name, module in new.items()}
     compiled = {_package(name) for name, file in files.items() if file.endswith((".so", ".pyd"))}
@@ -63,8 +67,10 @@ def _package(name: str) -> str:
 
 @functools.cache
 def is_own_file(file: str | None, installed: frozenset[Path] | None = None) -> bool:
-    """False for a file of an installed package, which can be imported where the job runs, and for
-    None. `installed` is the result of `installed_folders`, if that may have changed."""
+    """Return whether `file` is the user's own, rather than None or part of an installed package.
+
+    Pass a fresh result of `installed_folders` as `installed` if the folders may have changed.
+    """
     if file is None or (installed is None and file.startswith(_known_prefixes())):
         return False
     folders = _known_folders() if installed is None else installed
@@ -75,7 +81,7 @@ def is_own_file(file: str | None, installed: frozenset[Path] | None = None) -> b
 
 
 def installed_folders() -> frozenset[Path]:
-    """The folders of Python's library, of installed packages, and of this project."""
+    """Return the folders of the standard library, of installed packages, and of this project."""
     return _resolved((*site.getsitepackages(), site.getusersitepackages()))
 
 
@@ -92,13 +98,15 @@ _known_folders = functools.cache(installed_folders)
 
 @functools.cache
 def _known_prefixes() -> tuple[str, ...]:
-    """The known folders as prefixes of paths, for a quick check: resolving a path is slow."""
+    """Return the installed folders as string prefixes, to avoid slow path resolution."""
     return tuple(f"{folder}{os.sep}" for folder in _known_folders())
 
 
 def has_own_thread() -> bool:
-    """True if another thread runs code of the user. Idle threads of a pool don't: they wait in
-    Python's library."""
+    """Return whether another thread is running user code.
+
+    A pool's idle threads are not counted, because they wait inside the standard library.
+    """
     current = threading.get_ident()
     stacks = [frame for ident, frame in sys._current_frames().items() if ident != current]
     files = (frame.f_code.co_filename for top in stacks for frame, _ in traceback.walk_stack(top))

@@ -37,7 +37,7 @@ _Names = set[tuple[str, str]]
 """Pairs of a module's name and a name in it."""
 
 _registering = threading.RLock()
-"""cloudpickle has one list of the modules that it pickles by value, for all threads."""
+"""Guards cloudpickle's registry of by-value modules, which all threads share."""
 os.register_at_fork(
     before=_registering.acquire,
     after_in_parent=_registering.release,
@@ -110,8 +110,10 @@ def _by_value(modules: Iterable[ModuleType]) -> Iterator[None]:
 
 
 def _pickled(program: Program, own: Iterable[ModuleType], late: _Names) -> tuple[bytes, "_Pickler"]:
-    """The program, names that it needs in its modules, and sources, pickled for `loading.load`.
-    Also returns the pickler of the job's own code."""
+    """Pickle the program, the globals it needs, and its source files, for `loading.load`.
+
+    Return the pickle, and a pickler that has seen only the job's own code.
+    """
     modules = set(map(_module_of, _code_in(program)))
     needed = {(module, name): vars(sys.modules[module])[name] for module, name in late}
     file = io.BytesIO()
@@ -152,7 +154,7 @@ def _refusal(error: Exception, program: Program, late: _Names) -> JobError:
 
 
 class _Call:
-    """Is loaded as the result of a call, which is made once for all references to it."""
+    """An object that unpickles as the result of a call, made once for all references to it."""
 
     def __init__(self, function: Callable[..., Any], *arguments: Any) -> None:
         self._call = function, arguments
@@ -162,15 +164,17 @@ class _Call:
 
 
 class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
-    """Keeps the file names of code, which cloudpickle replaces since 3.1.3, and collects the source
-    files. So tracebacks show the user's lines on machines without these files. Also collects the
-    imports inside functions."""
+    """A cloudpickle pickler that also collects source files and the imports inside functions.
+
+    It preserves the file names of code, which cloudpickle replaces since 3.1.3. Tracebacks can
+    thus show the user's lines on machines that lack the files.
+    """
 
     def __init__(self, file: BinaryIO) -> None:
         super().__init__(file, protocol=5)
         self._by_value = cloudpickle.list_registry_pickle_by_value()
         self._aliases: set[Any] = set()
-        """Those that it has entered. It meets one again only within that alias itself."""
+        """The `type` aliases seen so far. Only a recursive alias is seen twice."""
         self.sources: dict[str, str] = {}
         self.functions: list[FunctionType] = []
         """The functions that are pickled by value."""
@@ -180,18 +184,20 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         """The modules that are pickled by value, wholly or in part, with their packages."""
         self.imports: set[str] = set()
         self.names = {"__doc__"}
-        """The names that functions with imports may use from the imported modules. `__doc__` makes
-        sure that at least one name of each module is sent."""
+        """The names that functions may use from the modules that they import.
+
+        `__doc__` ensures that at least one name of each such module is sent.
+        """
 
     def reducer_override(self, value: Any) -> Any:
-        """Called by Python for each object that is not of a simple built-in type."""
+        """Reduce the objects that cloudpickle mishandles, and record the code that is pickled."""
         if isinstance(value, CodeType):
             name = value.co_filename
             if name not in self.sources:
                 self.sources[name] = "".join(linecache.getlines(name))
             make, parts = self.dispatch_table[CodeType](value)
             return loading.make_code, (name, make, parts)
-        if value is os.environ or value is os.environb:  # a copy would have all its secrets
+        if value is os.environ or value is os.environb:  # A copy would leak the user's secrets.
             return getattr, (os, "environ" if value is os.environ else "environb")
         if lazy := self._reduced_lazy(value):
             return lazy
@@ -199,7 +205,7 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             self.code.append(value)
         if isinstance(value, functools._lru_cache_wrapper) and not _goes_by_name(value):
             return _reduced_cache(value)
-        if type(value) is functools.cached_property:  # it has a lock in Python 3.11
+        if type(value) is functools.cached_property:  # Its lock in Python 3.11 can't be pickled.
             return functools.cached_property, (value.func,), {"attrname": value.attrname}
         if isinstance(value, msgspec.Meta):
             return structs.reduced_constraints(value)
@@ -240,8 +246,11 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         return make, (code, _Call(vars, copy), *others), *state
 
     def copy_of(self, space: dict[str, Any]) -> _Call | None:
-        """The module with these globals, if it travels by value. cloudpickle would make one copy
-        for its functions, and another for the variables that refer to it."""
+        """Return the placeholder for the module with these globals, if it is pickled by value.
+
+        Without a shared placeholder, cloudpickle would make one copy of the module for its
+        functions, and another for the variables that refer to it.
+        """
         name = str(space.get("__name__"))
         if name not in self._by_value or getattr(sys.modules.get(name), "__dict__", 0) is not space:
             return None
@@ -250,14 +259,15 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
                 self.copy_of(vars(package))
             place = ("__name__", "__package__", "__file__", "__path__")
             names = {key: space[key] for key in place if key in space}
-            if "__path__" in names:  # that of a folder without __init__.py looks for its package
+            if "__path__" in names:
+                # A namespace package's `__path__` object looks up its parent, so send a list.
                 names["__path__"] = list(names["__path__"])
             self.modules[name] = _Call(loading.make_module, names)
         return self.modules[name]
 
 
 class _Tracer(_Pickler):
-    """Notes the objects that it enters."""
+    """A pickler that records the objects it pickles by value, to explain a failure."""
 
     def __init__(self, file: BinaryIO) -> None:
         super().__init__(file)
@@ -274,14 +284,14 @@ class _Tracer(_Pickler):
 
 
 class _AnnotationPickler(_Pickler):
-    """Tries one annotation, but not those of its classes, which may lead back to it."""
+    """A pickler for testing one annotation. It skips nested annotations, which may be cyclic."""
 
     def _sent_class(self, kind: type, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
         return lazy_annotations.with_annotations(kind, reduced, lambda annotation: False)
 
 
 class _DataPickler(_Pickler):
-    """Enters no code."""
+    """A pickler for testing data alone. It skips functions, classes and modules."""
 
     def reducer_override(self, value: Any) -> Any:
         is_code = isinstance(value, _CODE) and value is not int
@@ -297,7 +307,7 @@ def _can_pickle(pickler: type[_Pickler], value: Any) -> bool:
 
 
 def _goes_by_name(value: Any) -> bool:
-    """True if tasks can import an alias or a cached function. pickle takes that for granted."""
+    """Return whether tasks can import a type alias or cached function, as pickle assumes."""
     module: Any = _module_of(value)
     by_value = {"__main__", *cloudpickle.list_registry_pickle_by_value()}
     if module is None or module.__name__ in by_value:
@@ -308,7 +318,7 @@ def _goes_by_name(value: Any) -> bool:
 
 
 def _reduced_cache(cached: Any) -> tuple[Any, ...]:
-    """The function with an empty cache."""
+    """Return a reduce tuple that recreates an `lru_cache` function with an empty cache."""
     options = cached.cache_parameters()
     attributes = {name: one for name, one in vars(cached).items() if name != "cache_parameters"}
     arguments = cached.__wrapped__, options["maxsize"], options["typed"]
@@ -330,7 +340,7 @@ def _imported_late(pickler: _Pickler, sent_as_files: Collection[str]) -> _Names:
 
 
 def own_modules(same_machine: bool, sent_as_files: Collection[str]) -> list[ModuleType]:
-    """Those of the program's own modules that are imported now, and travel by value."""
+    """Return the program's currently imported modules that must be pickled by value."""
     if same_machine:
         return [sys.modules["__main__"]]
     installed = installed_folders()
@@ -346,21 +356,23 @@ def own_modules(same_machine: bool, sent_as_files: Collection[str]) -> list[Modu
 
 
 def own_modules_in(data: bytes) -> tuple[str, ...]:
-    """The program's own modules that a pickle may name. Code that has these names is sent with the
-    classes of these modules."""
+    """Return the program's own modules whose names occur in the pickle `data`.
+
+    If the job's code contains these names, the modules' classes are sent with it.
+    """
     names = (module.__name__ for module in own_modules(False, ()))
     return tuple(sorted(name for name in names if name.encode() in data))
 
 
 def _code_in(program: Program) -> list[Any]:
-    """All classes and functions of a program, the first step's mapper first."""
+    """Return a program's classes and functions, starting with the first step's mapper."""
     values = [*program.mappers]
     values += (getattr(step, field) for step in program.steps for field in NAMED)
     return [value for value in values if callable(value)]
 
 
 def named(step: Step) -> StepSpec:
-    """The specification of a step, with names instead of code, and without its inputs."""
+    """Return a step's specification, with names instead of code, and without its inputs."""
     fields = {field: getattr(step, field) for field in options.names(options.StepOptions)}
     names = {field: _name(fields[field]) for field in NAMED}
     return StepSpec(**{**fields, **names, "mapper": names["mapper"] or ""})
@@ -370,12 +382,12 @@ def _name(value: Any) -> Any:
     if value is None or isinstance(value, bool):
         return value
     if isinstance(value, functools.partial) and isinstance(value.func, FunctionType):
-        value = value.func  # its repr has an address
+        value = value.func  # The partial's repr would contain a memory address.
     return getattr(value, "__name__", repr(value))
 
 
 def _classes_in(modules: Iterable[ModuleType]) -> dict[tuple[str, str], Any]:
-    """The small classes that these modules define at their top level, if they can be pickled."""
+    """Return the small, picklable classes that these modules define at their top level."""
     return {
         (module.__name__, name): value
         for module in modules
@@ -385,7 +397,7 @@ def _classes_in(modules: Iterable[ModuleType]) -> dict[tuple[str, str], Any]:
 
 
 def _by_name(functions: Iterable[FunctionType]) -> dict[tuple[str, str], Any]:
-    """The functions at the top level of their modules. A process pool looks them up there."""
+    """Return the top-level functions by (module, name), which is how process pools find them."""
     return {
         (function.__module__, function.__name__): function
         for function in functions
@@ -398,7 +410,7 @@ def _is_small(kind: type) -> bool:
         file = io.BytesIO()
         _Pickler(file).dump(kind)
         return file.tell() <= CLASS_BYTES
-    except Exception:  # the job may not need the class
+    except Exception:  # Skip an unpicklable class, because the job may not need it.
         return False
 
 

@@ -12,21 +12,21 @@ _SHARED = ("mapreduce", "dynamo")
 
 
 def is_fixed(name: str) -> bool:
-    """True for a module that a job can't replace."""
+    """Return whether a module is built in or part of this project, so no job can replace it."""
     spec = BuiltinImporter.find_spec(name) or FrozenImporter.find_spec(name)
     return name in _SHARED or spec is not None
 
 
 def spec_of(name: str) -> ModuleSpec | None:
-    """Where `import` finds a module; None if nowhere."""
+    """Return the spec that `import` would use for a module, or None."""
     try:
         return importlib.util.find_spec(name)
-    except ValueError:  # it is imported, but has no location
+    except ValueError:  # The module is imported, but has no `__spec__`.
         return None
 
 
 def shadowed_by(folders: Sequence[str]) -> set[str]:
-    """The top-level modules in `folders` of which `import` now finds another version."""
+    """Return the top-level modules in `folders` for which `import` now finds another version."""
     paths = (path for folder in folders for path in Path(folder).iterdir())
     sent = ((path.name if path.is_dir() else inspect.getmodulename(path), path) for path in paths)
     return {name for name, path in sent if name and _has_other_version(name, path)}
@@ -40,7 +40,7 @@ def _has_other_version(name: str, sent: Path) -> bool:
 
 
 def _is_copy(sent: Path, present: Path) -> bool:
-    """True if `present` has all that the file or folder `sent` has."""
+    """Return whether `present` contains identical copies of all files in `sent`."""
     if sent.is_dir():
         return all(_is_copy(path, present / path.name) for path in sent.iterdir())
     return present.is_file() and filecmp.cmp(sent, present, shallow=False)

@@ -37,8 +37,12 @@ FOLDER = f"/{JOBS}"
 
 
 def given(paths: Iterable[str | Path]) -> tuple[SideFile, ...]:
-    """Side files or modules for local `paths`. Raises `InputMissing` if one does not exist, and
-    `JobError` if two have the same name."""
+    """Return a `SideFile` for each local file or module in `paths`.
+
+    Raises:
+        InputMissing: A path does not exist.
+        JobError: Two files have the same name.
+    """
     sides = []
     for path in map(Path, paths):
         if not path.exists():
@@ -68,8 +72,7 @@ def check_files(spec: JobSpec) -> None:
 
 
 def uploaded(spec: JobSpec, store: Store) -> JobSpec:
-    """Upload the local side files and modules of a job to the store. Returns `spec` with their new
-    paths.
+    """Upload a job's side files and modules, and return `spec` with their paths in the store.
 
     Each call creates a new folder, as there may be a job of the same name. If the upload fails or
     is interrupted, the uploaded files are deleted.
@@ -82,7 +85,7 @@ def uploaded(spec: JobSpec, store: Store) -> JobSpec:
             modules=tuple(_uploaded(side, f"{folder}/modules", store) for side in spec.modules),
         )
     except BaseException:
-        with contextlib.suppress(DynamoError):  # it would hide the first error
+        with contextlib.suppress(DynamoError):  # A cleanup error must not hide the original one.
             for path in files.paths_under(store, folder):
                 files.remove(store, path, purge=True)
         raise
@@ -98,8 +101,10 @@ def _uploaded(side: SideFile, folder: str, store: Store) -> SideFile:
 
 
 def remove(store: Store, spec: JobSpec) -> None:
-    """Delete the side files of a job from the store, as far as they are there. Those that were
-    not uploaded for it stay: the master must not delete any path that a client names."""
+    """Delete a job's uploaded side files from the store, ignoring missing files.
+
+    Only paths in `FOLDER` are deleted, so a client can't make the master delete other data.
+    """
     for side in spec.files + spec.modules:
         if side.path.startswith(f"{FOLDER}/"):
             with contextlib.suppress(FileMissing):
@@ -118,10 +123,10 @@ class SideFiles:
         self._store = store
         self._folder = scratch / f"files-{run}"
         self.tables: dict[int, Any] = {}
-        """Step -> its output, as `mapreduce.engine.tasks.broadcast` has loaded it."""
+        """The broadcast outputs that `mapreduce.engine.tasks.broadcast` has loaded, by step."""
 
     def find(self, name: str) -> Path:
-        """The local path of the side file `name`. Raises `JobError` if the job has no such file."""
+        """Return a side file's local path. Raise `JobError` if the job has no such file."""
         for side in self._spec.files:
             if side.name == name:
                 return self._fetched(side)
@@ -129,7 +134,7 @@ class SideFiles:
         raise JobError(f"the job has no side file {name!r}; its side files: {names}")
 
     def modules(self) -> list[str]:
-        """Fetch and unpack the job's modules. Returns the folders that belong into `sys.path`."""
+        """Fetch and unpack the job's modules, and return the folders to add to `sys.path`."""
         folder = self._folder / ".modules"
         return [unpacked(self._fetched(module), folder) for module in self._spec.modules]
 
@@ -157,8 +162,10 @@ class SideFiles:
 
 
 def unpacked(archive: Path, folder: Path) -> str:
-    """Unpack an archive of modules, and return the new folder. Modules in C can't be loaded from a
-    zip, and others look for data files next to `__file__`."""
+    """Unpack an archive of modules, and return the new folder.
+
+    C extensions can't be imported from a zip, and other modules find data files by `__file__`.
+    """
     target = folder / archive.name
     with zipfile.ZipFile(archive) as zipped:
         zipped.extractall(target)
@@ -172,7 +179,7 @@ def importable(paths: Sequence[str]) -> Iterator[None]:
     At the end of the `with` block they are removed, and so are the modules imported from them, as
     the next job may have another module of the same name.
     """
-    if not paths:  # to look at every loaded module would take longer than many a small job
+    if not paths:  # Skip the scan of `sys.modules`, which takes longer than some small jobs.
         yield
         return
     shadowed = shadowed_by(paths)

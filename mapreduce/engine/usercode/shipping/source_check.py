@@ -85,8 +85,7 @@ def not_async(concurrency: int) -> JobError:
 
 
 def _async_mappers(tree: ast.Module) -> dict[str, bool]:
-    """Whether each function and mapper class of a file is async. Those for which that depends on
-    other code are left out."""
+    """Return whether each function and mapper class in a file is async, where that is certain."""
     found: dict[str, bool] = {}
     for one in tree.body:
         if isinstance(one, ast.ClassDef):
@@ -103,7 +102,7 @@ def _async_mappers(tree: ast.Module) -> dict[str, bool]:
 
 
 def _is_async(function: _Function) -> bool | None:
-    """None if a decorator may make it async, or if it may return an async mapper."""
+    """Return whether a mapper is async, or None if it is decorated or may be a factory."""
     if isinstance(function, ast.AsyncFunctionDef):
         return True
     is_plain = len(function.args.args) > len(function.args.defaults) and not function.decorator_list
@@ -111,9 +110,11 @@ def _is_async(function: _Function) -> bool | None:
 
 
 def check_classes(source: bytes, spec: JobSpec) -> None:
-    """Raise `JobError` if a reducer is a `PartitionReducer` and the job has options that such a
-    reducer does not support, or if a mapper has `map_table` and can't get its input as tables. Only
-    classes that the file itself defines are recognised."""
+    """Raise `JobError` if a class in the source file conflicts with the job's options.
+
+    A `PartitionReducer` does not support all options, and `map_table` needs input that can be
+    read as tables. Only classes that the file itself defines are checked.
+    """
     classes = [one for one in ast.walk(parsed(source)) if isinstance(one, ast.ClassDef)]
     partition_reducers = _partition_reducers(classes)
     for step in spec.steps:
@@ -138,7 +139,7 @@ def _check_mappers(spec: JobSpec, table_mappers: set[str]) -> None:
 
 
 def _partition_reducers(classes: Iterable[ast.ClassDef]) -> set[str]:
-    """The classes that are derived from `PartitionReducer`, directly or through each other."""
+    """Return the names of the direct and indirect subclasses of `PartitionReducer`."""
     names = {"PartitionReducer"}
     for one in classes:
         if _bases(one) & names:
@@ -147,7 +148,7 @@ def _partition_reducers(classes: Iterable[ast.ClassDef]) -> set[str]:
 
 
 def _table_mappers(classes: Iterable[ast.ClassDef]) -> set[str]:
-    """The names of the classes whose method `map_table` is called."""
+    """Return the names of the classes that map with `map_table`."""
     methods: dict[str, set[str]] = {}
     for one in classes:
         own = {part.name for part in one.body if isinstance(part, _Function)}
@@ -196,13 +197,13 @@ def _with_defaults(step: StepSpec, names: Sequence[str], filename: str) -> StepS
 
 
 def parsed(source: bytes) -> ast.Module:
-    """The syntax tree of a source file. Raises SyntaxError or ValueError if it is not valid."""
+    """Parse a source file thread-safely. Invalid source raises SyntaxError or ValueError."""
     with _parsing:
         return ast.parse(source)
 
 
 def names_in(source: bytes, filename: str) -> list[str]:
-    """The names at the top level of a source file; "*" for `import *`. Raises `SourceError`."""
+    """Return a file's top-level names, with "*" for `import *`, or raise `SourceError`."""
     if b"\0" in source:
         reason = "it contains zero bytes, like text in UTF-16; save it as UTF-8"
         raise SourceError(f"{filename} is not Python source: {reason}")
@@ -220,7 +221,7 @@ def names_in(source: bytes, filename: str) -> list[str]:
 
 
 def _bound(statement: ast.AST) -> list[str]:
-    """The names that a statement binds, also inside `if` and `try`."""
+    """Return the names that a statement binds, including inside `if` and `try`."""
     if isinstance(statement, ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef):
         return [statement.name]
     if isinstance(statement, ast.Import | ast.ImportFrom):

@@ -1,9 +1,10 @@
 """The form in which the pickle of a program is stored.
 
-Everyone can read a job's code, so the values of `env` are cut out of it. Tasks have the same
-values, and put them back. A large pickle is a side file, which has no limit of size.
+Any user can read a job's code, so the values of `env` are cut out of it, leaving *holes*. Tasks
+fill the holes from their own `env`. A large pickle is stored as a side file, which has no size
+limit.
 
-    stored = pickle | holes | ""        "": one of the others is in the side file `CODE_FILE`
+    stored = pickle | holes | ""        "" means that the code is in the side file `CODE_FILE`
     holes  = HOLES, then a list in msgpack of: bytes of the pickle | [variable, size of its value]
 """
 
@@ -19,17 +20,20 @@ from mapreduce.errors import JobError
 HOLES = b"holes"
 LARGE_BYTES = 1 << 20
 SECRET_CHARACTERS = 4
-"""Shorter values are in every pickle by chance. Who submits a job is warned of them."""
+"""The minimum length of an `env` value that is treated as a secret.
+
+Shorter values occur in every pickle by chance. The user is warned about them on submission.
+"""
 
 
 def secrets_in(env: Mapping[str, str]) -> dict[str, str]:
-    """Value -> the name of its variable, the longest first: one may contain another."""
+    """Map each secret value to its variable's name, longest first as one may contain another."""
     names = {value: name for name, value in env.items() if len(value) >= SECRET_CHARACTERS}
     return {value: names[value] for value in sorted(names, key=len, reverse=True)}
 
 
 def stored(spec: JobSpec, pickled: bytes) -> tuple[JobSpec, bytes]:
-    """The job and its code as runners get them."""
+    """Return the spec and code to store, without secrets, and with large code as a side file."""
     code = _with_holes(pickled, spec.env)
     if len(code) <= LARGE_BYTES:
         return spec, code
@@ -38,13 +42,13 @@ def stored(spec: JobSpec, pickled: bytes) -> tuple[JobSpec, bytes]:
 
 
 def fetched(spec: JobSpec, code: bytes, find_file: Callable[[str], Path]) -> bytes:
-    """The code of any job, also if it is in a side file. `find_file` gives the path of one."""
+    """Return a job's stored code, reading it through `find_file` if it is in a side file."""
     side = next((one for one in spec.files if one.name == CODE_FILE), None)
     return code if side is None else side.content or find_file(CODE_FILE).read_bytes()
 
 
 def pickle_of(spec: JobSpec, code: bytes) -> bytes:
-    """The pickle that `stored` was given, from the code that `fetched` returns."""
+    """Recover the original pickle from the code that `fetched` returns."""
     return filled(code, spec.env)
 
 
@@ -58,7 +62,7 @@ def _with_holes(pickled: bytes, env: Mapping[str, str]) -> bytes:
 
 
 def filled(code: bytes, env: Mapping[str, str]) -> bytes:
-    """The pickle with the values of `env`. Raises `JobError` if one does not fit.
+    """Put the values of `env` back into the pickle. Raise `JobError` if a length differs.
 
     >>> code = _with_holes(b"key=sesame", {"WORD": "sesame"})
     >>> b"sesame" in code, filled(code, {"WORD": "sesame"})

@@ -21,14 +21,14 @@ _GENERATED = (GetSetDescriptorType, MemberDescriptorType, WrapperDescriptorType)
 
 
 def with_fields(kind: Any, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
-    """Correct what cloudpickle has `reduced` the class `kind` to."""
+    """Rewrite cloudpickle's reduce tuple for a struct class to preserve its fields and options."""
     make, (metaclass, name, bases, namespace, *tracking), (attributes, slots), *rest = reduced
     annotations = _annotations(kind)
     own = [field for field in annotations if field in kind.__struct_fields__]
     options = {option: getattr(kind.__struct_config__, option) for option in _OPTIONS}
     options["kw_only"] = any(field not in kind.__match_args__ for field in own)
     options["rename"] = dict(zip(kind.__struct_fields__, kind.__struct_encode_fields__))
-    # The real types come with the attributes, because they may refer to the class itself.
+    # The real field types are set after creation, because they may refer to the class itself.
     namespace = {**namespace, "__annotations__": dict.fromkeys(own, Any)}
     if "__post_init__" in vars(kind):
         namespace["__post_init__"] = kind.__post_init__
@@ -48,7 +48,7 @@ def with_fields(kind: Any, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
 
 
 def reduced_constraints(meta: msgspec.Meta) -> tuple[Any, ...]:
-    """For pickle, which can't store these annotations of fields itself."""
+    """Return a reduce tuple for `msgspec.Meta` constraints, which pickle can't handle itself."""
     return functools.partial(msgspec.Meta, **dict(meta.__rich_repr__())), ()
 
 
@@ -60,15 +60,16 @@ def make_struct(
     bases: tuple[type, ...],
     namespace: dict[str, Any],
 ) -> Any:
-    """Create the class. Stored jobs name this function."""
+    """Create a struct class during unpickling. Stored jobs refer to this function by name."""
     fields = {field: msgspec.field(default_factory=make) for field, make in factories.items()}
     return metaclass(name, bases, namespace | fields, **options)
 
 
 def _annotations(kind: type) -> dict[str, Any]:
-    """Those of the class itself, with types for texts: a task lacks the module's other names."""
+    """Return a class's own annotations, resolving strings now since tasks lack the globals."""
     own = inspect.get_annotations(kind)
-    with contextlib.suppress(NameError, TypeError, AttributeError):  # only decoding needs them
+    # Unresolvable annotations can stay strings, because only decoding needs the types.
+    with contextlib.suppress(NameError, TypeError, AttributeError):
         hints = typing.get_type_hints(kind, include_extras=True)
         return {name: hints[name] for name in own}
     return own

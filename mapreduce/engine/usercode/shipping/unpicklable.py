@@ -1,4 +1,4 @@
-"""Finds the variable because of which a job's code can't be pickled, and who uses it."""
+"""Finding the variable that makes a job's code unpicklable, for the error message."""
 
 import contextlib
 from collections.abc import Callable, Iterator, Sequence
@@ -10,8 +10,11 @@ from mapreduce.engine.usercode.shipping.ownership import is_own
 
 
 def culprit(sent: Sequence[Any], can_pickle: Callable[[Any], bool]) -> str:
-    """The variable for people; "" if none is found. `sent` are the objects that pickle has entered
-    before it failed, in that order. `can_pickle` enters no functions, classes and modules."""
+    """Describe the variable that can't be pickled, or return "" if none is found.
+
+    `sent` lists the objects that the pickler visited before it failed, in order. `can_pickle`
+    must skip functions, classes and modules.
+    """
     for owner in reversed(sent):
         for name, value in _variables(owner):
             if not can_pickle(value):
@@ -20,15 +23,17 @@ def culprit(sent: Sequence[Any], can_pickle: Callable[[Any], bool]) -> str:
 
 
 def decorated(sent: Sequence[Any], can_pickle: Callable[[Any], bool]) -> str:
-    """The same if no variable is to blame: what a library's decorator has made of a function.
-    Here `can_pickle` enters all."""
+    """Describe the decorator whose wrapper can't be pickled, or return "" if none is found.
+
+    This is the fallback for `culprit`. Here `can_pickle` must not skip code.
+    """
     wrappers = (one for one in sent if isinstance(one, FunctionType) and "__wrapped__" in vars(one))
     failing = [one for one in wrappers if not can_pickle(one)]
     return f"the decorator of {_name_of(failing[-1])}" if failing else ""
 
 
 def _variables(owner: Any) -> Iterator[tuple[str, Any]]:
-    """Those of a function, module, class or object of the user."""
+    """Yield the name and value of each variable of a user's function, module, class or object."""
     if isinstance(owner, FunctionType):
         if is_own(owner.__globals__.get("__name__", "")):
             for name in sorted(names_in(owner.__code__) & owner.__globals__.keys()):
@@ -36,7 +41,7 @@ def _variables(owner: Any) -> Iterator[tuple[str, Any]]:
             yield from Parts(owner).items()
             yield from (owner.__kwdefaults__ or {}).items()
     elif isinstance(owner, ModuleType) or is_own(_class_of(owner).__module__):
-        with contextlib.suppress(TypeError):  # it has slots
+        with contextlib.suppress(TypeError):  # `vars` fails for an object with `__slots__`.
             names = vars(owner)
             yield from ((name, names[name]) for name in list(names) if not _is_of_python(name))
 
