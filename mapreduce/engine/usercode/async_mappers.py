@@ -41,16 +41,16 @@ def turns_out_async(mapper: Any) -> bool:
     return is_async(mapper)
 
 
-def concurrency_of(mappers: Sequence[Any], given: int) -> int:
+def concurrency_of(mappers: Sequence[Any], requested: int) -> int:
     """Return a step's concurrency, which defaults to `CONCURRENCY` if a mapper is async.
 
     Raise `JobError` if a concurrency was requested although no mapper can use it.
     """
     if any(map(is_async, mappers)):
-        return given or CONCURRENCY
-    if given and mappers and all(map(_is_plain, mappers)):
-        raise not_async(given)
-    return given
+        return requested or CONCURRENCY
+    if requested and mappers and all(map(_is_plain, mappers)):
+        raise not_async(requested)
+    return requested
 
 
 def _is_plain(mapper: Any) -> bool:
@@ -74,7 +74,9 @@ def map_pairs(mapper: Any, batches: Iterable[Batch], concurrency: int) -> Iterat
     method_checks.check_async_mapper(name, getattr(mapper, name))
     mapper.context.is_async = True
     results = _Task(mapper, name, concurrency or CONCURRENCY).results(batches)
-    return Results(results) if name == "map_table" else (pair for one in results for pair in one)
+    return (
+        Results(results) if name == "map_table" else (pair for pairs in results for pair in pairs)
+    )
 
 
 @dataclasses.dataclass

@@ -40,8 +40,8 @@ def is_async(function: object) -> bool:
     if type(function) is type:
         return False
     return any(
-        inspect.iscoroutinefunction(one) or inspect.isasyncgenfunction(one)
-        for one in (function, type(function).__call__)
+        inspect.iscoroutinefunction(candidate) or inspect.isasyncgenfunction(candidate)
+        for candidate in (function, type(function).__call__)
     )
 
 

@@ -85,4 +85,4 @@ def _owner(file: str) -> Literal["user", "engine", ""]:
         return "user" if file.startswith(CALLERS) and not file.startswith(PLUMBING) else "engine"
     if not file.startswith("<frozen ") and is_own_file(file):
         return "user"
-    return "engine" if any(one in file for one in _NOT_FOR_DATA) else ""
+    return "engine" if any(library in file for library in _NOT_FOR_DATA) else ""

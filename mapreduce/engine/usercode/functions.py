@@ -21,7 +21,7 @@ _SIGNATURES = {
 }
 
 
-def factory(given: Callable[..., Any], base: type[Mapper] | type[Reducer]) -> Callable[[], Any]:
+def factory(code: Callable[..., Any], base: type[Mapper] | type[Reducer]) -> Callable[[], Any]:
     """Return a factory of mapper or reducer objects for the user's class or function.
 
     Raise `JobError` if a function requires more than two arguments.
@@ -31,28 +31,28 @@ def factory(given: Callable[..., Any], base: type[Mapper] | type[Reducer]) -> Ca
     >>> factory(lambda line: [(line, 1)], Mapper)().map(0, "to be")
     [('to be', 1)]
     """
-    count = required_parameters(given)
+    count = required_parameters(code)
     if count == 0:
-        return given
+        return code
     if count > 2:
         raise JobError(
-            f"the {base.__name__.lower()} {place_of(given)} takes {inspect.signature(given)}, but "
+            f"the {base.__name__.lower()} {place_of(code)} takes {inspect.signature(code)}, but "
             f"a function is called with {_SIGNATURES[base]}: bind others with functools.partial"
         )
     if base is Mapper:
-        return functools.partial(_object, Mapper, "map", given if count == 2 else _of_value(given))
-    return functools.partial(_object, Reducer, "reduce", given if count == 2 else _of_values(given))
+        return functools.partial(_object, Mapper, "map", code if count == 2 else _of_value(code))
+    return functools.partial(_object, Reducer, "reduce", code if count == 2 else _of_values(code))
 
 
-def required_parameters(given: Callable[..., Any]) -> int:
+def required_parameters(code: Callable[..., Any]) -> int:
     """Return how many positional arguments a function requires, or 0 for a class."""
-    if isinstance(given.func if isinstance(given, functools.partial) else given, type):
+    if isinstance(code.func if isinstance(code, functools.partial) else code, type):
         return 0
     try:
-        parameters = inspect.signature(given).parameters.values()
+        parameters = inspect.signature(code).parameters.values()
     except ValueError:  # Built-ins such as `max` have no signature.
         return 1
-    return sum(one.default is one.empty and one.kind < one.VAR_POSITIONAL for one in parameters)
+    return sum(p.default is p.empty and p.kind < p.VAR_POSITIONAL for p in parameters)
 
 
 def _object(base: type, name: str, method: Callable[..., Any]) -> Any:

@@ -11,14 +11,14 @@ _FINDERS = "importlib.resources", "importlib_resources", "pkgutil", "pkg_resourc
 
 def remedy(error: Exception) -> str:
     """Return advice if the error is due to package data that was not sent, and otherwise ""."""
-    sent = {name: one for name, one in list(sys.modules.items()) if isinstance(one, SentModule)}
+    sent = {name: mod for name, mod in list(sys.modules.items()) if isinstance(mod, SentModule)}
     frames = (frame for frame, _ in traceback.walk_tb(error.__traceback__))
-    finders = (one for one in frames if str(one.f_globals.get("__name__")).startswith(_FINDERS))
+    finders = (f for f in frames if str(f.f_globals.get("__name__")).startswith(_FINDERS))
     values = [value for frame in finders for value in frame.f_locals.values()]
     missing = Path(str(error.filename)) if isinstance(error, FileNotFoundError) else Path()
     for name, module in sorted(sent.items()):
         file = Path(vars(module).get("__file__") or "")
-        is_asked = any(one is module or (type(one) is str and one == name) for one in values)
+        is_asked = any(v is module or (type(v) is str and v == name) for v in values)
         if is_asked or (file.name == "__init__.py" and missing.is_relative_to(file.parent)):
             return (
                 f"only the code of {name!r} was sent with the job: to send its data files too, "

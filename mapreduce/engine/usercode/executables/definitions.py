@@ -18,8 +18,8 @@ def advice(script: str) -> str:
     except (OSError, SyntaxError, ValueError):
         return ""
     body = module.body if ast.get_docstring(module) is None else module.body[1:]
-    names = [one.name for one in body if isinstance(one, _DEFINITIONS)]
-    if not names or not all(isinstance(one, _DEFINITIONS + _PREPARATIONS) for one in body):
+    names = [node.name for node in body if isinstance(node, _DEFINITIONS)]
+    if not names or not all(isinstance(node, _DEFINITIONS + _PREPARATIONS) for node in body):
         return ""
     return (
         f"{script!r} is no program that reads stdin: it only defines {', '.join(names)}. Give one "

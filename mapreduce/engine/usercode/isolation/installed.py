@@ -40,7 +40,7 @@ class Installed:
         if (kind := type(value)) not in self._kinds:
             return False
         if kind not in self._ids:
-            self._ids[kind] = {id(one) for one in self._values if type(one) is kind}
+            self._ids[kind] = {id(other) for other in self._values if type(other) is kind}
         return id(value) in self._ids[kind]
 
 

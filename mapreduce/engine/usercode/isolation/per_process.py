@@ -109,11 +109,11 @@ class _Result:
     @functools.cached_property
     def modules(self) -> Set[str]:
         """The modules that define the classes and functions in the value and the arguments."""
-        found: set[str] = set()
+        names: set[str] = set()
         for level in levels_below([self.value, self.arguments], _without_code):
-            found.update(kind.__module__ for kind in set(map(type, level)))
-            found.update(part.__module__ for part in level if issubclass(type(part), _DEFINITIONS))
-        return found
+            names.update(kind.__module__ for kind in set(map(type, level)))
+            names.update(part.__module__ for part in level if issubclass(type(part), _DEFINITIONS))
+        return names
 
 
 def _without_code(parts: list[Any]) -> list[Any]:
@@ -198,7 +198,7 @@ class Scope:
 
     def modules(self) -> set[str]:
         """Return the modules that must stay loaded because cached results depend on them."""
-        return self._imported.union(*(one.modules for one in self if one.value is not _MISSING))
+        return self._imported.union(*(r.modules for r in self if r.value is not _MISSING))
 
     @property
     def has_results(self) -> bool:

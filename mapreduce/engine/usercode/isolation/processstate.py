@@ -88,7 +88,7 @@ def _variable(name: bytes) -> tuple[Callable[[], Any], Callable[[Any], object]]:
 
     def write(value: bytes | None) -> None:
         variables = _environment | {name: value}
-        _set_environment({key: one for key, one in variables.items() if one is not None})
+        _set_environment({key: data for key, data in variables.items() if data is not None})
 
     return functools.partial(_environment.get, name), write
 
@@ -138,9 +138,9 @@ def _filters() -> list[Any]:
 
 def _merged_filters(old: list[Any], new: list[Any]) -> list[Any]:
     """Apply the change from the warning filters `old` to `new` on top of the current filters."""
-    others = [one for one in _filters() if one not in old and one not in new]
-    place = next((index for index, one in enumerate(new) if one in old), len(new))
-    rest = [one for one in new[place:] if one in _filters() or one not in old]
+    others = [rule for rule in _filters() if rule not in old and rule not in new]
+    place = next((index for index, rule in enumerate(new) if rule in old), len(new))
+    rest = [rule for rule in new[place:] if rule in _filters() or rule not in old]
     return [*new[:place], *others, *rest]
 
 

@@ -143,7 +143,7 @@ def common_seeds(spec: JobSpec) -> list[str]:
 
     The job's parameters also affect the seed, but are not included.
     """
-    used = next((one.common_seeds() for one in sys.meta_path if isinstance(one, Randomness)), "")
+    used = next((hook.common_seeds() for hook in sys.meta_path if isinstance(hook, Randomness)), "")
     return [
         f"{_file(spec)} {used} {_described_step(spec, step)}" for step in range(len(spec.steps))
     ]
@@ -183,10 +183,10 @@ def generators_in(value: Any, is_left_out: Callable[[Any], bool]) -> list[Any]:
     >>> generators_in({"lock": threading.Lock(), "tools": [dice]}, callable) == [dice]
     True
     """
-    found = [value] if is_generator(value) else []
+    generators = [value] if is_generator(value) else []
     for level in levels_below(value, lambda parts: itertools.filterfalse(is_left_out, parts)):
-        found += (part for part in filter(is_generator, level) if not is_left_out(part))
-    return found
+        generators += (part for part in filter(is_generator, level) if not is_left_out(part))
+    return generators
 
 
 def _own_state(generator: Any) -> Any:

@@ -120,9 +120,9 @@ def _used_names(module: str, tree: ast.Module) -> set[str]:
     used = set()
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):
-            aliases |= {one.asname for one in node.names if one.name == module and one.asname}
+            aliases |= {a.asname for a in node.names if a.name == module and a.asname}
         elif isinstance(node, ast.ImportFrom) and node.module == module and not node.level:
-            used |= {one.name for one in node.names}
+            used |= {a.name for a in node.names}
     for node in ast.walk(tree):
         if isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name):
             used |= {node.attr} if node.value.id in aliases else set()
@@ -168,7 +168,7 @@ def imported_by(function: FunctionType) -> Iterator[str]:
     for code in codes_in(function.__code__):
         if _IMPORT not in code.co_code[::2]:
             continue  # most functions import nothing, and disassembling is slow
-        instructions = [one for one in dis.get_instructions(code) if one.opname != "EXTENDED_ARG"]
+        instructions = [op for op in dis.get_instructions(code) if op.opname != "EXTENDED_ARG"]
         triples = zip(instructions, instructions[1:], instructions[2:], strict=False)
         for level, names, instruction in triples:
             if instruction.opcode == _IMPORT:

@@ -23,10 +23,10 @@ def paths_of(steps: Sequence[Step], job_inputs: Sequence[Input]) -> dict[Items, 
 
     Objects with equal content get distinct paths, because a step reads each path only once.
     """
-    inputs = [*(given for step in steps for given in inputs_in(step.inputs)), *job_inputs]
+    inputs = [*(source for step in steps for source in inputs_in(step.inputs)), *job_inputs]
     equals: Counter[str] = Counter()
     paths = {}
-    for items in dict.fromkeys(one.path for one in inputs if isinstance(one.path, Items)):
+    for items in dict.fromkeys(i.path for i in inputs if isinstance(i.path, Items)):
         equals[items.digest] += 1
         paths[items] = numbers.path_of(items, equals[items.digest])
     return paths

@@ -107,8 +107,8 @@ def _loaded(spec: JobSpec, data: bytes, run: str) -> Program:
     module = load_source(data, spec.code.filename, MODULE)
     sys.modules[module_name(run)] = module
     if spec.code.job is not None:
-        found = job_in(module, spec.code, _accepted_params(module, spec))
-        job = compiled(found, spec.code, **spec.pipeline_options)
+        defined = job_in(module, spec.code, _accepted_params(module, spec))
+        job = compiled(defined, spec.code, **spec.pipeline_options)
         return program_of(job.steps, job.inputs)
     steps = tuple(_step(module, spec.code, step) for step in spec.steps)
     others = (_named(module, spec.code, name) for name in spec.code.mappers)
@@ -150,7 +150,7 @@ def _accepted_params(module: ModuleType, spec: JobSpec) -> Mapping[str, str]:
     if _is_job(value):
         return {}
     parameters = inspect.signature(value).parameters
-    if any(one.kind is one.VAR_KEYWORD for one in parameters.values()):
+    if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values()):
         return spec.params
     return {name: text for name, text in spec.params.items() if name in parameters}
 
@@ -228,11 +228,11 @@ class _NewClasses(_Unpickler):
     """
 
     def find_class(self, module: str, name: str) -> Any:
-        found = super().find_class(module, name)
+        resolved = super().find_class(module, name)
         if name in ("_make_skeleton_class", "_make_skeleton_enum"):
             # Pass None for the tracking ID by which cloudpickle would find the original class.
-            return lambda *parts: found(*parts[:-2], None, parts[-1])
-        return found
+            return lambda *parts: resolved(*parts[:-2], None, parts[-1])
+        return resolved
 
 
 # Modules pickled by value. Stored jobs refer to these functions, so don't rename them. ------------

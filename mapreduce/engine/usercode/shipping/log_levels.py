@@ -12,15 +12,15 @@ def of_program() -> dict[str, int]:
     """Return the lowest level that each logger shows, unless inherited. "" names the root."""
     # Skip subclasses of `Logger`, because only their own library can create them in a task.
     known = list(logging.root.manager.loggerDict.values())
-    named = [one for one in known if type(one) is logging.Logger and (one.level or one.handlers)]
-    levels = {one.name: _shown(one) for one in named if _shown(one) != _shown(one.parent)}
+    named = [log for log in known if type(log) is logging.Logger and (log.level or log.handlers)]
+    levels = {log.name: _shown(log) for log in named if _shown(log) != _shown(log.parent)}
     return levels if (root := _shown(logging.root)) == logging.WARNING else {"": root, **levels}
 
 
 def _shown(logger: logging.Logger | None) -> int:
     logger = logger or logging.root
-    handlers = (one for one in _handlers(logger) if not isinstance(one, logging.NullHandler))
-    handled = min((one.level for one in handlers), default=logging.WARNING)
+    handlers = (h for h in _handlers(logger) if not isinstance(h, logging.NullHandler))
+    handled = min((h.level for h in handlers), default=logging.WARNING)
     return max(logger.getEffectiveLevel(), handled, logging.root.manager.disable + 1)
 
 

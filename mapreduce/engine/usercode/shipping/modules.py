@@ -21,13 +21,13 @@ _ARCHIVES = (".zip", ".whl", ".egg")
 _CODE = (*SOURCE_SUFFIXES, *EXTENSION_SUFFIXES)
 
 
-def with_beside(given: Iterable[SideFile], source: bytes, path: Path) -> tuple[SideFile, ...]:
+def with_beside(explicit: Iterable[SideFile], source: bytes, path: Path) -> tuple[SideFile, ...]:
     """Return a job's explicit modules, plus those next to its source file that it imports."""
-    given = tuple(given)
-    names = {_import_name(module.name) for module in given}
-    others = (one for one in modules_beside(source, path) if _import_name(one.name) not in names)
+    explicit = tuple(explicit)
+    names = {_import_name(module.name) for module in explicit}
+    others = (p for p in modules_beside(source, path) if _import_name(p.name) not in names)
     beside = (SideFile(name=p.name, path=str(p), code_only=_is_large(p)) for p in others)
-    return (*given, *beside)
+    return (*explicit, *beside)
 
 
 def _import_name(file: str) -> str:

@@ -92,7 +92,7 @@ def pickle_program(
         late |= imported
     compared = Compared()
     if same_machine or sent_as_files or left_out:
-        compared = compare(pickler.code, {one.__name__ for one in own} - left_out | {"__main__"})
+        compared = compare(pickler.code, {m.__name__ for m in own} - left_out | {"__main__"})
     levels = log_levels.of_program()
     return Code(kind="pickle", filename=filename, compared=compared, log_levels=levels), data
 
@@ -123,7 +123,7 @@ def _pickled(program: Program, own: Iterable[ModuleType], late: _Names) -> tuple
     except Exception as error:  # an object's own methods may raise any error
         raise _refusal(error, program, late) from error
     code = file.getvalue()
-    others = _classes_in(one for one in own if one in modules or one.__name__.encode() in code)
+    others = _classes_in(m for m in own if m in modules or m.__name__.encode() in code)
     file = io.BytesIO()
     pickler = _Pickler(file)
     names = others | _by_name(code_pickler.functions) | needed
@@ -144,10 +144,10 @@ def _refusal(error: Exception, program: Program, late: _Names) -> JobError:
             value = vars(sys.modules[module])[name]
             tracer.sent.append(loading.make_module({"__name__": module, name: value}))
             tracer.dump(value)
-    found = culprit(tracer.sent, functools.partial(_can_pickle, _DataPickler))
-    found = found or decorated(tracer.sent, functools.partial(_can_pickle, _Pickler))
+    cause = culprit(tracer.sent, functools.partial(_can_pickle, _DataPickler))
+    cause = cause or decorated(tracer.sent, functools.partial(_can_pickle, _Pickler))
     return JobError(
-        f"the job's code can't be pickled{found and f' because of {found}'}: {error}. Make the "
+        f"the job's code can't be pickled{cause and f' because of {cause}'}: {error}. Make the "
         "object in a function with @mapreduce.per_process; or, if it belongs to a module of yours, "
         "send that file with the job: modules=[...]"
     )
@@ -218,7 +218,7 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if lazy_annotations.ARE_LAZY and isinstance(value, type) and reduced is not NotImplemented:
             return self._sent_class(value, reduced)
         if type(value) is ModuleType and (copy := self.copy_of(vars(value))):
-            names = {name: one for name, one in vars(value).items() if name != "__builtins__"}
+            names = {name: attr for name, attr in vars(value).items() if name != "__builtins__"}
             return loading.whole_module, (copy,), names, None, None, loading.fill_module
         if isinstance(value, FunctionType) and reduced is not NotImplemented:
             return self._sent_function(value, reduced)
@@ -313,14 +313,14 @@ def _goes_by_name(value: Any) -> bool:
     if module is None or module.__name__ in by_value:
         return False
     path = getattr(value, "__qualname__", getattr(value, "__name__", "")).split(".")
-    found = functools.reduce(lambda owner, name: getattr(owner, name, None), path, module)
-    return getattr(found, "__func__", found) is value
+    resolved = functools.reduce(lambda owner, name: getattr(owner, name, None), path, module)
+    return getattr(resolved, "__func__", resolved) is value
 
 
 def _reduced_cache(cached: Any) -> tuple[Any, ...]:
     """Return a reduce tuple that recreates an `lru_cache` function with an empty cache."""
     options = cached.cache_parameters()
-    attributes = {name: one for name, one in vars(cached).items() if name != "cache_parameters"}
+    attributes = {name: attr for name, attr in vars(cached).items() if name != "cache_parameters"}
     arguments = cached.__wrapped__, options["maxsize"], options["typed"]
     return loading.make_cached, arguments, attributes
 

@@ -52,10 +52,10 @@ def given(paths: Iterable[str | Path]) -> tuple[SideFile, ...]:
     return joined(sides)
 
 
-def joined(*some: Iterable[SideFile]) -> tuple[SideFile, ...]:
+def joined(*lists: Iterable[SideFile]) -> tuple[SideFile, ...]:
     """Join several lists, without duplicates. Raises `JobError` if two files have the same name."""
     by_name: dict[str, SideFile] = {}
-    for side in itertools.chain(*some):
+    for side in itertools.chain(*lists):
         if by_name.setdefault(side.name, side) != side:
             raise JobError(
                 f"the job has two side files or modules named {side.name!r}: "
@@ -192,7 +192,7 @@ def importable(paths: Sequence[str]) -> Iterator[None]:
         yield
     finally:
         # Find all before deleting any: the path of a package may depend on its parent package.
-        imported = [name for name, one in list(sys.modules.items()) if _comes_from(one, paths)]
+        imported = [name for name, mod in list(sys.modules.items()) if _comes_from(mod, paths)]
         for name in imported:
             del sys.modules[name]
         sys.modules.update(replaced)

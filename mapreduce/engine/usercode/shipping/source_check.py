@@ -86,19 +86,21 @@ def not_async(concurrency: int) -> JobError:
 
 def _async_mappers(tree: ast.Module) -> dict[str, bool]:
     """Return whether each function and mapper class in a file is async, where that is certain."""
-    found: dict[str, bool] = {}
-    for one in tree.body:
-        if isinstance(one, ast.ClassDef):
-            own = {part.name: part for part in one.body if isinstance(part, _Function)}
+    is_async: dict[str, bool] = {}
+    for node in tree.body:
+        if isinstance(node, ast.ClassDef):
+            own = {part.name: part for part in node.body if isinstance(part, _Function)}
             kinds = [_is_async(own[name]) for name in MAP_METHODS if name in own]
-            kind = next(iter(kinds or [found[base] for base in _bases(one) & found.keys()]), None)
-        elif isinstance(one, _Function):
-            kind = _is_async(one)
+            kind = next(
+                iter(kinds or [is_async[base] for base in _bases(node) & is_async.keys()]), None
+            )
+        elif isinstance(node, _Function):
+            kind = _is_async(node)
         else:
             continue
         if kind is not None:
-            found[one.name] = kind
-    return found
+            is_async[node.name] = kind
+    return is_async
 
 
 def _is_async(function: _Function) -> bool | None:
@@ -115,7 +117,7 @@ def check_classes(source: bytes, spec: JobSpec) -> None:
     A `PartitionReducer` does not support all options, and `map_table` needs input that can be
     read as tables. Only classes that the file itself defines are checked.
     """
-    classes = [one for one in ast.walk(parsed(source)) if isinstance(one, ast.ClassDef)]
+    classes = [node for node in ast.walk(parsed(source)) if isinstance(node, ast.ClassDef)]
     partition_reducers = _partition_reducers(classes)
     for step in spec.steps:
         if step.reducer in partition_reducers:
@@ -128,40 +130,40 @@ def _check_mappers(spec: JobSpec, table_mappers: set[str]) -> None:
     Plan(spec).check()
     for index, step in enumerate(spec.steps):
         mappers = step.mapper, *spec.code.mappers
-        for given in Plan(spec).inputs(index, str):
-            if given.mapper >= len(mappers):
+        for source in Plan(spec).inputs(index, str):
+            if source.mapper >= len(mappers):
                 raise JobError(
-                    f"an input of {step.label(index)} has the mapper {given.mapper}, but the job's "
+                    f"an input of {step.label(index)} has the mapper {source.mapper}, but the job's "
                     f"code names {len(spec.code.mappers)} mappers"
                 )
-            if mappers[given.mapper] in table_mappers:
-                formats.table_reader(formats.reading(given.format))
+            if mappers[source.mapper] in table_mappers:
+                formats.table_reader(formats.reading(source.format))
 
 
 def _partition_reducers(classes: Iterable[ast.ClassDef]) -> set[str]:
     """Return the names of the direct and indirect subclasses of `PartitionReducer`."""
     names = {"PartitionReducer"}
-    for one in classes:
-        if _bases(one) & names:
-            names.add(one.name)
+    for node in classes:
+        if _bases(node) & names:
+            names.add(node.name)
     return names
 
 
 def _table_mappers(classes: Iterable[ast.ClassDef]) -> set[str]:
     """Return the names of the classes that map with `map_table`."""
     methods: dict[str, set[str]] = {}
-    for one in classes:
-        own = {part.name for part in one.body if isinstance(part, _Function)}
-        methods[one.name] = own.union(*(methods.get(base, ()) for base in _bases(one)))
+    for node in classes:
+        own = {part.name for part in node.body if isinstance(part, _Function)}
+        methods[node.name] = own.union(*(methods.get(base, ()) for base in _bases(node)))
     return {
         name
-        for name, has in methods.items()
-        if next(filter(has.__contains__, MAP_METHODS), "") == "map_table"
+        for name, defined in methods.items()
+        if next(filter(defined.__contains__, MAP_METHODS), "") == "map_table"
     }
 
 
-def _bases(one: ast.ClassDef) -> set[str]:
-    return {ast.unparse(base).rpartition(".")[2] for base in one.bases}
+def _bases(node: ast.ClassDef) -> set[str]:
+    return {ast.unparse(base).rpartition(".")[2] for base in node.bases}
 
 
 def _check_has(name: str | bool | None, names: Sequence[str], filename: str) -> None:

@@ -43,7 +43,7 @@ def stored(spec: JobSpec, pickled: bytes) -> tuple[JobSpec, bytes]:
 
 def fetched(spec: JobSpec, code: bytes, find_file: Callable[[str], Path]) -> bytes:
     """Return a job's stored code, reading it through `find_file` if it is in a side file."""
-    side = next((one for one in spec.files if one.name == CODE_FILE), None)
+    side = next((file for file in spec.files if file.name == CODE_FILE), None)
     return code if side is None else side.content or find_file(CODE_FILE).read_bytes()
 
 
@@ -54,9 +54,9 @@ def pickle_of(spec: JobSpec, code: bytes) -> bytes:
 
 def _with_holes(pickled: bytes, env: Mapping[str, str]) -> bytes:
     names = {value.encode(): name for value, name in secrets_in(env).items()}
-    if not (found := [value for value in names if value in pickled]):
+    if not (present := [value for value in names if value in pickled]):
         return pickled
-    parts = re.split(b"(%s)" % b"|".join(map(re.escape, found)), pickled)
+    parts = re.split(b"(%s)" % b"|".join(map(re.escape, present)), pickled)
     holes = [(names[part], len(part)) if at % 2 else part for at, part in enumerate(parts)]
     return HOLES + msgspec.msgpack.encode(holes)
 

@@ -27,8 +27,8 @@ def decorated(sent: Sequence[Any], can_pickle: Callable[[Any], bool]) -> str:
 
     This is the fallback for `culprit`. Here `can_pickle` must not skip code.
     """
-    wrappers = (one for one in sent if isinstance(one, FunctionType) and "__wrapped__" in vars(one))
-    failing = [one for one in wrappers if not can_pickle(one)]
+    wrappers = (f for f in sent if isinstance(f, FunctionType) and "__wrapped__" in vars(f))
+    failing = [f for f in wrappers if not can_pickle(f)]
     return f"the decorator of {_name_of(failing[-1])}" if failing else ""
 
 
@@ -60,15 +60,15 @@ def _described(owner: Any, name: str, sent: Sequence[Any]) -> str:
             return f"a default argument of {_name_of(owner)}"
         return f"`{name}`, which {_name_of(owner)} uses"
     space = owner if isinstance(owner, ModuleType) else _class_of(owner)
-    functions = [one for one in (*sent, *vars(space).values()) if isinstance(one, FunctionType)]
-    users = (one for one in functions if one.__name__ != "__init__")
-    user = next((one for one in users if name in names_in(one.__code__)), None)
+    functions = [f for f in (*sent, *vars(space).values()) if isinstance(f, FunctionType)]
+    users = (f for f in functions if f.__name__ != "__init__")
+    user = next((f for f in users if name in names_in(f.__code__)), None)
     variable = f"`{space.__name__}.{name}`"
     if user:
         return f"{variable}, which {_name_of(user)} uses"
     if space is not owner or not isinstance(owner, ModuleType):
         return variable
-    user = next((one for one in functions if _names_module(one, owner)), None)
+    user = next((f for f in functions if _names_module(f, owner)), None)
     return f"{variable}, whose whole module {_name_of(user) if user else 'the job'} uses"
 
 
