@@ -116,7 +116,7 @@ class Randomness:
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        """Hook the import of `numpy.random` to seed it. See `importlib.abc.MetaPathFinder`."""
+        """Make importing `numpy.random` seed it. See `importlib.abc.MetaPathFinder`."""
         if name != _NUMPY:
             return None
         others = (finder for finder in sys.meta_path if finder is not self)

@@ -68,8 +68,8 @@ class Source(NamedTuple):
 def read(source: bytes, package: str = "") -> Source:
     """Parse the source of a module in `package`. Invalid source raises `SyntaxError`.
 
-    >>> found = read(b"import os, re\\nSIZE = len('abc')\\nos.nice(SIZE)  # why")
-    >>> [(one.title, one.defines) for one in found.statements]
+    >>> source = read(b"import os, re\\nSIZE = len('abc')\\nos.nice(SIZE)  # why")
+    >>> [(stmt.title, stmt.defines) for stmt in source.statements]
     [('os', ('os',)), ('re', ('re',)), ('SIZE', ('SIZE',)), ('os.nice(SIZE)', ())]
     """
     with warnings.catch_warnings(action="ignore"):  # The import has already shown any warnings.
