@@ -7,7 +7,7 @@ import pytest
 
 from mapreduce import Cluster, Job, Mapper
 from mapreduce.errors import JobError
-from mapreduce.features.reuse.code.named import MOST_FILES
+from mapreduce.features.reuse.code.named import MAX_FILES
 from tests.integration.job_cluster import MAPS, REDUCES, SOURCE, HeldJob, JobCluster
 from tests.waiting import wait_until
 
@@ -37,7 +37,7 @@ def cluster(running: JobCluster) -> Iterator[JobCluster]:
 
 
 def with_finished_maps(cluster: JobCluster, folder: Path, name: str, **options: object) -> HeldJob:
-    for number in range(MOST_FILES + 1):  # so that the marks in the folder don't count for reuse
+    for number in range(MAX_FILES + 1):  # so that the marks in the folder don't count for reuse
         (folder / str(number)).touch()
     job = HeldJob(cluster, folder, name, "reduce", bulk_bytes=BULK_BYTES, slow_start=1, **options)
     job.wait_until_held()

@@ -121,7 +121,7 @@ class Scheduler(SchedulerTables):
         if event.job in self._jobs or event.job in self._forgotten:
             return
         person = self._people.setdefault(event.person, Person(event.person))
-        job = ScheduledSubjob.of(event, person, self._now)
+        job = ScheduledSubjob.from_event(event, person, self._now)
         job.reduces_valid_from = self._step if event.maps_vary else 0
         self._places.step_started(job)
         for other in self._active.values():

@@ -166,7 +166,7 @@ class ScheduledSubjob:
     """The worker on which a slot is held for the job's next stage, or "" (see `places`)."""
 
     @classmethod
-    def of(cls, event: JobStarted, person: Person, now: float) -> "ScheduledSubjob":
+    def from_event(cls, event: JobStarted, person: Person, now: float) -> "ScheduledSubjob":
         maps = Stage(event.job, "map", event.map_nodes)
         reduces = Stage(event.job, "reduce", event.reduce_nodes)
         return cls(event.job, event, person, maps, reduces, now, paused=event.paused)

@@ -17,8 +17,8 @@ from mapreduce.engine.usercode.isolation.randomness import is_generator
 from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.features.reuse.code.values import Digests
 
-MOST_ITEMS = 100_000
-MOST_BYTES = 16_000_000
+MAX_ITEMS = 100_000
+MAX_BYTES = 16_000_000
 """A value whose contents exceed either limit is compared only by its type and length."""
 
 _COUNTED = {list, dict, defaultdict, set, frozenset}
@@ -76,7 +76,7 @@ class _Digests(Digests):
     def _count(self, items: int = 0, size_bytes: int = 0) -> None:
         self._items += items
         self._bytes += size_bytes
-        if self._items > MOST_ITEMS or self._bytes > MOST_BYTES:
+        if self._items > MAX_ITEMS or self._bytes > MAX_BYTES:
             raise _TooLarge
 
     def _write(self, kind: str, data: Any = b"") -> None:

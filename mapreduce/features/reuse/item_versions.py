@@ -15,7 +15,7 @@ from mapreduce.engine.plan.specs import ITEMS_FILE
 from mapreduce.engine.runs.run import Run
 
 
-def of_blocks(store: Store, run: Run, path: str) -> dict[int, str]:
+def block_versions(store: Store, run: Run, path: str) -> dict[int, str]:
     """Return each block's digest, keyed by the index of the block's first item.
 
     The result is empty if the side file with the items has changed since it was submitted.

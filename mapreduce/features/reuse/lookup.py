@@ -119,7 +119,7 @@ class Lookup:
         last = self.last_run
         old = last.recipes.get(name)
         refusals = self._refusals[subjob]
-        return reasons.of(self.recipes[subjob], old, name in last.accepted, refusals)
+        return reasons.explain(self.recipes[subjob], old, name in last.accepted, refusals)
 
     def paths_read(self) -> tuple[str, ...]:
         """Return the files that cached tasks have read, which must be checked for changes."""

@@ -16,12 +16,12 @@ from msgspec.structs import replace
 from mapreduce.engine.runs.run import Run
 from mapreduce.features.outcomes import CodePrint, Reads, StepPrints
 from mapreduce.features.reuse import effects
-from mapreduce.features.reuse.code.messages import COPIED, MOST_READ, TOO_MANY
+from mapreduce.features.reuse.code.messages import COPIED, MAX_FILES_READ, TOO_MANY
 from mapreduce.features.reuse.ingredients import digest
 from mapreduce.features.reuse.requests import Resources
 from mapreduce.features.skipping.selection import LIMITS, limits_of
 
-MOST_PATHS = 100_000
+MAX_PATHS = 100_000
 """The maximum number of read paths in a `Paths` record. Tasks that read others run again."""
 
 
@@ -59,7 +59,7 @@ class Total:
         return Paths(tuple(self._files), dict.fromkeys(sorted(self._written), ""))
 
     def reads(self) -> Reads:
-        if len(self._files) > MOST_READ:
+        if len(self._files) > MAX_FILES_READ:
             return Reads(never=TOO_MANY)
         return Reads(dict(self._files), context=dict(self._context), never=self._never)
 
@@ -128,9 +128,9 @@ class Checker:
         """Add the paths that the tasks of a step have used to the records of its code."""
         for key, code in zip(self._keys[step], self._code[step].all):
             old = self._records[key]
-            read = tuple(dict.fromkeys([*used.read, *old.read]))[:MOST_PATHS]
+            read = tuple(dict.fromkeys([*used.read, *old.read]))[:MAX_PATHS]
             added = [path for path in used.written if path not in old.written]
-            capacity = max(0, MOST_READ - len(old.written))
+            capacity = max(0, MAX_FILES_READ - len(old.written))
             new = Paths(
                 read, old.written | {path: code.named.get(path, "") for path in added[:capacity]}
             )

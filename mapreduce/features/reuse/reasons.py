@@ -8,7 +8,9 @@ from mapreduce.features.reuse.ingredients import Recipe
 SHOWN = 3
 
 
-def of(new: Recipe, old: Recipe | None, had_older_code: bool, of_reads: Iterable[str] = ()) -> str:
+def explain(
+    new: Recipe, old: Recipe | None, had_older_code: bool, of_reads: Iterable[str] = ()
+) -> str:
     """Explain why some of a subjob's tasks were not found in the cache.
 
     `old` and `had_older_code` describe the job's previous run. `of_reads` lists the changed

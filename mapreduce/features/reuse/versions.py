@@ -105,7 +105,7 @@ def of_step(
     for path, part in slices.items():
         file = _of_file(own[part.input], part, began_ns)._replace(derived=frozenset(derived[path]))
         if part.source == "range" and path.startswith(ITEMS):
-            file = file._replace(blocks=item_versions.of_blocks(store, run, path))
+            file = file._replace(blocks=item_versions.block_versions(store, run, path))
         elif part.source == "local" and not own[part.input].is_copy:
             file = file._replace(is_output=is_output(Path(located(run, path)).parent))
         is_safe = _is_sealed(part) or not is_shared(own[part.input], part.source)

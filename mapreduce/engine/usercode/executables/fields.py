@@ -25,7 +25,7 @@ FEED_BYTES = 256 << 10
 """The approximate size of a block of lines."""
 _BATCH_BYTES = 4 * FEED_BYTES
 """The memory budget for one block's records, which are larger as objects than as lines."""
-_MOST_RECORDS = 8192
+_MAX_RECORDS = 8192
 _FEW_VALUES = 16
 """A key with fewer values than this, the usual case, is encoded without measuring their size."""
 _VALUE = operator.itemgetter(1)
@@ -61,7 +61,7 @@ def lines_of_pairs(records: Iterator[Pair], separator: bytes) -> Iterator[bytes]
 
 
 def _encoded(items: Iterator[Any], encode: Callable[[list[Any]], bytes]) -> Iterator[bytes]:
-    return map(encode, batches(items, _MOST_RECORDS, _BATCH_BYTES))
+    return map(encode, batches(items, _MAX_RECORDS, _BATCH_BYTES))
 
 
 def lines_of_groups(
@@ -76,7 +76,7 @@ def lines_of_groups(
     size = 0
     for key, values in groups:
         few = list(itertools.islice(values, _FEW_VALUES))
-        more = batches(values, _MOST_RECORDS, _BATCH_BYTES) if len(few) == _FEW_VALUES else ()
+        more = batches(values, _MAX_RECORDS, _BATCH_BYTES) if len(few) == _FEW_VALUES else ()
         for part in itertools.chain([few] if few else (), more):
             block = _lines_of_key(as_bytes(key), part, separator)
             ready.append(block)

@@ -130,14 +130,14 @@ def _check_mappers(spec: JobSpec, table_mappers: set[str]) -> None:
     Plan(spec).check()
     for index, step in enumerate(spec.steps):
         mappers = step.mapper, *spec.code.mappers
-        for source in Plan(spec).inputs(index, str):
-            if source.mapper >= len(mappers):
+        for entry in Plan(spec).inputs(index, str):
+            if entry.mapper >= len(mappers):
                 raise JobError(
-                    f"an input of {step.label(index)} has the mapper {source.mapper}, but the job's "
+                    f"an input of {step.label(index)} has the mapper {entry.mapper}, but the job's "
                     f"code names {len(spec.code.mappers)} mappers"
                 )
-            if mappers[source.mapper] in table_mappers:
-                formats.table_reader(formats.reading(source.format))
+            if mappers[entry.mapper] in table_mappers:
+                formats.table_reader(formats.reading(entry.format))
 
 
 def _partition_reducers(classes: Iterable[ast.ClassDef]) -> set[str]:

@@ -2,8 +2,8 @@
 
 from mapreduce.engine.plan.specs import Task
 
-MOST_READ = 5000
-TOO_MANY = f"the code opens more than {MOST_READ:,} files, which are not compared"
+MAX_FILES_READ = 5000
+TOO_MANY = f"the code opens more than {MAX_FILES_READ:,} files, which are not compared"
 COPIED = "copied"
 """A key of `Reads.context` that means the task's context was copied to another process."""
 

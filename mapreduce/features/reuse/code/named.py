@@ -20,7 +20,7 @@ from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.features.reuse.code import files
 from mapreduce.features.reuse.code.mentions import words_in
 
-MOST_FILES = 1000
+MAX_FILES = 1000
 """A folder or glob pattern with more files than this is left out of the fingerprint."""
 _LEVELS = 3
 """How many folder levels of a path may be separate string literals, as in `root / "a" / "b"`."""
@@ -104,9 +104,9 @@ class Files:
             matches = glob.iglob(f"{glob.escape(path)}/**", recursive=True)  # noqa: PTH207
         else:
             return []
-        paths = list(itertools.islice(matches, MOST_FILES + 1))
+        paths = list(itertools.islice(matches, MAX_FILES + 1))
         data = (file for file in paths if not file.endswith((".py", ".pyc")))
-        return sorted(filter(os.path.isfile, data)) if len(paths) <= MOST_FILES else []
+        return sorted(filter(os.path.isfile, data)) if len(paths) <= MAX_FILES else []
 
     def _is_data(self, folder: str, code: Collection[str]) -> bool:
         is_busy = any(files.is_within(path, folder) for path in (*self._busy, *code))
@@ -149,7 +149,7 @@ def _folders(texts: Collection[str], code: Iterable[str]) -> list[str]:
 def _subfolders(folder: str, names: Collection[str]) -> list[str]:
     if files.is_data(files.absolute(folder)):
         with contextlib.suppress(OSError), os.scandir(folder) as entries:
-            first = itertools.islice(entries, 10 * MOST_FILES)
+            first = itertools.islice(entries, 10 * MAX_FILES)
             return sorted(entry.path for entry in first if entry.name in names and entry.is_dir())
     return []
 
@@ -169,7 +169,7 @@ def completions(texts: Iterable[str], code: Iterable[str]) -> Iterator[str]:
     """Yield existing paths that code may build from `texts`, as in `f"rates_{year}.parquet"`."""
     texts = list(filter(_may_be_path, texts))
     yield from (folders := _folders(texts, map(files.absolute, code)))
-    yield from itertools.islice(_numbered(texts, folders), 10 * MOST_FILES)
+    yield from itertools.islice(_numbered(texts, folders), 10 * MAX_FILES)
     for text, folder in itertools.product(texts, ["", *map(glob.escape, folders)]):
         if (start := _BEGINNING.search(text[-200:])) and not os.path.isfile(start[0]):  # noqa: PTH113
             yield from _matches(folder, f"{start[0]}*")
@@ -192,7 +192,7 @@ def _numbered(texts: Iterable[str], folders: Iterable[str]) -> Iterator[str]:
 
 
 def _matches(folder: str, pattern: str) -> Iterator[str]:
-    return itertools.islice(glob.iglob(str(Path(folder, pattern))), MOST_FILES)  # noqa: PTH207
+    return itertools.islice(glob.iglob(str(Path(folder, pattern))), MAX_FILES)  # noqa: PTH207
 
 
 def with_logs(file: str) -> list[str]:

@@ -93,7 +93,7 @@ def of_code(code: types.CodeType) -> tuple[Any, ...]:
     return tuple(getattr(code, name) for name in _CODE_PARTS)
 
 
-def of_function(function: types.FunctionType) -> object:
+def function_parts(function: types.FunctionType) -> object:
     """Return the parts of a function to digest, except its globals and annotations."""
     cells = zip(function.__code__.co_freevars, function.__closure__ or ())
     return (
@@ -103,7 +103,7 @@ def of_function(function: types.FunctionType) -> object:
     )
 
 
-def of_class(kind: type) -> object:
+def class_parts(kind: type) -> object:
     """Return the parts of a class to digest, except its annotations."""
     derived = _OF_PYDANTIC if "__pydantic_fields__" in vars(kind) else ()
     names = [
@@ -129,14 +129,14 @@ def annotations(code: Any) -> dict[str, Any]:
     return dict(library.get_annotations(code, format=library.Format.FORWARDREF))
 
 
-def texts_in_annotations(hints: Iterable[Any]) -> Iterator[str]:
+def strings_in_annotations(hints: Iterable[Any]) -> Iterator[str]:
     for hint in hints:
         if isinstance(text := getattr(hint, "__forward_arg__", hint), str):
             yield text
-        yield from texts_in_annotations(typing.get_args(hint))
+        yield from strings_in_annotations(typing.get_args(hint))
 
 
-def of_object(value: Any) -> object:
+def object_parts(value: Any) -> object:
     """Return the parts of an object to digest, except its class."""
     kind = type(value)
     if kind in _PARTS:

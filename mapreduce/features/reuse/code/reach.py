@@ -259,11 +259,11 @@ class Reach:
 
     def _class(self, kind: type) -> object:
         self.classes.append(kind)
-        return parts.of_class(kind), self._annotations(kind)
+        return parts.class_parts(kind), self._annotations(kind)
 
     def _annotations(self, code: Any) -> object:
         hints = parts.annotations(code)
-        self._add_words(parts.texts_in_annotations(hints.values()))
+        self._add_words(parts.strings_in_annotations(hints.values()))
         return hints
 
     def _function(self, function: FunctionType) -> object:
@@ -275,7 +275,7 @@ class Reach:
         if origins.is_users(function.__globals__):
             self.functions.append(function)
             self._follow_code(function)
-        return parts.of_function(function), self._annotations(function)
+        return parts.function_parts(function), self._annotations(function)
 
     def _follow_code(self, function: FunctionType) -> None:
         space = function.__globals__

@@ -26,7 +26,7 @@ _ATOMS = {type(None), bool, int, float, complex, str, bytes}
 _SCALARS = {*_ATOMS, decimal.Decimal, datetime.date, datetime.timedelta}
 _OF_THIS_RUN = re.compile(r"^/.*/\.modules(?=/)")
 """Matches the folder of the sent modules. It differs in each run, so digests omit it."""
-_LONGEST_TEXT = 10_000
+_MAX_NOTED_LENGTH = 10_000
 
 
 def _ignore(text: str) -> None:
@@ -88,7 +88,7 @@ class Digests:
         kind = type(value)
         if kind is str:
             self._write("str", _OF_THIS_RUN.sub("", value).encode(errors="surrogatepass"))
-            if len(value) <= _LONGEST_TEXT:
+            if len(value) <= _MAX_NOTED_LENGTH:
                 self._note(value)
         elif kind is parts.Prose:
             self._write("prose", value.encode(errors="surrogatepass"))
@@ -127,7 +127,7 @@ class Digests:
         elif kind is set:
             self._add_items("set", self._sorted(value))
         else:
-            self._add_items("object", (kind, parts.of_object(value)))
+            self._add_items("object", (kind, parts.object_parts(value)))
 
     def _add_items(self, kind: str, items: Collection[Any]) -> None:
         self._write(f"{kind} {len(items)}")

@@ -23,7 +23,7 @@ from mapreduce.engine.usercode.task_context import RunningContext
 from mapreduce.features.environments.masking import masked_ours
 from mapreduce.features.outcomes import Reads
 from mapreduce.features.reuse.code import files
-from mapreduce.features.reuse.code.messages import COPIED, MOST_READ, TOO_MANY
+from mapreduce.features.reuse.code.messages import COPIED, MAX_FILES_READ, TOO_MANY
 
 SHARED = 100
 """How many of the first files that a process reads are also attributed to all its later tasks.
@@ -31,7 +31,7 @@ SHARED = 100
 A task may use content that an earlier task cached in memory. Files read by `per_process`
 functions are attributed to later tasks regardless of this limit.
 """
-MOST_WRITTEN = 100
+MAX_FILES_WRITTEN = 100
 
 _EVENTS = frozenset({"open", "os.listdir", "os.scandir", "exec"})
 _WRITES = os.O_WRONLY | os.O_TRUNC | os.O_EXCL
@@ -67,7 +67,7 @@ class Watch:
             for path, version in (self._shared | self._read).items()
             if version == files.MISSING or self._exists(path)
         }
-        if len(self._read) > MOST_READ:
+        if len(self._read) > MAX_FILES_READ:
             return Reads(never=TOO_MANY)
         if unfit := [path for path in read if not self._can_tell(path)]:
             name = masked_ours(ascii(unfit[0]), self._spec.env)
@@ -78,7 +78,7 @@ class Watch:
         noticed = dict(self._noticed)
         if self._noticed.pop("task", None) and not self._is_map:
             del noticed["task"]  # A reduce task's fingerprint always includes its number.
-        return Reads(read, tuple(filter(self._can_tell, written))[:MOST_WRITTEN], noticed)
+        return Reads(read, tuple(filter(self._can_tell, written))[:MAX_FILES_WRITTEN], noticed)
 
     def _exists(self, path: str) -> bool:
         return files.stamp(str(Path(self._folder, path))) != files.MISSING
@@ -102,7 +102,7 @@ class Watch:
         return not is_known and files.is_data(path)
 
     def _add(self, path: str, frame: FrameType) -> None:
-        if len(self._read) > MOST_READ:
+        if len(self._read) > MAX_FILES_READ:
             return
         version = files.version(path) if self._spec.reuses else files.stamp(path)
         if self._shared.get(path, version) != version:

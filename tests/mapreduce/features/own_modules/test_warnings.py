@@ -214,7 +214,7 @@ def test_large_values_count_by_type_and_length():
     def differ(one, other):
         return checksums.checksum(one, {}) != checksums.checksum(other, {})
 
-    most, size = checksums.MOST_ITEMS, checksums.MOST_BYTES
+    most, size = checksums.MAX_ITEMS, checksums.MAX_BYTES
     assert differ([0] * most, [1] * most)
     assert not differ([0] * (most + 1), [1] * (most + 1))
     assert differ([0] * (most + 1), (0,) * (most + 1))
