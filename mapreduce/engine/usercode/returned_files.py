@@ -28,5 +28,5 @@ def blocks_of(name: str, content: object) -> Iterator[tuple[bytes, int]]:
     else:
         raise JobError(
             f"the content of {name!r} must be bytes or a pathlib.Path, not {shown(content)}: "
-            "return text.encode() for a text, or Path(file) for a file"
+            "return text.encode() for a string, or Path(file) for a file"
         )

@@ -139,5 +139,6 @@ def _check_count(name: Any, by: Any) -> tuple[str, int]:
         if isinstance(name, str) and int(by) == by:
             return str.__str__(name), int(by)
     raise JobError(
-        f"a counter has a text as its name and adds whole numbers, not {name!r:.80} and {by!r:.80}"
+        f"a counter has a string as its name and adds whole numbers, "
+        f"not {name!r:.80} and {by!r:.80}"
     )

@@ -72,7 +72,7 @@ def difference(task: TaskId, step: int) -> str:
     return (
         f"--reuse-check: {task} of step {step + 1} gave another result than the one in the cache. "
         "It depends on something that reuse does not see, such as the time, a database or a web "
-        "service: mend that, or run the job without reuse. `mapreduce cache --help` "
+        "service: fix that, or run the job without reuse. `mapreduce cache --help` "
         "tells how to remove the old results"
     )
 

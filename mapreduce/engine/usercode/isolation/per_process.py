@@ -291,7 +291,7 @@ def _result(
     except TypeError as error:
         raise JobError(
             f"the arguments of the per_process function {place_of(function)} must be hashable "
-            f"({error}): pass texts, numbers, paths or tuples"
+            f"({error}): pass strings, numbers, paths or tuples"
         ) from None
     if result is None:
         arguments = _bound(function, args, kwargs)
