@@ -1,7 +1,7 @@
 """A pytest plugin: a test marked `alone` runs in a new pytest process.
 
 That is for a test that counts the garbage, memory or open files of its whole process. In a shared
-one, a collection may end a client of an earlier test, whose thread then changes all these numbers.
+process, the garbage of earlier tests and the threads of libraries change these numbers.
 """
 
 import os

@@ -127,6 +127,7 @@ def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> 
             _release_test(item)
             _release_product_caches()
             _check_module(item)
+            gc.freeze()  # later collections need not examine what has survived this module
 
 
 def _check_module(last_test: pytest.Item) -> None:
@@ -135,8 +136,7 @@ def _check_module(last_test: pytest.Item) -> None:
 
     def find_leaks() -> list[str]:
         nonlocal processes
-        if _leaked_threads():
-            gc.collect()
+        gc.collect()
         processes = child_processes() | _processes_using(folder)
         new_pids = processes.keys() - _reported_pids
         return _leaked_threads() + [_describe(pid, processes[pid]) for pid in new_pids]
@@ -183,8 +183,10 @@ def _release_product_caches() -> None:
     if parallel := sys.modules.get("mapreduce.data.parallel"):
         parallel._threads(os.getpid()).shutdown(wait=False)
         parallel._threads.cache_clear()
-    if file_system := sys.modules.get("dynamo.file_system.core"):
-        file_system.DynamoFileSystem.clear_instance_cache()
+    if file_system := sys.modules.get("dynamo.file_system.clients"):
+        while file_system._clients:
+            _, client = file_system._clients.popitem()
+            client.close()
 
 
 # Threads and processes ---------------------------------------------------------------------------
@@ -207,8 +209,10 @@ def _describe(pid: int, command: str) -> str:
 def child_processes() -> dict[int, str]:
     """Return the command lines of this process's children by their ids, except pytest's helpers."""
     children: dict[int, str] = {}
-    for task in Path("/proc/self/task").glob("*/children"):
-        for pid in map(int, _read_proc(task).split()):
+    # This runs twice for each test, and pathlib would make it several times as slow.
+    threads = os.listdir("/proc/self/task") if sys.platform == "linux" else []  # noqa: PTH208
+    for thread in threads:
+        for pid in map(int, _read_proc(f"self/task/{thread}/children").split()):
             command = _command_line(pid)
             if command and not _HELPER_COMMANDS.search(command):
                 children[pid] = command
@@ -230,13 +234,14 @@ def _command_line(pid: int) -> str:
 
     The arguments that may differ after the restart of a server are left out.
     """
-    command = _read_proc(Path(f"/proc/{pid}/cmdline")).replace("\0", " ").strip()
+    command = _read_proc(f"{pid}/cmdline").replace("\0", " ").strip()
     return re.sub(rf" --ready-fd \d+| {running.PATIENTLY}", "", command)
 
 
-def _read_proc(path: Path) -> str:
+def _read_proc(name: str) -> str:
     """Read a file in /proc. Return "" if its thread or process has ended."""
     try:
-        return os.fsdecode(path.read_bytes())
+        with open(f"/proc/{name}", "rb", buffering=0) as file:  # noqa: PTH123
+            return os.fsdecode(file.read())
     except OSError:
         return ""
