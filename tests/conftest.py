@@ -5,10 +5,10 @@ import os
 import signal
 import sys
 from collections.abc import Generator, Iterator
-from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 
 from dynamo import keyfiles
 from tests import forks, running
@@ -16,6 +16,7 @@ from tests import forks, running
 pytest_plugins = [
     "tests.alone",
     "tests.budget",
+    "tests.collecting",
     "tests.common_cluster",
     "tests.costs",
     "tests.leaks",
@@ -85,21 +86,12 @@ def pytest_make_parametrize_id(val: object, argname: str) -> str | None:
     return None
 
 
-def _is_quick(config: pytest.Config) -> bool:
-    return "not slow" in config.option.markexpr.split(" and ")
-
-
-def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """`make test` need not import a module whose tests are all slow."""
-    if _is_quick(config) and collection_path.match("test_*.py"):
-        return b"\npytestmark = pytest.mark.slow\n" in collection_path.read_bytes() or None
-    return None
-
-
 def pytest_configure(config: pytest.Config) -> None:
     """`make test` leaves out slow tests, and most examples of the others."""
+    from tests.collecting import is_quick  # pytest must be the first to import a plugin
+
     config.addinivalue_line("markers", "spawns: its processes start afresh, not as forks")
-    default = "short" if _is_quick(config) else "repeatable"
+    default = "short" if is_quick(config) else "repeatable"
     settings.load_profile(config.getoption("--hypothesis-profile") or default)
     if examples := os.environ.get("FUZZ_EXAMPLES"):  # `make fuzz`
         settings.register_profile(
@@ -109,6 +101,10 @@ def pytest_configure(config: pytest.Config) -> None:
             max_examples=int(examples),
         )
         settings.load_profile("fuzz")
+    elif not config.getoption("--hypothesis-profile"):
+        # Hypothesis would parse all imported modules for constants to draw. That takes seconds,
+        # and makes a test's examples depend on what earlier tests have imported.
+        providers._get_local_constants = lambda: providers._local_constants
 
 
 @pytest.fixture(scope="session", autouse=True)
@@ -116,13 +112,6 @@ def no_cache_in_the_home_folder(tmp_path_factory: pytest.TempPathFactory) -> Ite
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_CACHE_HOME", str(tmp_path_factory.mktemp("cache")))
         yield
-
-
-def pytest_collection_finish() -> None:
-    """Modules and tests stay to the end: nobody need look for circles among them again and again,
-    which takes another tenth."""
-    gc.collect()
-    gc.freeze()
 
 
 @pytest.fixture(autouse=True)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.budget import PROMISES, ROWS_IN_CI
+from tests.budget import PROMISES, QUICK_ROWS, ROWS_IN_CI
 
 ROOT = Path(__file__).parents[1]
 SAMPLE = """
@@ -35,7 +35,7 @@ def test_every_listed_test_exists():
         file, name, *_ = test.split("::")  # a class may inherit its tests
         return (ROOT / file).exists() and re.search(rf" {name}[(:]", (ROOT / file).read_text())
 
-    stale = [test for test in (*ROWS_IN_CI, *PROMISES.values()) if not exists(test)]
+    stale = [test for test in (*QUICK_ROWS, *ROWS_IN_CI, *PROMISES.values()) if not exists(test)]
     assert not stale, "rename or remove them in tests/budget.toml"
 
 
@@ -53,3 +53,14 @@ def test_only_the_surplus_of_slow_rows_becomes_long(tmp_path, monkeypatch):
     long = collected(tmp_path, "-p", "tests.budget", "-m", "long")
     names = [row.removeprefix("test_sample.py::test_") for row in long]
     assert names == ["rows[2]", "rows[4]", "rows[6]", "rows[7]", "dear"]
+
+
+@pytest.mark.slow
+def test_a_row_that_leaves_the_quick_tests_stays_in_ci(tmp_path, monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", str(ROOT))
+    monkeypatch.delenv("PYTEST_ADDOPTS", raising=False)
+    limit = 'budget.QUICK_ROWS = {"test_sample.py::test_rows": 0}'
+    (tmp_path / "test_sample.py").write_text(SAMPLE + limit)
+    slow = collected(tmp_path, "-p", "tests.budget", "-m", "slow and not long")
+    names = [row.removeprefix("test_sample.py::test_") for row in slow]
+    assert names == ["rows[0]", "rows[1]", "rows[3]", "rows[5]", "other"]

@@ -2,6 +2,7 @@
 
 import doctest
 import importlib
+import linecache
 import tempfile
 from pathlib import Path
 
@@ -21,9 +22,10 @@ DOCUMENTS = [
 
 @pytest.mark.parametrize("name", MODULES)
 def test_examples_in_docstrings_are_true(name: str) -> None:
+    linecache.clearcache()  # before each docstring, doctest's debugger checks all cached files
     runner = doctest.DocTestRunner(verbose=False)
     for docstring in doctest.DocTestFinder().find(importlib.import_module(name)):
-        if docstring.examples:  # for each run a debugger looks at all source files in memory
+        if docstring.examples:
             runner.run(docstring)
     assert runner.tries > 0
     assert runner.failures == 0

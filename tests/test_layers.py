@@ -151,9 +151,17 @@ def source_files(*packages: str) -> list[Path]:
     return sorted(path for package in packages for path in (ROOT / package).rglob("*.py"))
 
 
+def statements(node: ast.AST) -> Iterator[ast.AST]:
+    """Walk a tree like `ast.walk`, but skip its expressions, which are most of its nodes."""
+    yield node
+    for field in ("body", "orelse", "finalbody", "handlers", "cases"):
+        for child in getattr(node, field, ()):
+            yield from statements(child)
+
+
 def imports(module: str, tree: ast.AST) -> Iterator[tuple[int, str, str | None]]:
     """(line, module, name) for every import, also in functions; name is None for `import x`."""
-    for node in ast.walk(tree):
+    for node in statements(tree):
         if isinstance(node, ast.Import):
             yield from ((node.lineno, alias.name, None) for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
@@ -235,6 +243,7 @@ def imports_random(tree: ast.AST) -> bool:
     return any(target == "random" and not name for _, target, name in imports("", tree))
 
 
+@functools.cache
 def import_graph() -> dict[str, set[str]]:
     return {
         module_name(path): {

@@ -1,0 +1,20 @@
+"""A fixture that makes the many inline runs of these tests cheaper."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from mapreduce.engine.usercode.isolation import installed
+
+
+@pytest.fixture(scope="module", autouse=True)
+def installed_objects_are_noted() -> Iterator[None]:
+    """List the objects of all imported libraries once, as a template process does.
+
+    Each inline run would list them again, and pytest has imported the libraries of all tests.
+    """
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(installed, "_noted_modules", set())
+        patch.setattr(installed, "_noted_objects", {})
+        installed.note_for_forks()
+        yield
