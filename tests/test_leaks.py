@@ -17,20 +17,30 @@ from dynamo.net.client import Client
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
 
-ADDRESSES = [f"127.0.0.1:{free_ports(1)[0]}"]
 kept = []
+
+def connect():
+    client = Client(f"127.0.0.1:{free_ports(1)[0]}")
+    client._sessions.here()  # starts the thread, as the first request would
+    return client
+
+def start(*command):
+    process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
+    process.stdin.write(b".")
+    process.stdout.read(1)
+    return process
 """
 LEAKS = {
     "client": """
-def test_first(): kept.append(Client(ADDRESSES))
+def test_first(): kept.append(connect())
 def test_last(): pass
 """,
     "child": """
-def test_first(): kept.append(subprocess.Popen(["cat"], stdin=subprocess.PIPE))
+def test_first(): kept.append(start("cat"))
 """,
     "fixture": """
 @pytest.fixture(scope="session")
-def server(): return subprocess.Popen(["cat", "-"], stdin=subprocess.PIPE)
+def server(): return start("cat", "-")
 def test_first(server): pass
 """,
     "server": """
@@ -43,9 +53,9 @@ def test_first(tmp_path):
 }
 DROPPED_CLIENTS = """
 @pytest.fixture(scope="module")
-def client(): return Client(ADDRESSES)
+def client(): return connect()
 def test_cycle(client):
-    cycle = [Client(ADDRESSES)]
+    cycle = [connect()]
     cycle.append(cycle)
 def test_failure(client):
     assert not client
@@ -69,7 +79,7 @@ def test_a_leak_fails_only_its_module_and_shows_its_origin(tmp_path):
     assert "6 passed, 4 errors" in output
     assert set(re.findall(r"^ERROR test_(\w+)\.py", output, re.MULTILINE)) == set(LEAKS)
     assert "'dynamo-client', started by test_client.py::test_first (call)" in output
-    assert "kept.append(Client(ADDRESSES))" in output
+    assert "kept.append(connect())" in output
     assert "(cat), started by test_child.py::test_first (call)" in output
     assert "(cat -), started by test_fixture.py::test_first (setup)" in output
     assert "test_first0/cluster.ini" in output
