@@ -1,9 +1,10 @@
 """The shuffle: partition, combine, sort, spill, store as pieces, merge, group.
 
-`contract` says what the shuffle promises; the folders `pairs`, `lines` and `tables` implement it.
-The map side and the reduce side exchange pieces: a `Piece` is one run of one map attempt for one
-partition. Both sides have a memory limit. `blocks` describes the stored format;
-docs/internals/shuffle.md explains the whole path of a pair.
+Read `contract` first: it states what the shuffle guarantees. The packages `pairs`, `lines`
+and `tables` implement it. In this package a *run* is a sorted batch of pairs, as in an
+external merge sort. Map tasks send pieces to reduce tasks: a `Piece` is the part of a map
+attempt's run that belongs to one partition. Both sides have a memory limit. `blocks`
+describes the stored format, and docs/internals/shuffle.md explains the whole path of a pair.
 """
 
 from importlib import import_module
@@ -12,7 +13,7 @@ from typing import TYPE_CHECKING
 if not TYPE_CHECKING:
 
     def __getattr__(name):
-        # Lazy, because a master needs `pieces` and little else of this package.
+        # Import lazily, because a master needs little of this package besides `pieces`.
         if name not in ("Collector", "Fold", "LineCollector", "LinePairs", "by_map", "grouped"):
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         return getattr(import_module(f"{__name__}.standalone"), name)

@@ -7,10 +7,10 @@ A block is
              or a table of `map_table`: see `mapreduce.engine.shuffle.tables.blocks`
              or an `ItemTable` of pairs: see `mapreduce.data.columnar.arrays`
 
-`keys` are sorted. `counts` has the number of values of each key, or is None if each key has one
-value. The values of a key may continue in the next block, or in another entry with the same key.
-`Packed` has the same columns as bytes. `Lines` are complete
-lines of executables, sorted by key.
+`keys` is sorted. `counts` contains the number of values of each key, or is None if each key
+has one value. A key with its values is an *entry*. The values of a key may continue in
+another entry, possibly in the next block. `Packed` contains the same columns, encoded as
+bytes. `Lines` contains the output lines of an executable, sorted by key.
 """
 
 import bisect
@@ -37,35 +37,39 @@ from mapreduce.errors import BadPair
 BLOCK_BYTES = 1 << 20
 """The target size of a block before compression."""
 MAX_BLOCK_BYTES = 4 << 20
-"""A block that is larger after compression is cut in two, unless it has a single value."""
+"""The maximum compressed size of a block with several values. Larger blocks are halved."""
 CUT_VALUES = 1024
-"""The most values in an entry. A key may have several entries, which need not be in one block."""
+"""The maximum number of values per entry. A key's entries may span several blocks."""
 
 _TABLE = b"\xff\xff\xff\xff"
 """The first bytes of a serialized table. Every pickle begins with 0x80."""
 _CHECKSUM = struct.Struct(">I")
 _HURRIED_BYTES = range(128 << 10, MAX_BLOCK_BYTES // 2)
-"""Smaller blocks would save little. Whether a larger one fits must not depend on the runner."""
+"""The block sizes that `for_one_machine` compresses with a faster level.
+
+Smaller blocks would save little time. Larger blocks always use the normal level, because
+whether a block fits into the store must not depend on the runner.
+"""
 _FIRST_KEYS = 256
 _are_scalars = {type(None), bool, int, float, str, bytes}.issuperset
 _LARGEST = 8
-"""The approximate limit for the memory use of a block's values, as a multiple of its size."""
+"""The approximate limit on the memory of a block's objects, as a multiple of the block size."""
 
 Values = tuple[list[int] | None, Sequence[Any]]
-"""The values of some keys: the number for each key (None if each has one), and all values."""
+"""The value count of each key (None if all counts are 1), and all values in one sequence."""
 Columns = tuple[list[Any], list[int] | None, Sequence[Any]]
-"""The keys, the number of values for each, and all values."""
+"""A decoded block: the keys, the value count of each key, and all values in one sequence."""
 Entry = tuple[Any, list[Any]]
-"""A key with values."""
+"""A key with some or all of its values."""
 
 
 class _Zstd(threading.local):
-    """A compressor and a decompressor for each thread, as it takes long to create them."""
+    """Per-thread zstd compressors and a decompressor, reused because they are slow to create."""
 
     def __init__(self) -> None:
         self.compress = zstandard.ZstdCompressor(level=1).compress
         self.compress_quickly = zstandard.ZstdCompressor(level=-5).compress
-        self.wrap = zstandard.ZstdCompressor(level=-10_000).compress  # it hardly compresses
+        self.wrap = zstandard.ZstdCompressor(level=-10_000).compress  # almost no compression
         self.is_for_one_machine = False
         self.uncompressed_bytes = 0
         self.decompress = zstandard.ZstdDecompressor().decompress
@@ -76,8 +80,11 @@ _zstd = _Zstd()
 
 @contextlib.contextmanager
 def for_one_machine(uncompressed_bytes: int = 0) -> Iterator[None]:
-    """Meanwhile, this thread compresses large blocks in a hurry: no network will carry them. It
-    only wraps their first `uncompressed_bytes` in zstd's format."""
+    """Make this thread favour speed over size when it compresses large blocks.
+
+    Use this context for blocks that will not cross a network. Large blocks up to a total of
+    `uncompressed_bytes` are merely wrapped in the zstd format.
+    """
     before = _zstd.is_for_one_machine, _zstd.uncompressed_bytes
     _zstd.is_for_one_machine = True
     _zstd.uncompressed_bytes = uncompressed_bytes
@@ -96,7 +103,7 @@ class Block(NamedTuple):
 
 
 class CorruptBlock(Exception):
-    """A block fails its checksum, or is not in its format."""
+    """A block has a wrong checksum or an invalid format."""
 
 
 PackedColumns = tuple[bytes, bytes, bytes, bytes]
@@ -104,8 +111,10 @@ PackedColumns = tuple[bytes, bytes, bytes, bytes]
 
 
 class Packed(NamedTuple):
-    """The columns of a block as map tasks write them. `keys` and `values` are sequences of
-    pickle's codes (`codes`). Numbers have 4 bytes, little-endian.
+    """The columns of a block, encoded as bytes. Map tasks write this form.
+
+    `keys` and `values` are sequences of pickle opcodes (see `codes`). The other two fields
+    use 4-byte little-endian integers:
 
         sizes   for each entry: the number of its values, and their size
         orders  empty in pieces. In spilled runs, for each entry: the sizes of its key, of its
@@ -118,7 +127,7 @@ class Packed(NamedTuple):
     orders: bytes
 
     def columns(self) -> Columns:
-        """Decode it without the core.
+        """Decode the columns in plain Python, without the compiled core.
 
         >>> Packed(b"\\x8c\\x02to", struct.pack("<II", 2, 3), b"K\\x07N", b"").columns()
         (['to'], [2], [7, None])
@@ -134,10 +143,11 @@ def encoded(
     values_of: Callable[[Sequence[Any]], Values],
     block_bytes: int = BLOCK_BYTES,
 ) -> Iterator[Block]:
-    """Encode a sorted run as blocks. The size of each block determines the number of keys in the
-    next one.
+    """Encode a sorted run as blocks of about `block_bytes`.
 
-    `values_of` returns the values of some keys. Raises `BadPair` for a pair that can't be pickled.
+    `values_of` returns the values for a batch of keys. The encoded size of each batch
+    determines the number of keys in the next. Raises `BadPair` for a pair that can't be
+    pickled.
     """
     start = 0
     step = _FIRST_KEYS
@@ -149,12 +159,12 @@ def encoded(
         for block in _blocks(batch, counts, values, block_bytes):
             yield block
             size_bytes += block.size_bytes
-        # At most twice as many keys, because the next ones may be much larger.
+        # At most double the batch, because the following pairs may be much larger.
         step = max(1, min(2 * step, block_bytes * len(batch) // max(size_bytes, 1)))
 
 
 def encoded_entries(entries: Iterable[Entry], block_bytes: int) -> Iterator[Block]:
-    """Like `encoded`, for a stream of entries, each with at most `CUT_VALUES` values."""
+    """Encode a stream of entries, each with at most `CUT_VALUES` values, as blocks."""
     limit = CUT_VALUES
     held: list[Entry] = []
     count = held_bytes = 0
@@ -191,12 +201,12 @@ def encoded_lines(lines: Iterable[Lines], block_bytes: int = BLOCK_BYTES) -> Ite
 
 
 def decoded(data: bytes) -> Columns:
-    """Decode any block. Raises `CorruptBlock`."""
+    """Decode a block of any kind into keys, counts and values. Raises `CorruptBlock`."""
     return columns_of(unpacked(data))
 
 
 def columns_of(content: Any) -> Columns:
-    """Decode the content of any block."""
+    """Convert a block's content, as returned by `unpacked`, into keys, counts and values."""
     if isinstance(content, Packed):
         return content.columns()
     if isinstance(content, ItemTable):
@@ -212,7 +222,10 @@ def columns_of(content: Any) -> Columns:
 
 
 def separate_columns_of(content: Any) -> Columns:
-    """Like `columns_of`, but no two values share a part, as if the core had encoded each."""
+    """Return `columns_of(content)`, with values copied so that they share no objects.
+
+    This matches the compiled core, which encodes each value separately.
+    """
     keys, counts, values = columns_of(content)
     if isinstance(content, Packed) or (type(values) is list and _are_scalars(map(type, values))):
         return keys, counts, values
@@ -220,8 +233,11 @@ def separate_columns_of(content: Any) -> Columns:
 
 
 def unpacked(data: bytes) -> Any:
-    """The content of a block: `Columns`, `Packed`, `Lines`, an `ItemTable` or a serialized table.
-    Raises `CorruptBlock`."""
+    """Verify and decompress a block, and return its content.
+
+    The content is `Columns`, `Packed`, `Lines`, an `ItemTable` or a serialized Arrow table.
+    Raises `CorruptBlock` if the checksum is wrong.
+    """
     if not is_intact(data):
         raise CorruptBlock
     content = _zstd.decompress(memoryview(data)[_CHECKSUM.size :])
@@ -231,13 +247,13 @@ def unpacked(data: bytes) -> Any:
 
 
 def is_intact(data: bytes) -> bool:
-    """True if the checksum of a block is correct."""
+    """Return True if the checksum of a block is correct."""
     size = _CHECKSUM.size
     return len(data) >= size and _CHECKSUM.unpack_from(data)[0] == crc32(memoryview(data)[size:])
 
 
 def lists(columns: Columns) -> Iterator[list[Any]]:
-    """The values of each key in a block."""
+    """Return an iterator with one list of values for each entry of a decoded block."""
     _, counts, values = columns
     if counts is None:
         return ([value] for value in values)
@@ -246,7 +262,7 @@ def lists(columns: Columns) -> Iterator[list[Any]]:
 
 
 def pairs_of(columns: Columns) -> Iterator[Pair]:
-    """The pairs in a block."""
+    """Return an iterator over the (key, value) pairs of a decoded block."""
     keys, counts, values = columns
     if counts is None:
         return zip(keys, values)
@@ -302,11 +318,14 @@ def flattened(lists: Iterable[list[Any]]) -> Values:
 def _several(
     keys: list[Any], counts: list[int], values: Sequence[Any], block_bytes: int
 ) -> Iterator[Block]:
-    """Encode as several blocks. The size of each determines the number of values in the next."""
+    """Encode large columns as several blocks.
+
+    The size of each block determines the number of values in the next.
+    """
     limit = max(1, block_bytes * len(values) // sampled_size(values))
     keys, counts = _cut_counts(keys, counts, min(limit, CUT_VALUES))
     ends = list(itertools.accumulate(counts, initial=0))
-    # One value of each entry is measured, so that a few large ones among many small ones count.
+    # Measure one value of every entry, because a sample could miss a few large entries.
     sizes = (deep_size(k) + n * deep_size(values[at]) for k, n, at in zip(keys, counts, ends))
     held_bytes = list(itertools.accumulate(sizes, initial=0))
     start = 0
@@ -354,9 +373,9 @@ def _concatenated(batches: Sequence[Lines]) -> Lines:
 
 
 def _encoded_lines(lines: Lines) -> list[Block]:
-    """Like `_encoded`, for lines."""
+    """Encode lines as one block, or as several if one would be too large for the store."""
     records = lines.records
-    key = lines.keys()[0] if records == 1 else None  # it is needed for an error only
+    key = lines.keys()[0] if records == 1 else None  # only needed for an error message
     if block := encoded_content(pickle.dumps(lines, protocol=5), records, key):
         return [block]
     text, form = lines
@@ -366,8 +385,11 @@ def _encoded_lines(lines: Lines) -> list[Block]:
 
 
 def encoded_content(content: bytes, records: int, key: Any) -> Block | None:
-    """A block of serialized records, the first of which has the key `key`. None if they should be
-    divided because the block would be too large for the store."""
+    """Compress serialized records into a block.
+
+    Returns None if the block is too large, so the caller must divide the records. A single
+    record that is too large for the store raises a `BadPair` that names `key`.
+    """
     packed = _compressed(content)
     if len(packed) > MAX_BLOCK_BYTES:
         if records > 1:
@@ -386,12 +408,18 @@ def _compressed(content: bytes) -> bytes:
 
 
 def without_pairs() -> Block:
-    """A block for a piece that has only column types. Nothing decodes it."""
+    """Return an empty placeholder block for a piece that carries only column types.
+
+    The block is never decoded.
+    """
     return Block(_CHECKSUM.pack(crc32(b"")), 0, 0)
 
 
 def spilled_content(content: bytes, records: int) -> Block:
-    """A block for the local disk, of any size. It is read once, so it is compressed in a hurry."""
+    """Compress serialized records into a block for the local disk, without a size limit.
+
+    A spilled block is read only once, so it uses a fast compression level.
+    """
     packed = _zstd.compress_quickly(content)
     return Block(_CHECKSUM.pack(crc32(packed)) + packed, records, len(content))
 
@@ -416,7 +444,7 @@ def pickled(columns: Columns) -> bytes:
 
 
 def unpicklable(key: Any, value: Any) -> BadPair:
-    """The error for a pair that can't be encoded."""
+    """Return the `BadPair` error for a pair that can't be encoded."""
     reason = "it is too large"
     try:
         pickle.dumps((key, value), protocol=5)

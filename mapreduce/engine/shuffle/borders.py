@@ -15,14 +15,16 @@ from mapreduce.engine.shuffle.ordering import Ordering
 from mapreduce.values.portable_hash import common_shape, shape_of
 
 HEAVY = 1.1
-"""A key with more than this many times the share of a partition is heavy."""
+"""A key is heavy if it has more than this multiple of an even partition's data."""
 NEARLY_HALF = 0.45
-"""A key with more than this part of all data is heavy, however few partitions there are."""
+"""A key with more than this fraction of all data is heavy, however few partitions there are."""
 
 
 def borders(keys: Sequence[Any], weights: Sequence[float], partitions: int) -> list[Any]:
-    """The split points: the first key of each partition except the first. They make the partitions
-    as even as possible. `keys` are distinct and in order.
+    """Return the split points that make the partitions as even as possible.
+
+    The split points are the first keys of all partitions except partition 0. `keys` must be
+    distinct and sorted.
 
     A key is never split. A key that weighs more than an even partition gets one to itself where
     possible, and the other keys are divided evenly without it. With fewer keys than partitions the
@@ -42,14 +44,14 @@ def borders(keys: Sequence[Any], weights: Sequence[float], partitions: int) -> l
         nearest = bisect_left(ends, target)
         if target - ends[nearest - 1] < ends[nearest] - target:
             nearest -= 1
-        # Every partition gets at least one key, the remaining ones too.
+        # Give this partition at least one key, and leave one for each later partition.
         at = min(max(nearest, at + 1), len(keys) - left + 1)
         split_points.append(keys[at])
     return split_points
 
 
 def _even_share(weights: Sequence[float], partitions: int) -> float:
-    """The weight of an even partition, without the keys that weigh more and get one each."""
+    """Return the weight of an even partition, after each heavier key has taken a partition."""
     rest = sum(weights)
     for weight in sorted(weights, reverse=True)[: partitions - 1]:
         if weight * partitions <= rest:
@@ -62,8 +64,9 @@ def _even_share(weights: Sequence[float], partitions: int) -> float:
 def heavy(
     keys: Sequence[Any], weights: Sequence[float], partitions: int
 ) -> Iterator[tuple[Any, float]]:
-    """Keys that make their partition too large wherever the split points are, heaviest first, each
-    with its part of the total weight.
+    """Yield the keys that make their partition too large wherever the split points are.
+
+    The heaviest key comes first. Each is paired with its fraction of the total weight.
 
     >>> list(heavy("abc", [1, 2, 1], 4)), list(heavy("abc", [1, 1, 1], 3))
     ([('b', 0.5)], [])
@@ -94,7 +97,7 @@ class RangePartitioner:
         return self.each([key])[0]
 
     def each(self, keys: Collection[Any]) -> list[int]:
-        """The partition of each key; faster than one call for each."""
+        """Return the partition of each key. This is faster than one call per key."""
         ranking = self._ordering.ranking(common_shape(self._shape, shape_of(keys)))
         points: Sequence[Any] = self._ranks
         ranks: Iterable[Any] = map(self._ordering.rank, keys)

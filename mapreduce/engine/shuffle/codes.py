@@ -1,7 +1,8 @@
 """Encodes keys and values in plain Python, to the same bytes as the compiled core.
 
-The codes are those of pickle; pairs/core/values.pxi lists them. Each value is encoded by itself, so
-decoded values share no parts, whichever of them were one object. A pickle of them would show that.
+The *code* of an object is its encoding as pickle opcodes, which pairs/core/values.pxi lists.
+Each value is encoded separately, so decoded values share no objects even if the originals
+did. This matters because sharing would be visible in a pickle of the values.
 """
 
 import io
@@ -12,11 +13,11 @@ from collections.abc import Iterator
 from typing import Any
 
 _MAX_DEPTH = 32
-"""Deeper tuples are pickled."""
+"""The maximum nesting depth that `plain_code` encodes. Deeper tuples are pickled."""
 _SINGLETON_BYTES = 5
-"""The length of the code of -1."""
+"""The maximum encoded length of an object that Python caches. -1 needs this many bytes."""
 _COPIED_BYTES = 16 << 10
-"""`copies` decodes about so many bytes at a time."""
+"""The approximate number of bytes that `copies` decodes at a time."""
 _SMALL_INTS = [pickle.BININT1 + bytes([number]) for number in range(256)]
 _SHORT_TEXTS = [pickle.SHORT_BINUNICODE + bytes([size]) for size in range(256)]
 _CONSTANTS = {None: pickle.NONE, True: pickle.NEWTRUE, False: pickle.NEWFALSE}
@@ -27,7 +28,7 @@ _long_size = struct.Struct("<cI").pack
 
 
 def plain_code(value: Any, depth: int = 0) -> bytes:
-    """The code of None, a number, a text, bytes or a tuple of these. b"" for all other objects.
+    """Encode None, a number, a string, bytes or a tuple of these. Return b"" for others.
 
     >>> plain_code((7, "to")), plain_code((7, ["to"]))
     (b'(K\\x07\\x8c\\x02tot', b'')
@@ -54,7 +55,7 @@ def plain_code(value: Any, depth: int = 0) -> bytes:
 
 
 def pickled_code(value: Any) -> bytes:
-    """The code of any other object. b"" if it can't be pickled."""
+    """Encode an object as an embedded pickle. Return b"" if it can't be pickled."""
     try:
         return _of_bytes(pickle.dumps(value, protocol=5)) + pickle.BINPERSID
     except Exception:  # an object's __reduce__ may raise anything
@@ -62,12 +63,12 @@ def pickled_code(value: Any) -> bytes:
 
 
 def code_of(value: Any) -> bytes:
-    """The code of any object. b"" if it can't be pickled."""
+    """Encode any object as pickle opcodes. Return b"" if it can't be pickled."""
     return plain_code(value) or pickled_code(value)
 
 
 def decoded(codes: bytes) -> list[Any]:
-    """The objects of a sequence of codes.
+    """Decode the concatenated results of `code_of` into a list of objects.
 
     >>> decoded(plain_code(2.5) + pickled_code({"to"}))
     [2.5, {'to'}]
@@ -75,13 +76,15 @@ def decoded(codes: bytes) -> list[Any]:
     body = pickle.MARK + codes + pickle.LIST + pickle.STOP
     try:
         return pickle.loads(body)  # type: ignore[no-any-return]
-    except pickle.UnpicklingError:  # at the first pickled object
+    except pickle.UnpicklingError:  # an embedded pickle needs `_Unpickler`
         head = pickle.PROTO + b"\5" + pickle.FRAME + len(body).to_bytes(8, "little")
     return _Unpickler(io.BytesIO(head + body)).load()  # type: ignore[no-any-return]
 
 
 def singleton_of(code: bytes, default: Any) -> Any:
-    """The object for a code, if Python has only one such: None, a small integer, a letter.
+    """Return the decoded object if decoding always gives the same instance, else `default`.
+
+    Python caches such objects as None, small integers and single letters.
 
     >>> singleton_of(plain_code(1), "many"), singleton_of(plain_code(1.0), "many")
     (1, 'many')
@@ -93,7 +96,7 @@ def singleton_of(code: bytes, default: Any) -> Any:
 
 
 def copies(code: bytes, count: int) -> Iterator[Any]:
-    """Decode one code `count` times, in parts while they are read.
+    """Return an iterator over `count` copies of an encoded object, decoded lazily in batches.
 
     >>> list(copies(plain_code("to"), 2))
     ['to', 'to']

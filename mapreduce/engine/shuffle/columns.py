@@ -1,4 +1,4 @@
-"""Many pairs as two columns, keys and values."""
+"""Containers and iterators that let the engine handle pairs in bulk instead of one by one."""
 
 import itertools
 from collections.abc import Iterable, Iterator, Sequence
@@ -37,8 +37,9 @@ class Repeated(Sequence[Any]):
 
 
 class Results(Iterator[Pair]):
-    """An iterator over the pairs in `results`, the iterables that a mapper's calls returned. To
-    combine tables before they are divided into pairs, read `results` instead.
+    """An iterator over a mapper's pairs that also exposes the result of each mapper call.
+
+    To process whole tables before they are divided into pairs, iterate over `results`.
 
     >>> list(Results(iter([[("to", 1)], [("be", 1), ("or", 1)]])))
     [('to', 1), ('be', 1), ('or', 1)]
@@ -56,8 +57,9 @@ class Results(Iterator[Pair]):
 
 
 class TextLines(Results):
-    """Pairs without keys whose values are lines, for the output format text with keys=no. It writes
-    `blocks` of them at once.
+    """Pairs whose keys are None and whose values are lines of text.
+
+    The text output format with `keys=no` writes each list in `blocks` at once.
 
     >>> list(TextLines(iter([["to", "be"]])))
     [(None, 'to'), (None, 'be')]
@@ -69,14 +71,14 @@ class TextLines(Results):
 
 
 class Copies(Results):
-    """Pairs that nothing can change any more, so an output need not copy them."""
+    """Pairs that user code can no longer mutate, so the output writer need not copy them."""
 
     def __init__(self, pairs: Iterator[Pair]) -> None:
         super().__init__(iter([pairs]))
 
 
 class Files(Results):
-    """Pairs of which each of the `results` becomes a file of its own."""
+    """Pairs that are grouped by output file: each iterable in `results` becomes one file."""
 
 
 class Columns(NamedTuple):
@@ -87,7 +89,9 @@ class Columns(NamedTuple):
 
 
 class ReducedGroups(Iterator[Group]):
-    """Groups whose values are already reduced to one. They are counted where they are made.
+    """Groups whose values are already reduced to a single result per key.
+
+    The code that produces these groups updates the `reduce_input_groups` counter.
 
     >>> [(key, list(values)) for key, values in ReducedGroups([("to", 2), ("be", 2)])]
     [('to', [2]), ('be', [2])]

@@ -32,13 +32,15 @@ class Fold(NamedTuple):
 
     @property
     def is_sum(self) -> bool:
-        """True if for plain numbers the function is the operator +."""
+        """Whether the function is equivalent to `+` for ints and floats."""
         return self.function is aggregates.add or self.function is operator.add
 
 
 class CombineAll(NamedTuple):
-    """A combiner that is called once for each run. It gets all groups, sorted by key, and may
-    return pairs with any keys in any order."""
+    """A combiner that is called once for a whole buffer, instead of once per key.
+
+    It receives all groups, sorted by key, and may return pairs with any keys in any order.
+    """
 
     function: Callable[[Iterable[tuple[Any, Iterator[Any]]]], Iterable[Pair]]
 
@@ -47,7 +49,7 @@ Combiner = Combine | Fold | CombineAll
 
 
 def failed(combine: Callable[..., Any], error: Exception, key: Any) -> Exception:
-    """The exception to raise for an error in a combiner."""
+    """Return the exception to raise for an error in a combiner."""
     return raised_by(combine, error, f", for the key {repr(key)[:60]}")
 
 
@@ -60,8 +62,11 @@ def fold_failed(
     *,
     is_late: bool = False,
 ) -> Exception:
-    """The exception to raise for an error in a `Fold`, where it was caught. A built-in function has
-    no traceback of its own, so its values are named."""
+    """Return the exception to raise for an error in a `Fold` function.
+
+    `error` must have been caught by the function's direct caller. A built-in function adds no
+    frame to the traceback, so the message shows its two arguments instead.
+    """
     is_built_in = error.__traceback__ is None or error.__traceback__.tb_next is None
     if not is_built_in or not isinstance(error, TypeError | ValueError):
         return failed(fold, error, key)
@@ -91,7 +96,7 @@ def combined(combine: Combine, key: Any, values: Iterable[Any]) -> list[Any]:
 
 
 def _value_of(pair: Any, key: Any, combine: Combine) -> Any:
-    """The value of a pair that a combiner returned for `key`, after checks."""
+    """Check that a combiner returned a pair with the key `key`, and return the value."""
     try:
         new_key, value = pair
     except (TypeError, ValueError):

@@ -28,25 +28,31 @@ class Collector(Protocol):
     """Collects the output of one map attempt and stores it as pieces."""
 
     counters: Counter[str]
-    """Those of the job. `spills` are runs that were written because the memory was full."""
+    """Job counters. `spills` counts the sorted runs written because memory was full."""
 
     def collect(self, pairs: Iterable[Pair]) -> None:
-        """Collect all pairs. Raises `BadPair` for what is not a pair, or has no valid key."""
+        """Collect all pairs. Raises `BadPair` for a non-pair or an invalid key."""
 
     def finish(self) -> tuple[Piece, ...]:
-        """Write the last run. Returns all pieces, in order of run and partition."""
+        """Store the pairs that are still buffered, and return all pieces by run and partition."""
 
 
 Gather = Callable[..., Iterator[Group]]
-"""Reads pieces as groups: gather(pieces, fetch, **options), with the fields of `GroupingOptions`.
-Raises `PieceLost` if a block is missing or corrupt, `BadRecord` if keys or values can't be
-compared, and `ScratchFailed` if the local disk is full."""
+"""A function `gather(pieces, fetch, **options)` that reads pieces and groups their pairs.
+
+The options are the fields of `GroupingOptions`. It raises `PieceLost` if a block is missing
+or corrupt, `BadRecord` if keys or values can't be compared, and `ScratchFailed` if the local
+disk is full.
+"""
 
 
 @dataclass(frozen=True)
 class GroupingOptions:
-    """The options of a `Gather`. Spilled runs are in a folder below `scratch`, which is removed at
-    the end; `counters` counts them. `progress` is updated."""
+    """Options for grouping the input of a reduce task.
+
+    Pairs beyond `memory_bytes` are spilled to a temporary folder in `scratch`. Grouping
+    records spills in `counters`, and updates `progress`.
+    """
 
     scratch: Path
     ordering: Ordering = PLAIN

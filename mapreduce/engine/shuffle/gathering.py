@@ -1,4 +1,7 @@
-"""The reduce side: each function is a `Gather`, and chooses the shuffle that fits the pieces."""
+"""Entry points of the reduce side, which group pieces of pairs, lines or tables.
+
+Each function is a `Gather` that chooses the implementation that fits the pieces.
+"""
 
 import itertools
 from collections.abc import Iterable, Iterator
@@ -32,8 +35,9 @@ def group_by_key(pieces: Iterable[Piece], fetch: Fetch, **options: Any) -> Itera
 
 
 def group_by_map(pieces: Iterable[Piece], fetch: Fetch, **options: Any) -> Iterator[Group]:
-    """Fetch the pieces of a partition, and group their pairs by map task. The key of a group is the
-    name of the task, such as "map-00003".
+    """Fetch the pieces of a partition, and group their pairs by map task.
+
+    The key of a group is the name of the task, such as "map-00003".
 
     The pairs of a task are sorted by key; pairs with equal keys are in order of emission. Each
     task's pieces are fetched when its group is read, so only one task's pairs are in memory.
@@ -48,8 +52,10 @@ def group_by_map(pieces: Iterable[Piece], fetch: Fetch, **options: Any) -> Itera
 def reduce_or_group(
     aggregate: str, pieces: Iterable[Piece], fetch: Fetch, **options: Any
 ) -> Iterator[Group]:
-    """Reduce the pieces in columns with the function named `aggregate`, and return `ReducedGroups`.
-    If that is not possible, only group them by key."""
+    """Apply the named reducer `aggregate` to pieces that are tables, or else group by key.
+
+    The result is a `ReducedGroups` if the reducer has been applied.
+    """
     pieces = list(pieces)
     if not _are_tables(pieces):
         return group_by_key(pieces, fetch, **options)
@@ -61,8 +67,10 @@ def reduce_or_group(
 def group_in_ranges(
     context: Context, pieces: Iterable[Piece], fetch: Fetch, **options: Any
 ) -> Iterator[Group]:
-    """Merge the tables of a `Dataset` into a `TableStream` whose parts are `KeyRange`s. If some
-    pieces are not tables, group all by key."""
+    """Merge the tables of a `Dataset` into a `TableStream` of `KeyRange`s.
+
+    Falls back to `group_by_key` unless all pieces are tables.
+    """
     pieces = list(pieces)
     chosen = GroupingOptions(**options)
     if not _are_tables(pieces):

@@ -1,7 +1,7 @@
-"""All pieces of one map attempt, in 12 bytes each, and one more for a salt.
+"""A compact index of one map attempt's pieces: 12 bytes per piece, or 13 with a salt.
 
-The master keeps these for every map task of a step: millions of pieces for a terabyte. So what the
-pieces of an attempt have in common is stored once, and their numbers are rows in an array:
+The master keeps an index for every map task of a step, and a terabyte has millions of pieces.
+So the fields that an attempt's pieces share are stored once, and the rest are packed as rows:
 
     row := partition blocks records size_bytes    little-endian, unsigned; 2, 2, 4 and 4 bytes, or
                                                   8 bytes each in a run that needs it
@@ -25,7 +25,10 @@ _row_of = attrgetter("partition", "blocks", "records", "size_bytes")
 
 
 class SortedRun(msgspec.Struct, frozen=True, array_like=True):
-    """The pieces of one run, in order of partition. The other fields are those of `Piece`."""
+    """The pieces of one sorted run, packed as one row per non-empty partition, in order.
+
+    `run`, `lines` and `is_table` have the same meaning as in `Piece`.
+    """
 
     run: int
     rows: bytes
@@ -33,9 +36,9 @@ class SortedRun(msgspec.Struct, frozen=True, array_like=True):
     lines: LineForm | None = None
     is_table: bool = False
     attached: tuple[tuple[bytes, ...], ...] = ()
-    """For each row its blocks; empty if they are stored."""
+    """`Piece.attached` (inline blocks) for each row. Empty if all blocks are in the store."""
     salts: bytes = b""
-    """For each row its salt; empty if all are 0."""
+    """`Piece.salt` for each row, one byte each. Empty if all salts are 0."""
 
     def __post_init__(self) -> None:
         if len(self.rows) % self._row.size or {len(self.attached), len(self.salts)} - {
@@ -72,9 +75,10 @@ class SortedRun(msgspec.Struct, frozen=True, array_like=True):
         return self._row.unpack_from(self.rows, index * self._row.size)
 
     def find(self, partition: int) -> int | None:
-        """The index of the partition's row; None if it has got no pairs."""
+        """Return the index of a partition's row, or None if the partition received no pairs."""
         count = len(self)
-        if partition < count and self.row(partition)[0] == partition:  # no earlier one is empty
+        # No earlier partition is empty, so the row index equals the partition.
+        if partition < count and self.row(partition)[0] == partition:
             return partition
         index = bisect_left(range(count), partition, key=lambda index: self.row(index)[0])
         return index if index < count and self.row(index)[0] == partition else None
@@ -85,7 +89,10 @@ class SortedRun(msgspec.Struct, frozen=True, array_like=True):
 
 
 class MapOutput(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Iterates over its pieces, in order of run and partition. The fields are those of `Piece`.
+    """The pieces of one map attempt in compact form.
+
+    Iteration yields `Piece` objects by run and partition. The fields other than `runs` are
+    the `Piece` fields that all pieces share.
 
     >>> pieces = [Piece(7, 1, partition, 0, 1, 20, 300) for partition in (0, 5)]
     >>> output = MapOutput.of(pieces)
@@ -100,12 +107,13 @@ class MapOutput(msgspec.Struct, frozen=True, omit_defaults=True):
     origin: str = ""
 
     def __post_init__(self) -> None:
-        # The types of 1,000 columns are larger than all rows, and the same for most map tasks.
+        # Intern the string because most map tasks report the same column types, and for 1,000
+        # columns it is larger than all rows together.
         msgspec.structs.force_setattr(self, "column_types", sys.intern(self.column_types))
 
     @classmethod
     def of(cls, pieces: Iterable[Piece]) -> Self:
-        """`pieces` are those of one attempt."""
+        """Pack pieces, which must all come from the same attempt."""
         in_order = sorted(pieces, key=attrgetter("run", "partition"))
         if not in_order:
             return cls()
@@ -148,9 +156,12 @@ class MapOutput(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def for_reducer(outputs: Iterable[MapOutput], partition: int) -> tuple[Piece, ...]:
-    """The pieces that the reduce task of a partition is sent, in order of map task. Of those with
-    the same column types only the first names them. The task gets all types, also those of maps
-    without a pair for it, such as the other side of a join."""
+    """Return the pieces to send to a partition's reduce task, ordered by map task.
+
+    Each distinct `column_types` string is included only once. The task needs the column types
+    even of maps that have no pairs for it, such as the other side of a join, so empty pieces
+    are added to carry them.
+    """
     pieces = []
     named = set[str]()
     for output in sorted(outputs, key=attrgetter("map_index")):
@@ -158,7 +169,7 @@ def for_reducer(outputs: Iterable[MapOutput], partition: int) -> tuple[Piece, ..
             if not piece.column_types or piece.column_types not in named:
                 named.add(piece.column_types)
                 pieces.append(piece)
-            elif piece.records:  # else it has nothing but the types
+            elif piece.records:  # drop a piece that has no pairs and no new column types
                 pieces.append(msgspec.structs.replace(piece, column_types=""))
         if (text := output.column_types) and text not in named:
             named.add(text)

@@ -17,7 +17,7 @@ from mapreduce.values.canonical import canonical, comparable
 from mapreduce.values.portable_hash import Shape, is_plain, order, shape_of, shown
 
 Rank = Any
-"""Compared instead of a key or value: a smaller rank comes first."""
+"""An object that is compared in place of a key or value when sorting. Smaller ranks are first."""
 
 
 class Ordering(NamedTuple):
@@ -44,12 +44,15 @@ class Ordering(NamedTuple):
 
     @property
     def directions(self) -> Iterable[bool]:
-        """For each part of a key in a table, True if it descends. The only `sort_key` that tables
-        meet is that of `Dataset.sort`, which lists them."""
+        """Whether each column of a table's key is sorted in descending order.
+
+        With tables, `sort_key` can only come from `Dataset.sort`, and its `reverse` attribute
+        lists the directions.
+        """
         return getattr(self.sort_key, "reverse", itertools.repeat(self.descending))
 
     def sorted(self, keys: Collection[Any]) -> list[Any]:
-        """Distinct keys in order. Raises `BadPair` for keys that can't be compared."""
+        """Sort distinct keys. Raises `BadPair` for keys that can't be compared."""
         rank = self.ranking(shape_of(keys))
         try:
             return sorted(keys, key=rank, reverse=self.descending)
@@ -57,17 +60,20 @@ class Ordering(NamedTuple):
             raise self._incomparable(keys, error) from error
 
     def is_plain(self, keys: Collection[Any]) -> bool:
-        """True if each key is its own rank."""
+        """Return True if these keys can be sorted by comparing them directly."""
         return self.ranking(shape_of(keys)) is None
 
     def ranking(self, shape: Shape) -> Callable[[Any], Rank] | None:
-        """The function that ranks keys of this shape, ascending; None if a key is its own rank."""
+        """Return the ascending sort key function for keys whose types are described by `shape`.
+
+        Returns None if such keys can be compared directly.
+        """
         if self.sort_key is None and self.group_key is None:
             return None if is_plain(shape) else order
         return self.rank
 
     def rank(self, key: Any) -> Rank:
-        """The rank of a key among keys of any types. Only equal keys have equal ranks."""
+        """Return what a key of any type is sorted by. Only equal keys have equal ranks."""
         if self.sort_key is None:
             rank: Rank = order(key)
         else:
@@ -76,13 +82,13 @@ class Ordering(NamedTuple):
         return rank if self.group_key is None else (order(call_for(self.group_key, key)), rank)
 
     def value_rank(self, value: Any) -> Rank:
-        """The rank of a value, if values are sorted."""
+        """Return what a value is sorted by when `sort_values` is set."""
         if callable(self.sort_values):
             return comparable(call_for(self.sort_values, value, "value"))
         return order(value)
 
     def arrange(self, values: list[Any]) -> list[Any]:
-        """The values of one key in the order for the reducer. May return the same list."""
+        """Sort the values of one key if `sort_values` is set, or else return the same list."""
         if not self.sort_values:
             return values
         rank: Callable[[Any], Rank]
@@ -94,7 +100,7 @@ class Ordering(NamedTuple):
             rank = comparable
         try:
             ranks = chosen if is_plain(shape_of(chosen)) else list(map(rank, chosen))
-            # `sorted` asks for the key of each value once, in order.
+            # `sorted` calls `key` once per value, in order, so `next` returns that value's rank.
             return sorted(
                 values, key=None if ranks is values else functools.partial(next, iter(ranks))
             )
@@ -124,7 +130,7 @@ def call_for(function: Callable[[Any], Any], item: Any, what: str = "key") -> An
 def call_for_each(
     function: Callable[..., Any], keys: Collection[Any], *more: Any, what: str = "key"
 ) -> list[Any]:
-    """Call a user's function for each key or value. An error names it."""
+    """Call a user's function for each key or value. An error names the item that caused it."""
     rest = iter(keys)
     try:
         # `map` would treat a StopIteration from the function as the end.
@@ -137,20 +143,20 @@ def call_for_each(
 
 
 def unsortable(error: TypeError) -> BadPair:
-    """The error for values that can't be compared."""
+    """Return the error for values that can't be compared."""
     return BadPair(f"values can't be sorted: {error}; give sort_values a function of the value")
 
 
 @functools.cmp_to_key
 def _tie_break(key: Any, other: Any) -> int:
-    """Orders keys with the same `written` form, such as times within one microsecond."""
+    """Compare keys that serialize to the same bytes, such as times within one microsecond."""
     if canonical(key) == canonical(other):
         return 0
     return -1 if order(key) < order(other) else 1
 
 
 class Descending:
-    """Reverses the order of a rank."""
+    """A wrapper that makes an object sort in reverse order."""
 
     __slots__ = ("rank",)
 
@@ -167,7 +173,7 @@ class Descending:
 
 
 def _first_incomparable(keys: Iterable[Any], rank: Callable[[Any], Rank]) -> tuple[Any, Any]:
-    """Two of the keys that can't be compared; the same key twice if it has no rank."""
+    """Return two keys that can't be compared, or the same key twice if `rank` rejects it."""
     before: dict[type, Any] = {}
     for key in keys:
         try:

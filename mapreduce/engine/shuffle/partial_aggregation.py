@@ -1,7 +1,7 @@
-"""Partial aggregation: map tasks fold values for a reducer by name, also without a combiner.
+"""Partial aggregation: map tasks pre-reduce values for a named reducer without a combiner.
 
-This does not change the output. Values whose result would depend on their order or on the division
-into tasks, such as a sum of floats, stay as they are.
+This never changes the output. Values are left unreduced if the result would depend on their
+order or on their division into tasks, as a sum of floats does.
 """
 
 from collections.abc import Callable
@@ -13,19 +13,24 @@ from mapreduce.engine.shuffle.combining import KeyValues
 from mapreduce.values.partials import Partial
 
 LEAST_VALUES = 8
-"""To fold fewer values of a key would take longer than to store them."""
+"""The minimum number of a key's values worth folding. Fewer are faster to store unchanged."""
 _COMPARED = {frozenset([kind]) for kind in (int, str, bytes)}
-"""Types of which equal values are the same for the user, and any two can be compared."""
+"""The value types for which map tasks may compute "min" and "max".
+
+These types are totally ordered, and their equal values are indistinguishable.
+"""
 
 
 class PartialAggregation(NamedTuple):
-    """Folds the values of keys. `fold` returns one value for several, and raises an exception if
-    that could change the output."""
+    """An implicit combiner for a named reducer.
+
+    `fold` reduces several values to one, or raises an exception if that could change the output.
+    """
 
     fold: Callable[[KeyValues], Any]
 
     def folded(self, values: KeyValues) -> KeyValues:
-        """What to store for the values of a key."""
+        """Fold a key's values into one, or return them unchanged if they are few or unsuitable."""
         if len(values) < LEAST_VALUES:
             return values
         try:
@@ -35,8 +40,9 @@ class PartialAggregation(NamedTuple):
 
 
 def aggregate_of(reducer: Any, combiner: Any = None) -> str | None:
-    """The name of what map tasks compute for a reducer: what the combiner does, or without one,
-    what the reducer does. None if that is impossible in columns.
+    """Return the built-in name of the combiner, or of the reducer if there is no combiner.
+
+    Returns None for user-defined code, which can't be computed on table columns.
 
     >>> from mapreduce.api import Sum
     >>> aggregate_of(Sum), aggregate_of(Sum, max), aggregate_of(Sum, len)
@@ -48,7 +54,7 @@ def aggregate_of(reducer: Any, combiner: Any = None) -> str | None:
 
 
 def partial_aggregation(reducer: Any) -> PartialAggregation | None:
-    """How map tasks fold values for a reducer. None if only the reducer can."""
+    """Return the implicit combiner for a named reducer, or None if the reducer has none."""
     fold = _FOLDS.get(aggregate_of(reducer) or "")
     return fold and PartialAggregation(fold)
 

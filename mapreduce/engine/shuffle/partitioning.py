@@ -16,8 +16,10 @@ Item = TypeVar("Item")
 
 
 class Partitioning(NamedTuple):
-    """Assigns keys to partitions with the partitioner `partition`. If it has a method `each`, that
-    is called with many keys. The default is `portable_hash` of the key, or of its `group_key`.
+    """Assigns keys to partitions.
+
+    `partition` is a custom partitioner. If it has an `each` method, that is called with many
+    keys at once. The default is the `portable_hash` of the key, or of its `group_key`.
 
     >>> Partitioning(3, lambda key, partitions: len(key) % partitions).numbers(["to", "be", "not"])
     [2, 2, 0]
@@ -29,7 +31,7 @@ class Partitioning(NamedTuple):
 
     @property
     def is_default(self) -> bool:
-        """True if the partition is the `portable_hash` of the key itself."""
+        """Whether keys are partitioned by the `portable_hash` of the key itself."""
         return self.partition is None and self.group_key is None
 
     def numbers(self, keys: Collection[Any]) -> list[int]:
@@ -43,7 +45,7 @@ class Partitioning(NamedTuple):
         return self._call_partitioner(keys, self.partition)
 
     def divide(self, items: Iterable[Item], keys: Collection[Any]) -> list[list[Item]]:
-        """Divide the items among the partitions. They have these keys, in the same order."""
+        """Return a list of items for each partition. `keys` contains each item's key, in order."""
         parts: list[list[Item]] = [[] for _ in range(self.partitions)]
         for item, number in zip(items, self.numbers(keys)):
             parts[number].append(item)
@@ -78,8 +80,9 @@ class Partitioning(NamedTuple):
 
 @dataclass(frozen=True)
 class HashPartitioner:
-    """A partitioner by a user-defined hash function, the `do_hash` of Repy's MapReduce. The
-    partition is the hash modulo the number of partitions. Hashes may be negative.
+    """A partitioner with a user-defined hash function, like `do_hash` in Repy's MapReduce.
+
+    The partition is the hash modulo the number of partitions. Hashes may be negative.
 
     >>> where = HashPartitioner(len, 3)
     >>> where.each(["", "to", "whale", "be"])

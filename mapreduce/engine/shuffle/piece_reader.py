@@ -1,4 +1,4 @@
-"""Reads the blocks of pieces for a reduce task, in order and many in one round trip."""
+"""Reads the blocks of a reduce task's pieces in order, fetching many per round trip."""
 
 from collections.abc import Callable, Iterable, Iterator
 from typing import TypeVar
@@ -9,7 +9,7 @@ from mapreduce.errors import PieceLost
 
 WINDOW_BLOCKS = 256
 WINDOW_BYTES = 8 << 20
-"""The limits for one call of `fetch`. Sizes are those before compression."""
+"""The maximum uncompressed size of the blocks that one `fetch` call requests."""
 
 Fetched = tuple[Piece, bytes | None]
 """A piece and one of its blocks. A missing block is None."""
@@ -23,7 +23,7 @@ def read_ahead(pieces: Iterable[Piece], fetch: Fetch) -> Iterator[Fetched]:
 
 
 def windows(pieces: Iterable[Piece]) -> Iterator[list[BlockId]]:
-    """The blocks of pieces, divided into windows that are fetched with one call each."""
+    """Yield the block IDs of the pieces in batches, each small enough for one `fetch` call."""
     window: list[BlockId] = []
     held_bytes = 0
     for piece, index in ((one, index) for one in pieces for index in range(one.blocks)):

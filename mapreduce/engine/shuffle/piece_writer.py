@@ -17,7 +17,7 @@ class PieceWriter:
     attempt: int
     put: Put
     runs: int = 0
-    """The number of runs. Blocks belong to the last one."""
+    """The number of sorted runs started so far. `write` adds blocks to the latest run."""
     _pieces: dict[tuple[int, int], Piece] = field(default_factory=dict)
 
     @property
@@ -37,7 +37,7 @@ class PieceWriter:
         lines: LineForm | None = None,
         is_table: bool = False,
     ) -> None:
-        """Add blocks to the piece of a partition. `lines` is the form of its lines."""
+        """Append blocks to a partition's piece. `lines` is their format if they contain lines."""
         run = self.runs - 1
         piece = self._pieces.get((run, partition)) or Piece(
             self.map_index, self.attempt, partition, run, 0, 0, 0, lines, is_table

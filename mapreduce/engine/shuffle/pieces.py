@@ -8,27 +8,32 @@ import msgspec
 MEMORY_BYTES = 256 << 20
 """The default limit of the memory that one task uses for pairs."""
 PIECE_TTL_S = 7 * 24 * 3600.0
-"""Pieces expire after this time if their job has not deleted them. In a job that runs longer, maps
-whose pieces have expired run again."""
+"""The time after which pieces expire if their job has not deleted them.
+
+If a job takes longer, the map tasks whose pieces have expired run again.
+"""
 KEPT_PIECE_TTL_S = 90 * 24 * 3600.0
-"""The same for pieces that are kept for later runs. Most are deleted before they expire."""
+"""The time after which pieces kept for reuse expire. Most are deleted earlier."""
 
 
 class LineForm(msgspec.Struct, frozen=True, array_like=True):
-    """The key of a line: its first `fields` fields, separated by `separator`."""
+    """A line format in which the key is the first `fields` fields, split at `separator`."""
 
     separator: bytes = b"\t"
     fields: int = 1
 
 
 class Piece(msgspec.Struct, frozen=True, array_like=True):
-    """One run of a map attempt for one partition, stored under `blocks` keys. It is sorted by key;
-    only in parts, if plain Python wrote it and almost all keys are distinct. The tables of a
-    `Dataset` need not be sorted.
+    """One partition's share of a sorted run that a map attempt wrote.
 
-    `records` counts values; `size_bytes` is the size before compression. If `lines` is set, the
-    piece consists of lines of that form, sorted by the bytes of their keys. If `is_table`, its
-    blocks are tables. If `attached` is set, it has the blocks, and they are not stored.
+    The data is stored as `blocks` values in the store, or inline in `attached` if that is
+    set. `records` is the number of pairs, and `size_bytes` their size before compression. If
+    `lines` is set, the piece contains lines of that format, sorted by the bytes of their
+    keys. If `is_table` is set, its blocks are tables.
+
+    A piece is sorted by key, with two exceptions. The plain Python buffer writes several
+    sorted sections if almost all keys are distinct, and the tables of a `Dataset` may be
+    unsorted.
     """
 
     map_index: int
@@ -42,12 +47,14 @@ class Piece(msgspec.Struct, frozen=True, array_like=True):
     is_table: bool = False
     attached: tuple[bytes, ...] = ()
     column_types: str = ""
-    """Of the mapper's tables or rows (`api.known_types`). A reduce task gets equal ones only once
-    (`map_output.for_reducer`)."""
+    """The encoded column types of the mapper's tables or rows (see `api.known_types`).
+
+    A reduce task receives each distinct string only once (see `map_output.for_reducer`).
+    """
     origin: str = ""
-    """For a piece from a cluster's cache, the attempt that has stored it (`store_keys.origin`)."""
+    """The attempt that stored the piece, if it is from the reuse cache (`store_keys.origin`)."""
     salt: int = 0
-    """The salt in the keys of its blocks (`store_keys.reducer_key`)."""
+    """A number in the blocks' store keys that steers their placement (`store_keys.reducer_key`)."""
 
 
 Put = Callable[[int, int, int, bytes], None]
@@ -55,13 +62,13 @@ Put = Callable[[int, int, int, bytes], None]
 BlockId = tuple[Piece, int]
 """A piece and the number of one of its blocks."""
 Fetch = Callable[[Sequence[BlockId]], Sequence[bytes | None]]
-"""Reads blocks. A missing block is None."""
+"""A function that reads blocks by their IDs, and returns None for each missing block."""
 Group = tuple[Any, Iterator[Any]]
 """A key and its values."""
 
 
 def with_updates(known: Iterable[Piece], new: Iterable[Piece]) -> tuple[Piece, ...]:
-    """Merge `new` pieces into the `known` ones. Of each map only the latest attempt counts.
+    """Merge `new` pieces into `known`, replacing pieces from other attempts of the same maps.
 
     >>> a, b, again = (Piece(map_index=m, attempt=n, partition=0, run=0, blocks=1, records=1,
     ...     size_bytes=1) for m, n in ((0, 1), (1, 1), (0, 2)))

@@ -10,20 +10,21 @@ from mapreduce.data.formats.contract import TableBatch
 from mapreduce.engine.shuffle.sizes import sampled_size
 
 Record = tuple[int, str, Pair]
-"""A record with its rank and the path of its file."""
+"""A sampled record: its pseudo-random rank, the path of its file, and the pair."""
 
 _STEP = 2654435769
-"""2**32 divided by the golden ratio. Its multiples modulo 2**32 are spread as evenly as possible,
-and don't coincide with a period in the data."""
+"""2**32 divided by the golden ratio, for turning record numbers into pseudo-random ranks.
+
+Its multiples modulo 2**32 are spread evenly, and don't coincide with a period in the data.
+"""
 _RANKS = 2**32 - 1
 
 
 class Reservoir:
-    """Keeps at most `most` of the records that are added, in less than about `memory_bytes`. The
-    total number of records need not be known.
+    """Samples up to `most` records, within about `memory_bytes`, from a stream of any length.
 
-    A record's number determines its rank, and the records with the lowest ranks are kept. So the
-    sample does not depend on the batches.
+    A record's position in the stream determines its pseudo-random rank, and the records with
+    the lowest ranks are kept. So the sample does not depend on how the stream is batched.
 
     >>> some = Reservoir(4)
     >>> some.add("", Batch([(number, None) for number in range(100)]))
@@ -45,7 +46,7 @@ class Reservoir:
         """When `seen` reaches this, the memory use is measured."""
 
     def add(self, path: str, batch: Batch) -> None:
-        """Add records, of which some are kept."""
+        """Offer a batch of records from the file `path` to the sample."""
         start = self.seen
         self.seen = self.seen + batch.size
         self._drop_high_ranks()
@@ -61,7 +62,7 @@ class Reservoir:
                 self._drop_high_ranks()
 
     def _places(self, start: int, batch: Batch) -> list[int]:
-        """Those of the records to keep. `start` is the number of the batch's first record."""
+        """Return the indexes of the records to keep. The batch begins at record number `start`."""
         if isinstance(batch, TableBatch) and has_kernels():
             import numpy
 
@@ -71,7 +72,7 @@ class Reservoir:
         return list(compress(range(batch.size), map(self._below.__gt__, ranks)))
 
     def _drop_high_ranks(self) -> None:
-        """Lower the limit of ranks until at most `most` records are expected below it."""
+        """Lower the rank threshold until at most `most` records are expected below it."""
         below = (_RANKS + 1) >> (self.seen // self._most).bit_length()
         if below < self._below:
             self._below = below
@@ -81,8 +82,10 @@ class Reservoir:
         return [record for record in self._records if least <= record[0] < below]
 
     def rounds(self, least: int) -> Iterator[list[Record]]:
-        """The sample in parts. Each part is spread over the whole stream, in its order. The first
-        has about `least` records, and each further one as many as all parts before it."""
+        """Yield the sample in rounds, each spread over the whole stream and in stream order.
+
+        The first round has about `least` records, and each later round doubles the total.
+        """
         start = 0
         stop = max(1, self._below >> (len(self._records) // least).bit_length())
         while start < self._below:

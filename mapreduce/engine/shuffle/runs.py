@@ -1,4 +1,4 @@
-"""Runs of blocks on the local disk, for what a reduce task can't keep in memory.
+"""Spill files: sorted runs of pairs that a reduce task writes to disk when memory is full.
 
 A run is a file of frames: the length of a block (4 bytes, big-endian), then the block.
 """
@@ -15,30 +15,30 @@ from mapreduce.engine.shuffle.blocks import BLOCK_BYTES, Block, CorruptBlock
 from mapreduce.errors import ScratchFailed
 
 FAN_IN = 64
-"""The most runs in one merge. Each needs a block in memory."""
+"""The maximum number of sorted runs per merge. A merge holds one block of each in memory."""
 _LEAST_BLOCK_BYTES = 16 << 10
 _LENGTH = struct.Struct(">I")
 Content = TypeVar("Content")
 
 
 class Runs:
-    """Runs of blocks in a separate folder below `scratch`, which `close` removes."""
+    """A set of spill files in a temporary folder in `scratch`, which `close` removes."""
 
     def __init__(self, scratch: Path) -> None:
         self.failure: Exception | None = None
-        """An error that user code may have ignored while it read values."""
+        """An error to raise again, because user code may have caught it while reading values."""
         self._runs: list[Path] = []
         self._scratch = scratch
         self._folder: Path | None = None
         self._created = 0
 
     def close(self) -> None:
-        """Remove all runs."""
+        """Delete all spill files."""
         if self._folder is not None:
             shutil.rmtree(self._folder, ignore_errors=True)
 
     def _merge_in_passes(self, merge: Callable[[list[Path]], Iterable[Block]]) -> None:
-        """Merge runs until at most `FAN_IN` are left."""
+        """Merge spill files until at most `FAN_IN` are left."""
 
         def replace(runs: list[Path]) -> Path:
             merged = self._store_run(merge(runs))
@@ -49,7 +49,7 @@ class Runs:
         self._runs = merge_in_passes(self._runs, FAN_IN, replace)
 
     def _store_run(self, run: Iterable[Block]) -> Path:
-        """Write a run. Raises `ScratchFailed` if the disk is full."""
+        """Write blocks to a new spill file. Raises `ScratchFailed` if the disk is full."""
         if self._folder is None:
             self._folder = Path(tempfile.mkdtemp(prefix="runs-", dir=self._scratch))
         path = self._folder / f"run-{self._created:05d}"
@@ -62,8 +62,11 @@ class Runs:
             raise
 
     def _blocks(self, run: Path, decode: Callable[[bytes], Content]) -> Iterator[Content]:
-        """The decoded blocks of a run. Its file is open only while a block is read: a merge may
-        have more runs than a task may have open files."""
+        """Yield the decoded blocks of a spill file.
+
+        The file is reopened for each block, because a merge may read more files than the
+        task's open file limit allows.
+        """
         position = 0
         try:
             while True:
@@ -80,7 +83,7 @@ class Runs:
 
 
 def block_bytes_for(memory_bytes: int) -> int:
-    """The size of blocks with which a merge needs so much memory."""
+    """Return the block size at which a merge of `FAN_IN` files needs about `memory_bytes`."""
     return min(BLOCK_BYTES, max(_LEAST_BLOCK_BYTES, memory_bytes // FAN_IN))
 
 

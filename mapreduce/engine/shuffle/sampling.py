@@ -1,9 +1,9 @@
 """Choice of the input samples that make the partitions of a total order even.
 
-Before a step with total order, its mapper runs on records from all over the input, and the split
-points are computed from the resulting keys (`mapreduce.engine.shuffle.borders`). The goal is that
-the largest partition has at most 1.3 times its share, whether the input is sorted, unsorted, or
-changes over time:
+Before a step with total order, its mapper runs on records from *places*: short byte ranges
+all over the input. The split points are computed from the resulting keys (see
+`mapreduce.engine.shuffle.borders`). The goal is that the largest partition has at most 1.3
+times its share, whether the input is sorted, unsorted, or changes over time:
 
 - `KEYS` sampled keys for each partition. The random error of a partition's size is then
   1 / sqrt(500), 4.5%, and that of the largest of 200 partitions 13%.
@@ -40,29 +40,35 @@ KEYS = 500
 MORE_PLACES = 4
 LEAST_APART_BYTES = 64 << 10
 GAP_BYTES = {"store": 1 << 20, "url": 3 << 19}
-"""The store transfers chunks of this size, and a request to a URL takes about as long as the
-transfer of so many bytes."""
+"""For each source, the gap below which two byte ranges are fetched with one request.
+
+The store transfers whole chunks of this size. A URL request takes about as long as
+transferring this many bytes.
+"""
 FETCHED_BYTES = 16 << 20
-"""The limit for places that are fetched together."""
+"""The maximum size of a request that joins several sampled byte ranges."""
 _MARGIN_BYTES = 64
-"""A format looks at a few bytes before a place, to see whether a record begins there."""
+"""Extra bytes fetched before a sampled range, so a format can tell if a record starts there."""
 LEAST_PLACES = 4
-"""The minimum number of places in a split, unless it is too small for them."""
+"""The minimum number of byte ranges sampled from a split, unless the split is too small."""
 PLACE_BYTES = 32 << 10
 PART = 16
-"""The size of a place is 1/16 of the distance to the next, at least 32 KiB."""
+"""A sampled byte range covers 1/16 of the distance to the next, but at least `PLACE_BYTES`."""
 NUMBER_BYTES = 100
-"""A number of a range counts as a record of this size."""
+"""The assumed record size for each number of a `range` input."""
 SCAN_BYTES = 8 << 20
-"""A partition of a scan counts as this size, because the real one is not known in advance."""
+"""The assumed size of a split that scans the store, whose real size is unknown in advance."""
 WHOLE_BYTES = 8 << 30
 SECTIONS_PART = 8
-"""At most 1/8 of the sections of a split are read, unless `PLACES` needs more."""
+"""At most 1/8 of a split's sections (such as row groups) are read, unless `PLACES` needs more."""
 
 
 def chosen(splits: Sequence[Split], partitions: int) -> list[Split]:
-    """The splits to sample, each with its `share`. All large splits are among them. Small ones are
-    chosen at random, with a probability proportional to their size, and represent the others."""
+    """Return the splits to sample, with `share` set to the input fraction that each represents.
+
+    All large splits are included. Small splits are chosen at random, with a probability
+    proportional to their size.
+    """
     count = max(SPLITS, PLACES * partitions // LEAST_PLACES)
     sizes = list(map(size_of, splits))
     ends = list(accumulate(sizes))
@@ -80,7 +86,7 @@ def chosen(splits: Sequence[Split], partitions: int) -> list[Split]:
 
 
 def size_of(split: Split) -> int:
-    """The size of a split in bytes, estimated for ranges of numbers and scans; at least 1."""
+    """Return a split's size in bytes, at least 1. It is estimated for number ranges and scans."""
     if split.is_scan:
         return SCAN_BYTES
     numbers = sum(part.stop - part.start for part in split.slices if part.source == "range")
@@ -88,9 +94,11 @@ def size_of(split: Split) -> int:
 
 
 def places(split: Split, partitions: int, number: int, times: int = 1) -> Split:
-    """The places to read in a sampled split, spread over all its bytes. Returns the split itself if
-    it must be read completely. `number` is the number of the split. Places are `times` as large as
-    usual."""
+    """Return a split that consists of short byte ranges spread over all of `split`.
+
+    Returns `split` itself if it must be read completely. `number` is the split's index, which
+    seeds the random choice. `times` multiplies the size of each range.
+    """
     needed = math.ceil(PLACES * partitions * split.share)
     count = min(max(MORE_PLACES * needed, LEAST_PLACES), split.size_bytes // LEAST_APART_BYTES)
     if count < needed or not all(part.splittable for part in split.slices):
@@ -107,14 +115,21 @@ def places(split: Split, partitions: int, number: int, times: int = 1) -> Split:
 
 
 def needs_sections(split: Split) -> bool:
-    """True if a sampled split has no `places`, and reading all such splits would be too much."""
+    """Return True if a split should be sampled by sections, such as Parquet row groups.
+
+    That is the case if it can't be read from arbitrary offsets, and it exceeds its share of
+    `WHOLE_BYTES`.
+    """
     is_much = split.size_bytes > WHOLE_BYTES * split.share
     return is_much and not all(part.splittable for part in split.slices)
 
 
 def some_sections(split: Split, sections: Sequence[Slice], partitions: int, number: int) -> Split:
-    """Like `places`, for a split with these `sections`. Each is chosen with about the same
-    probability, so they stand for the others only if none has much of the split."""
+    """Return a split that consists of a random sample of `sections`, such as row groups.
+
+    Each section is about equally likely to be chosen. So if there are few sections, or one is
+    very large, the sample would be unrepresentative and `split` itself is returned.
+    """
     needed = max(math.ceil(PLACES * partitions * split.share), LEAST_PLACES)
     sizes = [section.size_bytes for section in sections]
     if not any(sizes) or max(sizes) * needed > sum(sizes) or len(sections) < 2 * needed:
@@ -127,9 +142,12 @@ def some_sections(split: Split, sections: Sequence[Slice], partitions: int, numb
 
 
 def to_fetch(split: Split, sampled: Split) -> list[Slice]:
-    """The ranges that are fetched with one request each to read the `sampled` places of a split.
-    Places are joined if the bytes between them cost less than a request. Empty for local files,
-    and for sections, whose formats know best what to fetch."""
+    """Return the byte ranges to prefetch, one request each, for the `sampled` part of a split.
+
+    Neighbouring ranges are joined if the bytes between them cost less than a request. The
+    list is empty for local files, and for unsplittable files, whose formats decide what to
+    fetch.
+    """
     if not all(part.splittable for part in split.slices):
         return []
     ranges: list[Slice] = []
@@ -149,7 +167,7 @@ def to_fetch(split: Split, sampled: Split) -> list[Slice]:
 
 
 def _between(slices: Sequence[Slice], start: int, stop: int) -> Iterator[Slice]:
-    """The bytes from `start` up to `stop` of the concatenated slices."""
+    """Yield the slices that cover bytes `start` to `stop` of the concatenated `slices`."""
     end = 0
     for part in slices:
         begin = end

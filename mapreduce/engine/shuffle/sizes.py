@@ -4,8 +4,8 @@ Sizes are those of the objects, not of their pickles: a pair of 12 bytes in a bl
 in memory. Equal objects in the same order give equal estimates, so a task that runs again spills at
 the same points.
 
-Python can't see the memory of some objects, such as arrays and data frames. So an object of an
-unknown class counts at least the bytes of its pickle.
+Python can't see the memory of some objects, such as arrays and data frames. So the estimate
+for an object of an unknown class is at least the size of its pickle.
 """
 
 import contextlib
@@ -18,22 +18,23 @@ from itertools import islice
 from typing import Any
 
 POINTER_BYTES = 17
-"""The memory of a list for each element, with spare capacity and a copy while a run is written."""
+"""The memory per list element, including spare capacity and a copy made while spilling."""
 LIST_BYTES = 104
 """The memory of a short list without its elements, including its entry in a dict."""
 OBJECT_FACTOR = 10
 """Objects take up to about ten times the memory of their pickles."""
 _LEAVES = (str, bytes, int, float, type(None))
 _SMALL = frozenset([date, datetime, time, timedelta, Decimal])
-"""Common classes that hide nothing, so they need no pickle."""
+"""Common classes without hidden buffers, which need not be pickled to measure them."""
 _SAMPLED = 64
 """The size of a long container is estimated from this number of elements."""
 _DEPTH = 8
 
 
 def deep_size(value: Any, depth: int = _DEPTH, is_attribute: bool = False) -> int:
-    """The approximate memory use of an object and everything it refers to, in bytes. With
-    `is_attribute` it is not pickled, because its owner is.
+    """Estimate the memory of an object and everything that it refers to, in bytes.
+
+    With `is_attribute`, the object is not measured by pickling, because its owner will be.
 
     >>> deep_size(["x" * 1000] * 3) > 3000
     True
@@ -63,7 +64,7 @@ class _CountingFile:
 
 
 def _pickled_bytes(value: Any) -> int:
-    """Large buffers reach the file without a copy."""
+    """Return the size of an object's pickle, without copying large buffers."""
     file = _CountingFile()
     with contextlib.suppress(Exception):  # an object's own methods may raise anything
         pickle.dump(value, file, protocol=5)
@@ -76,7 +77,7 @@ def _sizes(values: Collection[Any], depth: int, is_attribute: bool) -> int:
 
 
 def sampled_size(values: Sequence[Any], samples: int = 8) -> int:
-    """The total memory use of all values in bytes, estimated from evenly distributed samples."""
+    """Estimate the total memory of all values in bytes, from evenly spaced samples."""
     if not values:
         return 0
     sampled = values[:: max(1, len(values) // samples)]

@@ -38,7 +38,8 @@ class _Standalone:
 
 
 class Collector(_Standalone, collector.Collector):
-    """
+    """Collects pairs and stores them as pieces, without a job.
+
     >>> stored = []
     >>> pairs = Collector(0, 1, 1, lambda *block: stored.append(block))
     >>> pairs.collect([("to", 1), ("be", 1), ("to", 1)])
@@ -48,4 +49,4 @@ class Collector(_Standalone, collector.Collector):
 
 
 class LineCollector(_Standalone, linecollector.LineCollector):
-    """The same for lines."""
+    """Collects lines and stores them as pieces, without a job."""

@@ -1,1 +1,4 @@
-"""The shuffle of the lines that executables write. GNU `sort` sorts and merges them."""
+"""The shuffle for the output lines of executables, which GNU `sort` sorts and merges.
+
+Read `text` first for the line format, then `collector` (map side) and `merging` (reduce side).
+"""

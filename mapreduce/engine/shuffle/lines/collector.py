@@ -25,26 +25,32 @@ from mapreduce.engine.shuffle.runs import written
 from mapreduce.errors import ScratchFailed
 
 RUN_BYTES = 8 << 20
-"""The size of a run if there is a single partition. With several, runs may be larger, because each
-run has a piece for each partition."""
+"""The number of bytes that are sorted at a time if there is a single partition.
+
+With several partitions a sorted run may be larger, because it is divided into pieces.
+"""
 _SORTS = 2
 """The number of runs that are sorted in parallel while the executable writes the next one."""
 _MEMORY_SHARE = 8
-"""A run has at most 1/8 of the memory limit, because `sort` needs several times its size."""
+"""A sorted run takes at most 1/8 of the memory limit, as `sort` needs several times its size."""
 
 
 def can_be_sorted(pairs: Iterable[Pair]) -> TypeGuard[LinePairs]:
-    """True for lines that `LineCollector` handles best. If all have the same value, as in a word
-    count, `Collector` is faster, because it only counts them."""
+    """Return True if the pairs are lines that `LineCollector` should handle.
+
+    If all lines in the first block have the same value, as in a word count, the pair
+    `Collector` is faster because it only counts them.
+    """
     if not isinstance(pairs, LinePairs) or isinstance(pairs.first().columns().values, Repeated):
         return False
     return can_sort(pairs.form)
 
 
 class LineCollector:
-    """Collects the lines of one map attempt and stores them as pieces, as `Collector` does for
-    pairs. All lines have the form `form`, those from `combine` too. Always call `close` at the end,
-    even after an error.
+    """Collects the output lines of one map attempt and stores them as pieces.
+
+    All lines, including the combiner's output, must have the key format `form`. Always call
+    `close` at the end, even after an error.
 
     >>> import contextlib, tempfile
     >>> stored, lines = [], LinePairs([b"to\\t1\\nor\\t1\\n", b"be\\t2\\n"])
@@ -69,7 +75,7 @@ class LineCollector:
         memory_bytes: int = MEMORY_BYTES,
     ) -> None:
         self.counters = Counter[str]()
-        """Those of the job. `spills` are runs that were written because a run was full."""
+        """Job counters. `spills` counts the sorted runs that reached their size limit."""
         self._writer = writer
         self._partitioning = partitioning
         self._form = form
@@ -86,7 +92,7 @@ class LineCollector:
         self._opened = 0
 
     def collect(self, pairs: Iterable[Pair]) -> None:
-        """Collect pairs that `can_be_sorted`. Raises `ScratchFailed` if the local disk is full."""
+        """Collect pairs that pass `can_be_sorted`. Raises `ScratchFailed` on a full disk."""
         assert isinstance(pairs, LinePairs)
         for lines in pairs.lines():
             if self._size_bytes >= self._run_bytes:
@@ -97,7 +103,7 @@ class LineCollector:
             self._write(lines.text)
 
     def finish(self) -> tuple[Piece, ...]:
-        """Write the last run. Returns all pieces, in order of run and partition."""
+        """Sort and store the remaining lines, and return all pieces by run and partition."""
         self._sort()
         self._store_sorted()
         return self._writer.pieces
@@ -125,7 +131,7 @@ class LineCollector:
         self._size_bytes += len(text)
 
     def _sort(self) -> None:
-        """Start to sort the current file, after earlier ones if `_SORTS` sorts are running."""
+        """Start sorting the current file, first waiting if `_SORTS` sorts are in progress."""
         if self._lines is not None:
             self._store_sorted(_SORTS - 1)
             self._lines.close()
@@ -137,7 +143,7 @@ class LineCollector:
         return Sorting(unsorted, self._form, self._memory_bytes // (2 * _SORTS))
 
     def _store_sorted(self, remaining: int = 0) -> None:
-        """Store sorted runs until at most `remaining` are left."""
+        """Finish the oldest sorts and store their output, until at most `remaining` are left."""
         while len(self._sorting) > remaining:
             file = self._sorting[0].finish()
             if self._combine is not None:
@@ -170,7 +176,7 @@ class LineCollector:
         return combined
 
     def _partitioned(self, file: Path) -> list[list[Lines]]:
-        """The lines of each partition, in blocks."""
+        """Read a sorted file, and return a list of line blocks for each partition."""
         parts: list[list[Lines]] = [[] for _ in range(self._partitioning.partitions)]
         for text in whole_lines(blocks_of(file)):
             lines = Lines(text, self._form)

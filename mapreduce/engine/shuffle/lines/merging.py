@@ -15,16 +15,20 @@ from mapreduce.engine.shuffle.runs import written
 
 
 def mergeable_form(pieces: Iterable[Piece]) -> LineForm | None:
-    """The form of the lines in all pieces. None if the pieces have different forms or are not
-    lines, or if this machine has no GNU `sort`."""
+    """Return the line format that all pieces share, if GNU `sort` can merge them.
+
+    Returns None if the formats differ, the pieces are not lines, or GNU `sort` is unavailable.
+    """
     forms = {piece.lines for piece in pieces}
     form = forms.pop() if len(forms) == 1 else None
     return form if form is not None and can_sort(form) else None
 
 
 def merged_lines(blocks: Iterable[Fetched], form: LineForm, scratch: Path) -> Iterator[bytes]:
-    """Merge the lines of all pieces by key, once all are on the local disk. Returns blocks of whole
-    lines; those with equal keys are in order of map task and emission."""
+    """Write all pieces to the local disk, merge them by key, and yield blocks of whole lines.
+
+    Lines with equal keys are ordered by map task, and then by when they were emitted.
+    """
     with tempfile.TemporaryDirectory(
         prefix="lines-", dir=scratch, ignore_cleanup_errors=True
     ) as folder:

@@ -17,15 +17,18 @@ from mapreduce.errors import ScratchFailed
 
 READ_BYTES = 1 << 20
 _FAN_IN = 32
-"""The most files in one merge. `sort` fails if that exceeds the limit of open files, which may be
-64 for a task: see `mapreduce.engine.processes.worker_limits`."""
+"""The maximum number of files that `sort` merges at once.
+
+`sort` fails if this exceeds the task's open file limit, which may be as low as 64 (see
+`mapreduce.engine.processes.worker_limits`).
+"""
 _BATCHES = f"--batch-size={_FAN_IN}"
 
 Process = subprocess.Popen[bytes]
 
 
 def can_sort(form: LineForm) -> bool:
-    """True if this machine has GNU `sort`, and that supports the separator."""
+    """Return True if GNU `sort` is installed and supports the format's separator."""
     separator = form.separator
     if len(separator) != 1 or separator == b"\0":
         return False
@@ -35,8 +38,10 @@ def can_sort(form: LineForm) -> bool:
 
 @functools.cache
 def _is_gnu(program: str) -> bool:
-    """True for a GNU `sort` that supports `--batch-size`. Other programs (busybox, BSD, macOS) lack
-    options, or treat a zero byte as the end of a line."""
+    """Return True if the program is a GNU `sort` that supports `--batch-size`.
+
+    Other versions (busybox, BSD, macOS) lack options, or treat a zero byte as a line end.
+    """
     try:
         result = subprocess.run(
             [program, _BATCHES, "--version"], stdin=subprocess.DEVNULL, capture_output=True
@@ -47,7 +52,7 @@ def _is_gnu(program: str) -> bool:
 
 
 class Sorting:
-    """A running sort of the file `unsorted`, which is deleted at the end.
+    """A background `sort` process for the file `unsorted`, which `finish` deletes.
 
     >>> import tempfile
     >>> with tempfile.TemporaryDirectory() as folder:
@@ -116,7 +121,7 @@ def _started(arguments: Sequence[str], folder: Path) -> Process:
 
 
 def _end(process: Process, output: Path) -> None:
-    """Wait for the end of `sort`. Raises `ScratchFailed` if it has failed."""
+    """Wait for `sort` to exit. Raises `ScratchFailed` if it failed."""
     _, stderr = process.communicate()
     if process.returncode:
         reason = stderr.decode(errors="replace").strip() or f"status {process.returncode}"

@@ -1,12 +1,13 @@
-"""Pairs as lines, as executables write and read them. Lines are divided into keys and values only
-when necessary.
+"""The line format in which executables write and read pairs.
+
+Lines are split into keys and values only when necessary.
 
     line  = key [SEP value] LF
     key   = field *(SEP field)        the form sets the number of fields; the default is one
 
-A line that has no more fields than the key has the value None. Keys and values are bytes and are
-never decoded. The separator may be any text without a newline. (These are the lines of Hadoop
-Streaming, where a missing value is an empty text.)
+A line that has no more fields than the key has the value None. Keys and values are bytes and
+are never decoded. The separator may be any string without a newline. (Hadoop Streaming uses
+the same format, but represents a missing value as an empty string.)
 """
 
 import itertools
@@ -44,7 +45,7 @@ class Lines(NamedTuple):
         return _columns(self.text, self.form.separator, self.form.fields)
 
     def keys(self) -> Sequence[bytes]:
-        """The keys only; faster than `columns`."""
+        """Return the key of each line. This is faster than `columns`."""
         separator = self.form.separator
         fields = self.form.fields
         if fields == len(separator) == 1 and alternates(self.text, separator):
@@ -53,8 +54,9 @@ class Lines(NamedTuple):
 
 
 class LinePairs(Iterator[Pair]):
-    """An iterator over pairs that are stored as complete lines. `lines` returns the lines without
-    dividing them.
+    """An iterator over pairs that are stored as blocks of complete lines.
+
+    Use `lines` to read the blocks without splitting them into keys and values.
 
     >>> list(LinePairs([b"to\\t1\\nbe\\t1\\n", b"or\\n"]))
     [(b'to', b'1'), (b'be', b'1'), (b'or', None)]
@@ -74,20 +76,20 @@ class LinePairs(Iterator[Pair]):
         return next(self._pairs)
 
     def lines(self) -> Iterator[Lines]:
-        """The remaining pairs as lines, in blocks."""
+        """Yield the remaining pairs as blocks of unparsed lines."""
         for text in self._texts:
             if text:
                 yield Lines(text, self.form)
 
     def first(self) -> Lines:
-        """The next block of `lines()`, without removing it. Empty if there is none."""
+        """Peek at the next block of `lines()`. The block is empty if no lines are left."""
         text = next(self._texts, b"")
         self._texts = itertools.chain([text], self._texts)
         return Lines(text, self.form)
 
 
 class LineGroups(Iterator[Group]):
-    """An iterator over the groups of sorted lines. `texts` returns the lines without dividing them.
+    """An iterator that groups sorted lines by key. `texts` yields the unparsed lines instead.
 
     >>> texts = [b"be\\t1\\n", b"be\\t2\\nto\\t1\\n"]
     >>> [(key, list(values)) for key, values in LineGroups(texts, LineForm())]
@@ -104,7 +106,7 @@ class LineGroups(Iterator[Group]):
     def __next__(self) -> Group:
         if group := next(self._groups, None):
             return group
-        # The error may have been raised while user code read values, and that code ignored it.
+        # Raise a read error again, because user code may have caught it while reading values.
         raise self._failure or StopIteration
 
     def _read(self) -> Iterator[bytes]:
@@ -115,7 +117,7 @@ class LineGroups(Iterator[Group]):
             raise
 
     def texts(self, counters: Counter[str]) -> Iterator[bytes]:
-        """The lines in blocks. Counts their keys as `reduce_input_groups`.
+        """Yield blocks of unparsed lines, and count distinct keys in `reduce_input_groups`.
 
         >>> counters, texts = Counter(), [b"be\\t1\\n", b"be\\t2\\nto\\t1\\n"]
         >>> b"".join(LineGroups(texts, LineForm()).texts(counters)), counters.total()
@@ -134,7 +136,7 @@ class LineGroups(Iterator[Group]):
 
 
 def whole_lines(blocks: Iterable[bytes]) -> Iterator[bytes]:
-    """The same bytes in blocks of complete lines. Adds a newline to the last line if it has none.
+    """Regroup bytes into blocks of complete lines, adding a final newline if it is missing.
 
     >>> list(whole_lines([b"to\\t1\\nbe", b"\\t1\\nor"]))
     [b'to\\t1\\n', b'be\\t1\\n', b'or\\n']
@@ -152,15 +154,17 @@ def whole_lines(blocks: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def _columns(block: bytes, separator: bytes, fields: int) -> Columns:
-    """Divide a block of lines into keys and values. If keys have one field and all lines are alike,
-    which is detected by counting separators, methods of `bytes` do this without a loop in
-    Python."""
+    """Split a block of lines into keys and values.
+
+    Fast paths avoid a Python loop if keys have one field, and either every line or no line
+    has one separator.
+    """
     count = block.count(b"\n")
     if fields == 1:
         separators = block.count(separator)
         if not separators:
             return Columns(block[:-1].split(b"\n"), Repeated(None, count))
-        # All lines may have the same value as the last one.
+        # Check whether all lines have the same value as the last line, as in a word count.
         value = block[block.rfind(separator) + len(separator) : -1]
         end = separator + value + b"\n"
         if separators == count == block.count(end):

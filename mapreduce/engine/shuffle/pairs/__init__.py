@@ -1,10 +1,12 @@
-"""The shuffle of pairs. It has two paths, with the same results:
+"""The shuffle for pairs. Read `collector` (map side) and `grouping` (reduce side) first.
+
+It has two implementations, which give the same results:
 
                  map side           reduce side
     on bytes     `ByteBuffer`       `ByteGroups`      the compiled core
     on objects   `ObjectBuffer`     `ObjectGroups`    plain Python
 
-A task begins on bytes if it has the core. At the first pair that the core refuses, it hands all
-that it holds to the other path. Both paths encode values in the same way, and each
-reads the blocks of both.
+A task starts with the compiled core if that is installed. At the first pair that the core
+does not support, the task moves its buffered pairs to the Python implementation. Both encode
+values in the same way, and each can read the other's blocks.
 """

@@ -8,20 +8,20 @@ from mapreduce.engine.shuffle.blocks import Block
 from mapreduce.engine.shuffle.combining import KeyValues
 
 Rest = Iterator[Pair] | None
-"""The pairs that a buffer has not taken; None after the last pair."""
+"""The pairs that a buffer has not consumed yet, or None if the input is exhausted."""
 CombineKey = Callable[[Any, KeyValues], KeyValues]
-"""Returns what to keep of the values of a key."""
+"""A function that takes a key and its values, and returns the combined values."""
 
 
 class PairBuffer(Protocol):
-    """Groups pairs by key. After `pieces` it is not used again."""
+    """A buffer that groups a mapper's pairs by key. It can't be used after calling `pieces`."""
 
     def __len__(self) -> int:
-        """The number of keys."""
+        """Return the number of distinct keys."""
 
     @property
     def records(self) -> int:
-        """The number of pairs that were taken."""
+        """The number of pairs that were added to the buffer."""
 
     @property
     def held_bytes(self) -> int:
@@ -29,20 +29,28 @@ class PairBuffer(Protocol):
 
     @property
     def is_uniform(self) -> bool:
-        """True if all values are one immutable object, such as the 1 of a word count."""
+        """Whether all values are the same immutable object, such as the 1 of a word count."""
 
     @property
     def is_distinct(self) -> bool:
-        """True if it should be written before it is full, because almost all keys are distinct. To
-        collect more would save nothing, and objects are sorted three times as fast in the cache."""
+        """Whether the buffer should be flushed early because almost all keys are distinct.
+
+        Collecting more pairs would save nothing, and sorting is three times as fast while the
+        objects fit into the CPU cache.
+        """
 
     def gather(self, pairs: Iterator[Pair], limit_bytes: int) -> Rest:
-        """Take pairs until they end, or the buffer is full, `is_distinct` or refuses one. Raises
-        `BadPair` for an object that is not a pair, or whose key is not hashable."""
+        """Add pairs to the buffer, and return the remaining pairs, or None at the end.
+
+        Stops early if the buffer is full, `is_distinct` becomes true, or the buffer does not
+        support a pair. Raises `BadPair` for a non-pair or an unhashable key.
+        """
 
     def combine(self, function: CombineKey, least: int) -> tuple[int, int]:
-        """Combine the values of each key that has at least `least`. Returns how many values were
-        replaced, and by how many."""
+        """Combine the values of each key that has at least `least` values.
+
+        Returns the number of values that those keys had before and after combining.
+        """
 
     def pieces(self) -> Iterator[tuple[int, Iterable[Block]]]:
-        """Each partition that has keys, with its blocks."""
+        """Yield each non-empty partition's number and its sorted, encoded blocks."""

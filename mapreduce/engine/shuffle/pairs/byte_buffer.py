@@ -1,4 +1,4 @@
-"""The map side on bytes: a `PairBuffer` of the compiled core."""
+"""The map task's `PairBuffer` that uses the compiled core and stores pairs as bytes."""
 
 import bisect
 import itertools
@@ -15,11 +15,11 @@ from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.pieces import Group
 
 _PARTITIONED_KEYS = 4096
-"""So many keys are decoded at a time for a user's partitioner."""
+"""The number of keys that are decoded at a time for a user's partitioner."""
 
 
 class ByteBuffer(_core.Buffer):
-    """Encodes each pair when it is emitted. So it copies no objects, and knows its size."""
+    """A buffer that encodes each pair on arrival, so it copies no objects and knows its size."""
 
     is_distinct = False
 
@@ -40,7 +40,7 @@ class ByteBuffer(_core.Buffer):
         super().__init__(ordering, partitions, fold and fold.function, is_sum, has_combiner)
 
     def pairs(self) -> Iterator[Pair]:
-        """All pairs. Those with equal keys are in order of emission."""
+        """Yield all pairs. Pairs with equal keys are in the order in which they were emitted."""
         for index in range(len(self)):
             values = self.values(index, shares_first=True)
             yield from zip(itertools.repeat(self.key(index)), values)
@@ -55,7 +55,7 @@ class ByteBuffer(_core.Buffer):
                 yield partition, itertools.starmap(stored, self.blocks(start, stop, BLOCK_BYTES))
 
     def _sorted(self) -> list[int]:
-        """Sort the keys by partition and order. Returns where each partition ends."""
+        """Sort the entries by partition and then by key, and return each partition's end index."""
         partitions, partition, _ = self._partitioning
         indexes = range(len(self))
         if isinstance(partition, RangePartitioner):

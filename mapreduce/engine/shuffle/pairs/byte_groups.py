@@ -1,4 +1,4 @@
-"""The reduce side on bytes: the compiled core groups, sorts, spills and merges."""
+"""Groups, sorts, spills and merges a reduce task's pairs as bytes, in the compiled core."""
 
 import functools
 import itertools
@@ -29,11 +29,11 @@ from mapreduce.engine.shuffle.pairs.object_groups import ListedGroup
 from mapreduce.engine.shuffle.runs import Runs, block_bytes_for
 
 _DECODED_BYTES = 32 << 10
-"""So much is decoded at a time: its objects fit into the processor's cache."""
+"""The number of bytes decoded at a time, chosen so that the objects fit into the CPU cache."""
 
 
 class ByteGroups(Runs):
-    """The pairs of one partition: in a buffer, and in sorted runs when that was full."""
+    """Groups one partition's pairs in a compiled buffer, which spills to disk when it is full."""
 
     def __init__(self, options: GroupingOptions) -> None:
         super().__init__(options.scratch)
@@ -42,11 +42,16 @@ class ByteGroups(Runs):
         self._buffer = _core.Buffer(ordering)
         self._limit_bytes = min(options.memory_bytes, MAX_HELD_BYTES)
         self._block_bytes = block_bytes_for(options.memory_bytes // 8)
-        # Values are sorted for each key, so its group must be joined after that.
+        # The core can join keys with the same `group_key`, unless each key's values must be
+        # sorted first.
         self.joins_groups = ordering.group_key is not None and not ordering.sort_values
 
     def add(self, content: Any) -> Iterator[Columns] | None:
-        """Add the content of a block. If the core refuses a pair, returns all pairs so far."""
+        """Add the content of a block, and return None on success.
+
+        If the compiled core does not support a pair, returns all pairs so far, including the
+        whole block, so that the caller can continue in plain Python.
+        """
         buffer = self._buffer
         before = self._buffer.records
         if isinstance(content, Packed):
@@ -62,11 +67,11 @@ class ByteGroups(Runs):
         return None
 
     def groups(self) -> Iterator[ListedGroup]:
-        """The groups in order."""
+        """Return an iterator over the groups, sorted by key."""
         return itertools.chain.from_iterable(self._batches(self._merge()))
 
     def pairs(self, counters: Counter[str]) -> Iterator[list[Pair]]:
-        """All pairs in order, in parts. Counts the groups."""
+        """Yield all pairs in sorted batches, and count the keys in `reduce_input_groups`."""
         merge = self._merge()
         yield from iter(functools.partial(merge.take_pairs, _DECODED_BYTES), [])
         counters["reduce_input_groups"] += merge.groups
@@ -82,14 +87,15 @@ class ByteGroups(Runs):
                 continue
             yield zip(keys, lists[:-1])
             rest: Iterable[tuple[bytes, int]] = iter(merge.take_rest, None)
-            if not self._runs:  # values that are in memory stay readable after their turn
+            # Without spills, keep the values readable after the reducer moves to the next key.
+            if not self._runs:
                 rest = list(rest)
             yield [(keys[-1], itertools.chain(lists[-1:], itertools.starmap(_core.decoded, rest)))]
-            for _ in rest:  # what the reducer has not read
+            for _ in rest:  # skip the values that the reducer did not read
                 pass
 
     def _merge(self) -> _core.Merge:
-        """A merge of the spilled runs and the buffer."""
+        """Return a merge of the spilled runs and the buffer."""
         self._merge_in_passes(self._merged_run)
         held = (columns for columns, _ in self._sorted_blocks(_DECODED_BYTES))
         return _core.Merge([*map(self._read, self._runs), held], self.joins_groups)
@@ -102,7 +108,7 @@ class ByteGroups(Runs):
         return self._blocks(run, unpacked)
 
     def _sorted_blocks(self, block_bytes: int) -> Iterator[tuple[PackedColumns, int]]:
-        """Empty the buffer."""
+        """Yield the buffer's content as sorted blocks with their pair counts, then clear it."""
         self._buffer.sort()
         yield from self._buffer.blocks(0, len(self._buffer), block_bytes, True)
         self._buffer.clear()
@@ -113,7 +119,7 @@ class ByteGroups(Runs):
         self._runs.append(self._store_run(blocks))
 
     def _contents(self) -> Iterator[Columns]:
-        """All pairs as objects. Those with equal keys are in order of arrival."""
+        """Yield all pairs as decoded blocks. Pairs with equal keys are in order of arrival."""
         for run in self._runs:
             yield from self._blocks(run, decoded)
         for columns, _ in self._sorted_blocks(_DECODED_BYTES):

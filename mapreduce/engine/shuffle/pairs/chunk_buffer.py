@@ -1,4 +1,4 @@
-"""The buffer of a map task in plain Python, if its combiner gets all values of a key."""
+"""The plain Python map buffer for combiners that receive all values of a key at once."""
 
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any
@@ -24,7 +24,11 @@ if TYPE_CHECKING:
 
 
 class ChunkBuffer(ObjectBuffer):
-    """Stores a `Link` to its chunks for each key. It counts the bytes that the core would need."""
+    """A buffer that stores each key's encoded values in a linked list of chunks.
+
+    `held_bytes` is the memory that the compiled core would need, so the combiner runs at the
+    same points with and without the core.
+    """
 
     def __init__(self, ordering: Ordering, partitioning: Partitioning) -> None:
         super().__init__(ordering, partitioning)
@@ -35,7 +39,11 @@ class ChunkBuffer(ObjectBuffer):
         self._first = FirstValue()
 
     def take_over(self, core: "Buffer") -> None:
-        """Begin with what the core holds, chunk by chunk, so that both are full at one pair."""
+        """Copy the content of a compiled buffer into this empty buffer.
+
+        The chunk layout is preserved, so this buffer fills up at the same pair as if it had
+        been used from the start.
+        """
         if not len(core):
             return
         self.records, self.is_uniform = core.records, core.is_uniform
@@ -57,10 +65,12 @@ class ChunkBuffer(ObjectBuffer):
         append = self._chunks.append
         is_uniform = self.is_uniform
         room = limit_bytes - self.held_bytes + chunks.size
-        last = self._first.value if is_uniform else NOTHING  # often one object goes with many keys
+        # Mappers often emit the same value object with many keys, so encode it only once.
+        last = self._first.value if is_uniform else NOTHING
         for pair in pairs:
             try:
-                if type(pair) is not tuple and not is_pair(pair):  # such as a text of two letters
+                # A two-letter string would unpack like a pair.
+                if type(pair) is not tuple and not is_pair(pair):
                     raise TypeError
                 key, value = pair
                 link = get(key)
@@ -119,7 +129,7 @@ class ChunkBuffer(ObjectBuffer):
         for key, link in stored:
             if not (key_code := code_of(key)):
                 raise unpicklable(key, None)
-            if type(link) is bytes:  # the usual case
+            if type(link) is bytes:  # the usual case: the key has a single value
                 yield key_code, 1, link
                 continue
             repeats, chunks, counts = self._chunks.read(link)
@@ -132,8 +142,11 @@ class ChunkBuffer(ObjectBuffer):
 
 
 def _decoded_key(key: Any) -> Any:
-    """The key for a combiner. Keys of the types that the core takes are decoded, as there."""
-    if type(key) is str:  # the same, but faster
+    """Return the key to pass to a combiner.
+
+    Strings, bytes and tuples are encoded and decoded again, as in the compiled core.
+    """
+    if type(key) is str:  # a faster equivalent of the general case below
         return key.encode("utf-8", "surrogatepass").decode("utf-8", "surrogatepass")
     code = code_of(key) if type(key) in (tuple, bytes) else b""
     return decoded(code)[0] if code else key

@@ -1,7 +1,7 @@
 """The encoded values of a map task in plain Python, laid out as in core/chunks.pxi.
 
-All codes are in one array of bytes, where each key has a linked list of chunks. So values need no
-objects, and as many bytes as in the compiled core.
+All encoded values are in one bytearray, in which each key has a linked list of chunks. So
+values need no Python objects, and take as many bytes as in the compiled core.
 """
 
 from array import array
@@ -11,34 +11,37 @@ from mapreduce.engine.shuffle.pairs.coded_values import Unpicklable
 from mapreduce.engine.shuffle.pairs.footprint import UNIT
 
 _CHUNK_BYTES = 4096
-"""The capacity of a key's chunks doubles up to this."""
+"""Each new chunk of a key doubles in capacity, up to this size."""
 _HEAD_BYTES = 16
 
 Link = Any
-"""The values of a key, which are one of these:
+"""A reference to the values of one key, in one of three forms.
 
-- a number from 0: it has had only the buffer's first value, so often;
-- bytes: the code of its only value. Most keys have one after a combiner, and a chunk takes longer;
-- a negative number: minus the index of its last chunk.
+- An int n >= 0: the key has n copies of the buffer's first value, and nothing else.
+- Bytes: the key's only value, encoded. This is common after a combiner, and faster than a chunk.
+- A negative int: the negated index of the key's last chunk.
 """
 
 
 class Chunks:
-    """Chunks follow each other in `_data`. The first is empty, so that no link is minus 0."""
+    """Linked lists of chunks of encoded values, stored back to back in `_data`.
+
+    Chunk 0 is an empty dummy, because links are negated indexes and -0 is not negative.
+    """
 
     def __init__(self) -> None:
         self.size = 0
-        """In bytes, with a head for each chunk."""
+        """The total size in bytes, including a header for each chunk."""
         self._data = bytearray()
         self._limits, self._previous = array("Q", [0]), array("q", [0])
         """Where each chunk ends, and the link that its key had before."""
         self._free, self._counts = array("H", [0]), array("H", [0])
         """The unused bytes of each chunk, and its number of values."""
         self._unpicklable: dict[int, Unpicklable] = {}
-        """Each has an empty chunk."""
+        """Values that can't be encoded, by the index of the empty chunk that represents each."""
 
     def append(self, link: Link, codes: bytes | Unpicklable, count: int = 1) -> Link:
-        """Add values to those of a key."""
+        """Append `count` encoded values to a key's values, and return the key's new link."""
         size = capacity = len(codes)
         if type(link) is bytes:
             self.size -= _HEAD_BYTES + _padded(len(link))
@@ -63,7 +66,7 @@ class Chunks:
         return self.add(link, codes, count, _padded(capacity))
 
     def add(self, link: Link, codes: bytes, count: int, capacity: int) -> Link:
-        """Begin a new chunk for a key."""
+        """Start a new chunk for a key, and return the link to it."""
         self._data += codes.ljust(capacity)
         self._limits.append(len(self._data))
         self._free.append(capacity - len(codes))
@@ -73,8 +76,12 @@ class Chunks:
         return 1 - len(self._limits)
 
     def read(self, link: Link) -> tuple[int, list[Any], list[int]]:
-        """How often a key had the first value, the codes in each of its chunks, and their
-        numbers."""
+        """Return a key's values as (repeats, codes, counts).
+
+        `repeats` is the number of leading copies of the buffer's first value. `codes`
+        contains the encoded values of each chunk, and `counts` the number of values in each
+        chunk.
+        """
         if type(link) is bytes:
             return 0, [link], [1]
         if link >= 0:

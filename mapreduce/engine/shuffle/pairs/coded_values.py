@@ -1,4 +1,8 @@
-"""The values of a key in a map task's buffer in plain Python: some counted, the others encoded."""
+"""How the plain Python map buffers represent values.
+
+While a mapper emits only one value, such as the 1 of a word count, a buffer just counts it
+for each key. All later values are encoded as bytes.
+"""
 
 import itertools
 from collections.abc import Callable, Iterator
@@ -14,13 +18,16 @@ from mapreduce.engine.shuffle.sizes import deep_size
 from mapreduce.values.snapshots import snapshot
 
 _LIST_VALUES = 4096
-"""A combiner gets more values than this lazily."""
+"""The maximum number of values decoded at once for a combiner. More are decoded lazily."""
 _DECODED_CODES = 64
-"""It then decodes so many codes or chunks at a time."""
+"""The number of encoded values or chunks that lazy decoding handles at a time."""
 
 
 class Unpicklable:
-    """Takes the place of a value's code. A combiner may still make another value of it."""
+    """A placeholder for a value that can't be encoded.
+
+    This is not yet an error, because a combiner may replace the value with a picklable one.
+    """
 
     def __init__(self, value: Any) -> None:
         self.value = snapshot(value)
@@ -31,7 +38,10 @@ class Unpicklable:
 
 
 class FirstValue:
-    """The first value of a buffer, if it is immutable. It is only counted until another comes."""
+    """The first value that was added to a buffer, if that value is immutable.
+
+    Until a different value arrives, the buffer counts repeats instead of storing them.
+    """
 
     def __init__(self, value: Any = NOTHING) -> None:
         self.value = value
@@ -39,14 +49,15 @@ class FirstValue:
         self._singleton = singleton_of(self._code, NOTHING) if self._code else NOTHING
 
     def is_decoded_from(self, code: object) -> bool:
-        """True if another object with this code can be counted too: both decode to one object."""
+        """Return True if `code` decodes to the same instance as this value, so it is a repeat."""
         return self._singleton is not NOTHING and code == self._code
 
     def followed_by(self, repeats: int, codes: list[Any], count: int) -> KeyValues:
-        """The `count` values of a key: `repeats` times this one, then those in `codes`.
+        """Return a key's `count` values: `repeats` copies of this value, then those in `codes`.
 
-        All are decoded, never the mapper's objects. So a combiner's results can't show which were
-        counted, or whether the core has had them.
+        All values are decoded from bytes instead of being the mapper's own objects. So a
+        combiner's results can't depend on how the buffer stored them, or on whether the
+        compiled core was used.
         """
         copied = repeats if self._singleton is NOTHING else 0
         if count <= _LIST_VALUES and copied * len(self._code) <= BLOCK_BYTES:
@@ -57,6 +68,7 @@ class FirstValue:
         return _ManyValues(partial(itertools.repeat, self._singleton, repeats), codes, count)
 
     def entries(self, key_code: bytes, repeats: int) -> Iterator[CodedEntry]:
+        """Yield block entries that contain `repeats` copies of this value for one key."""
         while repeats:
             count = min(repeats, CUT_VALUES, BLOCK_BYTES // len(self._code) or 1)
             yield key_code, count, self._code * count
@@ -64,7 +76,7 @@ class FirstValue:
 
 
 class _ManyValues:
-    """The values of a key, decoded in parts while they are read."""
+    """The values of a key, decoded lazily in batches."""
 
     def __init__(self, counted: Callable[[], Iterator[Any]], codes: list[Any], count: int) -> None:
         self._counted = counted

@@ -59,7 +59,7 @@ class Collector:
         self._continues_run = False
 
     def collect(self, pairs: Iterable[Pair]) -> None:
-        """Collect all pairs. Raises `BadPair` for what is not a pair, or has no hashable key."""
+        """Collect all pairs. Raises `BadPair` for a non-pair or an unhashable key."""
         rest: Rest = _parse_lines(pairs) if isinstance(pairs, LinePairs) else iter(pairs)
         while rest is not None:
             held: Any = self._held
@@ -68,19 +68,20 @@ class Collector:
                 self._hand_over(held)
             elif rest is not None and held.is_distinct:
                 self._write_run()
-                self._continues_run = True  # or there would be very many small pieces
+                self._continues_run = True  # append to the same pieces, to avoid many tiny ones
             elif rest is not None:
                 self._make_room()
 
     def finish(self) -> tuple[Piece, ...]:
-        """Write the last run. Returns all pieces, in order of run and partition."""
+        """Store the pairs that are still buffered, and return all pieces by run and partition."""
         self._write_run()
         return self.writer.pieces
 
     @functools.cached_property
     def _held(self) -> PairBuffer:
-        """The buffer of the current run. It is made at its first use, so none follows the last."""
-        # A `CombineAll` gets all keys in order, and its results may have other keys.
+        """The current buffer, created on first use so that none is made after the last flush."""
+        # Don't partition yet for a `CombineAll`, which needs all keys in one sorted sequence
+        # and may change them.
         partitioning = (
             Partitioning(1) if isinstance(self.combine, CombineAll) else self.partitioning
         )
@@ -94,7 +95,7 @@ class Collector:
         return (ChunkBuffer if has_combiner else ListBuffer)(self.ordering, partitioning)
 
     def _hand_over(self, on_bytes: Any) -> None:
-        """Go on with objects, as if the task had begun with them."""
+        """Move the pairs from the compiled buffer to a plain Python buffer, and continue there."""
         self._on_bytes = False
         del self._held
         if isinstance(self._held, ChunkBuffer):
@@ -104,7 +105,7 @@ class Collector:
             self.collect(self._take_back(on_bytes.pairs()))
 
     def _take_back(self, pairs: Iterator[Pair]) -> Iterator[Pair]:
-        """Yield the pairs and subtract them from the counters, which will count them again."""
+        """Yield the pairs, then subtract them from the counters so they aren't counted twice."""
         count = 0
         for count, pair in enumerate(pairs, 1):  # noqa: B007
             yield pair
@@ -116,7 +117,8 @@ class Collector:
             self.counters["combine_input_records"] += records
 
     def _make_room(self) -> None:
-        if not self._held.is_uniform:  # or else its values need no memory
+        # A uniform buffer only counts its values, so combining would free no memory.
+        if not self._held.is_uniform:
             self._combine()
         if self._held.held_bytes > self.memory_bytes // 2:
             before = self.writer.records
@@ -124,7 +126,7 @@ class Collector:
             self.counters.update(spills=1, spilled_records=self.writer.records - before)
 
     def _combine(self) -> None:
-        """Apply a combiner that is called for each key."""
+        """Combine the buffered values of each key, unless the combiner is a `Fold` or `CombineAll`."""
         combine = self.combine
         held = self._held
         if isinstance(combine, PartialAggregation):
@@ -167,7 +169,10 @@ class Collector:
 
 
 def _parse_lines(pairs: LinePairs) -> Iterator[Pair]:
-    """Split lines into pairs. While all have the same value, that is one object."""
+    """Split lines into pairs.
+
+    Blocks that repeat the same value share one value object, so the buffer can just count it.
+    """
 
     def each_block() -> Iterator[Iterator[Pair]]:
         shared: dict[Any, Any] = {}

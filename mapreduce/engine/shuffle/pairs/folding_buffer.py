@@ -1,4 +1,4 @@
-"""The buffer of a map task in plain Python, if its combiner is a function of two values."""
+"""The plain Python map buffer for a combiner that is a function of two values."""
 
 from collections.abc import Iterable, Iterator
 from typing import Any
@@ -23,9 +23,9 @@ from mapreduce.values.snapshots import IMMUTABLE, snapshot
 class FoldingBuffer(ObjectBuffer):
     """Stores one value for each key, and folds each new value into it.
 
-    It stores snapshots, as the mapper may change its objects. For keys and numbers it counts the
-    bytes that the core would need. The size of other values is estimated from a sample: that is
-    enough to distinguish texts from images.
+    Mutable values are copied, because the mapper may change them later. For keys and numbers,
+    `held_bytes` counts the bytes that the compiled core would need. The size of other values
+    is estimated from a sample, which is precise enough to tell short strings from images.
     """
 
     def __init__(self, ordering: Ordering, partitioning: Partitioning, fold: Fold) -> None:
@@ -34,7 +34,9 @@ class FoldingBuffer(ObjectBuffer):
         self._footprint = KeyFootprint(ordering)
         self.held_bytes = self._keys_bytes = EMPTY_BYTES
         self._sizes = Mean()
-        # The core hands over after the first such value, so on both paths the second is measured.
+        # The compiled core switches to this buffer after the first value that needs
+        # measuring. Measuring starts with the second, so estimates are the same with and
+        # without the core.
         self._interval = 1
         self._until_measured = 2
 
@@ -64,7 +66,8 @@ class FoldingBuffer(ObjectBuffer):
             except Exception as error:
                 error = fold_failed(function, error, key, held, value)
                 raise error
-            # `held` and `value` are our own, but the function may keep a reference to a new object.
+            # `held` and `value` are private copies. Any other mutable result must be copied,
+            # because the user's function may keep a reference to it.
             is_safe = folded is held or folded is value or type(folded) in IMMUTABLE
             values[key] = folded if is_safe else snapshot(folded)
             kind = type(folded)
@@ -76,6 +79,7 @@ class FoldingBuffer(ObjectBuffer):
                     break
 
     def _charge(self, new_key: Any, folded: Any, limit_bytes: int) -> None:
+        """Update `held_bytes` for a new key, and measure `folded` if a sample is due."""
         if new_key is not NOTHING:
             self._keys_bytes += self._footprint.add(new_key) + NUMBER_BYTES
         if not self._until_measured:

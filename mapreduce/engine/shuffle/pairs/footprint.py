@@ -1,8 +1,9 @@
 """The bytes that the compiled core needs for the keys of a map task, computed in plain Python.
 
-A combiner runs when the buffer is full, and a sum of floats depends on when that is. So a task with
-a combiner counts exactly these bytes, with the core and without. They follow from the layout in
-core/table.pxi, sorting.pxi and ranks.pxi; a property test compares the two.
+A combiner runs when the buffer is full, and the rounding of a float sum depends on when that
+happens. So a task with a combiner must count the same bytes with and without the core. The
+sizes follow from the layout in core/table.pxi, sorting.pxi and ranks.pxi. A property test
+compares the two implementations.
 """
 
 import contextlib
@@ -14,19 +15,19 @@ from mapreduce.engine.shuffle.sizes import deep_size
 from mapreduce.values.portable_hash import written
 
 UNIT = 8
-"""Keys and chunks begin at multiples of this."""
+"""The alignment of keys and chunks in the compiled buffer, in bytes."""
 NUMBER_BYTES = 40
-"""A folded number and its place in a list."""
+"""The memory of a key's folded number, including its list slot."""
 _KEY_BYTES = 32 + 2 * 16
-"""A `Key`, its `Item`, and a copy of that for the sort."""
+"""The core's fixed overhead per key: a `Key` struct, an `Item` struct and its copy for sorting."""
 _SLOT_BYTES = 8
 _FIRST_SLOTS = 4
 EMPTY_BYTES = 2 * UNIT + _FIRST_SLOTS * _SLOT_BYTES
-"""A buffer without keys."""
+"""The size of an empty compiled buffer."""
 
 
 class KeyFootprint:
-    """Follows the growth of the core's table of keys."""
+    """Simulates how the memory of the compiled core's hash table grows with each key."""
 
     def __init__(self, ordering: Ordering) -> None:
         self._sort_key = ordering.sort_key
@@ -36,9 +37,9 @@ class KeyFootprint:
         self._slots = _FIRST_SLOTS
 
     def add(self, key: Any) -> int:
-        """How many bytes a new key adds."""
+        """Record a new key, and return the number of bytes that it adds."""
         if type(key) is str and len(key) < 256 and key.isascii() and key.isprintable():
-            size = 2 * len(key) + 4  # the same, but faster
+            size = 2 * len(key) + 4  # a faster equivalent of the general case below
         else:
             size = _bytes_of(key) + len(code_of(key))
         if self._has_functions:
@@ -50,17 +51,20 @@ class KeyFootprint:
         return _KEY_BYTES + size + -size % UNIT
 
     def _results_bytes(self, key: Any) -> int:
-        """What the functions of the ordering add to a key's order."""
+        """Return the extra bytes that the core stores for a key's `group_key` and `sort_key`."""
         size = 0 if self._group_key is None else _bytes_of(call_for(self._group_key, key))
         if self._sort_key is not None:
             size += _bytes_of(call_for(self._sort_key, key))
-            with contextlib.suppress(TypeError):  # partitioning says why it can't be a key
+            with contextlib.suppress(TypeError):  # partitioning reports an invalid key later
                 size += _rank_bytes(written(key))
         return size
 
 
 def _bytes_of(key: Any) -> int:
-    """The length of a key's rank. Without a rank only plain Python takes it: its objects count."""
+    """Return the size of a key's rank, the byte string by which the compiled core sorts it.
+
+    Keys that the core does not support are kept as Python objects, so their memory is returned.
+    """
     try:
         return _rank_bytes(key)
     except TypeError:

@@ -32,8 +32,10 @@ SomeRuns = TypeVar("SomeRuns", bound=Runs)
 
 
 class SortedGroups(Iterator[Group]):
-    """The pairs in the `contents` of some blocks, grouped by key. All are read before the first
-    group."""
+    """An iterator that groups the pairs of unpacked blocks by key, in sorted order.
+
+    All blocks are read before the first group is returned.
+    """
 
     def __init__(self, contents: Iterable[Any], options: GroupingOptions) -> None:
         self._contents = contents
@@ -47,7 +49,7 @@ class SortedGroups(Iterator[Group]):
         return next(self._groups)
 
     def pairs(self, counters: Counter[str]) -> Iterator[Iterable[Pair]]:
-        """All pairs in order, in parts, for a reducer that changes nothing. Counts the groups."""
+        """Yield all pairs in sorted batches for an identity reducer, and count the groups."""
         ordering = self._options.ordering
         if ordering.group_key is None and not ordering.sort_values:
             with contextlib.ExitStack() as stack:
@@ -70,7 +72,7 @@ class SortedGroups(Iterator[Group]):
     def _read(
         self, stack: contextlib.ExitStack, *, keeps_pairs: bool
     ) -> "ByteGroups | ObjectGroups":
-        """Read all blocks. `stack` removes the runs."""
+        """Read all blocks into a grouper. Closing `stack` deletes the grouper's spill files."""
         contents = iter(self._contents)
         refused: Iterable[Columns] | None = ()
         if core.IS_COMPILED:
@@ -88,6 +90,7 @@ class SortedGroups(Iterator[Group]):
         return on_objects
 
     def _of_keys(self, held: "ByteGroups | ObjectGroups", many: SortedValues) -> Iterator[Group]:
+        """Yield each key with its values, sorted if requested, and update the task's progress."""
         ordering = self._options.ordering
         progress = self._options.progress
         sorts = bool(ordering.sort_values)
@@ -95,7 +98,7 @@ class SortedGroups(Iterator[Group]):
             if isinstance(values, list):
                 if sorts:
                     values = ordering.arrange(values)
-                # As in `progress.unread_part`, but without a call for each key.
+                # This inlines `progress.unread_part`, to avoid a call for each key.
                 progress.reduced += (size := len(values))
                 if size > progress.largest_size:
                     progress.largest_key = key
@@ -105,13 +108,13 @@ class SortedGroups(Iterator[Group]):
                 parts = many.sorted(values) if sorts else values
                 counted = map(progress.unread_part, itertools.repeat(key), parts)
                 unread = itertools.chain.from_iterable(counted)
-            del values  # so that the iterator frees the list at its end
+            del values  # so the list is freed as soon as its iterator is exhausted
             yield key, unread
 
 
 @contextlib.contextmanager
 def _checked(runs: SomeRuns) -> Iterator[SomeRuns]:
-    """Remove the runs at the end, and raise an error of theirs that user code has ignored."""
+    """Delete the spill files on exit, and re-raise any error of `runs` that user code caught."""
     with contextlib.closing(runs):
         yield runs
         if runs.failure is not None:
@@ -126,6 +129,6 @@ def _by_group(groups: Iterator[Group], group_key: Callable[[Any], Any]) -> Itera
 
 
 def _joined(same: Iterator[Group]) -> Group:
-    """One group with the first key and all values."""
+    """Concatenate several groups into one, under the key of the first."""
     key, values = next(same)
     return key, itertools.chain(values, itertools.chain.from_iterable(map(_VALUES, same)))

@@ -1,4 +1,4 @@
-"""The buffer of a map task in plain Python, if it has no combiner."""
+"""The plain Python map buffer for steps without a combiner."""
 
 from collections.abc import Iterable, Iterator
 from typing import Any
@@ -17,19 +17,25 @@ from mapreduce.values.canonical import CANONICAL
 from mapreduce.values.snapshots import snapshot
 
 _KEY_BYTES = 256
-"""A key's object, its list and its place in the dict, without three times the key's code."""
+"""The fixed memory per key: its object, list and dict entry.
+
+`ListBuffer` adds three times the key's encoded length to this.
+"""
 _VALUE_BYTES = 48
-"""A code's object and its place in a list, without the code."""
+"""The fixed memory per encoded value: the header of a bytes object, and its list slot."""
 _CACHED_KEYS = 2048
-"""The objects of so many pairs for each partition fit into the processor's cache."""
+"""The number of distinct keys per partition whose objects still fit into the CPU cache."""
 
 
 class ListBuffer(ObjectBuffer):
-    """Stores a list for each key: its code, how often it had the buffer's first value while that
-    was the only one, and the codes of its later values.
+    """A buffer that stores the list [encoded key, repeats, *encoded values] for each key.
 
-    That takes more memory than chunks, and half the time. Without a combiner, the output does not
-    depend on when the buffer is full.
+    `repeats` counts the key's pairs from the time when all values in the buffer were the same
+    (see `FirstValue`).
+
+    Lists take more memory than the chunks of `ChunkBuffer`, but half the time. The size need
+    not match the compiled core's, because without a combiner the output does not depend on
+    when the buffer is full.
     """
 
     def __init__(self, ordering: Ordering, partitioning: Partitioning) -> None:
@@ -48,10 +54,12 @@ class ListBuffer(ObjectBuffer):
         get = self._groups.get
         is_uniform = self.is_uniform
         room = limit_bytes - self.held_bytes
-        last = self._first.value if is_uniform else NOTHING  # often one object goes with many keys
+        # Mappers often emit the same value object with many keys, so encode it only once.
+        last = self._first.value if is_uniform else NOTHING
         for pair in pairs:
             try:
-                if type(pair) is not tuple and not is_pair(pair):  # such as a text of two letters
+                # A two-letter string would unpack like a pair.
+                if type(pair) is not tuple and not is_pair(pair):
                     raise TypeError
                 key, value = pair
                 held = get(key)
@@ -102,7 +110,7 @@ class ListBuffer(ObjectBuffer):
         for key, held in stored:
             if not held[0]:
                 raise unpicklable(key, None)
-            if len(held) == 3 and not held[1] and type(held[2]) is bytes:  # the usual case
+            if len(held) == 3 and not held[1] and type(held[2]) is bytes:  # usually one value
                 yield held[0], 1, held[2]
             else:
                 yield from self._first.entries(held[0], held[1])

@@ -1,11 +1,11 @@
-"""The map side in plain Python: a `PairBuffer` that groups by objects, so it takes any keys.
+"""The base class of the plain Python map buffers, which support keys of any type.
 
     ListBuffer     without a combiner: a list of encoded values for each key
     FoldingBuffer  with a `Fold`: one value for each key
     ChunkBuffer    with another combiner: chunks of encoded values for each key
 
-All store the same codes as the compiled core. Those with a combiner are also full at the same pair
-(`footprint`).
+All encode pairs to the same bytes as the compiled core. The two buffers for combiners also
+fill up at the same pair as the core (see `footprint`).
 """
 
 import itertools
@@ -29,7 +29,7 @@ NOTHING: Any = object()
 
 
 class ObjectBuffer(ABC):
-    """`_groups` has what the buffer stores for each canonical key."""
+    """A `PairBuffer` whose dict `_groups` maps canonical keys to a subclass's form of values."""
 
     is_uniform = False
 
@@ -49,7 +49,8 @@ class ObjectBuffer(ABC):
 
     def gather(self, pairs: Iterator[Pair], limit_bytes: int) -> Rest:
         while True:
-            # The unused ticks show how many pairs there were. To count each pair would be slower.
+            # Each pair consumes one tick, so the remaining ticks give the number of pairs.
+            # This is faster than incrementing a counter for each pair.
             ticks = itertools.repeat(True, BATCH_PAIRS)
             batch = itertools.compress(itertools.islice(pairs, BATCH_PAIRS), ticks)
             self._take(batch, limit_bytes)
@@ -69,25 +70,25 @@ class ObjectBuffer(ABC):
                 yield partition, packed(self._entries(self._with_stored(part)))
 
     def _with_stored(self, keys: Any) -> Iterator[tuple[Any, Any]]:
-        """Some keys in order, each with what the buffer stores for it."""
+        """Sort the keys, and pair each with its entry in `_groups`."""
         keys = self._ordering.sorted(keys)
         return zip(keys, map(self._groups.__getitem__, self._originals.canonical(keys)))
 
     def _register(self, key: Any) -> Any:
-        """The canonical key for one that `_groups` does not have as it is."""
+        """Return the canonical form of a key not found in `_groups`, and remember the original."""
         return self._originals.register(snapshot(key), self._groups)
 
     @abstractmethod
     def _take(self, pairs: Iterable[Pair], limit_bytes: int) -> None:
-        """Take pairs until they end, or `held_bytes` is over the limit."""
+        """Add pairs until they are exhausted or `held_bytes` exceeds the limit."""
 
     @abstractmethod
     def _entries(self, stored: Iterable[tuple[Any, Any]]) -> Iterator[CodedEntry]:
-        """Raises `BadPair` for a pair that can't be pickled."""
+        """Encode buffered keys and values as block entries. Raises `BadPair` if unpicklable."""
 
 
 def refusal(pair: Any, error: Exception) -> Exception:
-    """The error for an object that can't be unpacked, or whose key can't be looked up."""
+    """Return the error for mapper output that is not a pair, or whose key can't be looked up."""
     if not is_pair(pair):
         return NotAPair(pair)
     if _is_hashable(pair[0]):

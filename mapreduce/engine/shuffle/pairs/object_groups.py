@@ -1,4 +1,4 @@
-"""The reduce side on objects: groups, sorts, spills and merges in plain Python, for any keys."""
+"""Groups, sorts, spills and merges a reduce task's pairs in plain Python, for any key type."""
 
 import heapq
 import itertools
@@ -29,18 +29,18 @@ from mapreduce.errors import BadPair
 from mapreduce.values.portable_hash import MIXED, Shape, common_shape, is_canonical, shape_of
 
 ListedGroup = tuple[Any, list[Any] | Iterator[list[Any]]]
-"""A key with its values: one list, or several if they may not fit into memory together."""
+"""A key with a list of its values, or an iterator of lists if they may not fit into memory."""
 Ranked = tuple[Rank, Any, list[Any]]
-"""The rank of a key, the key, and some of its values."""
+"""An entry in a merge: what its key is sorted by, the key, and some of the key's values."""
 _FIRST = operator.itemgetter(0)
 _VALUES = operator.itemgetter(2)
 
 
 class ObjectGroups(Runs):
-    """The pairs of one partition: in a dict, and in sorted runs when that was full.
+    """Groups one partition's pairs in a dict, which spills to disk when it is full.
 
-    With `keeps_pairs` they are not grouped until a key has several values. For a reducer that
-    changes nothing, sorting pairs takes a third of the time of grouping them first.
+    With `keeps_pairs`, the pairs are kept in a flat list until a key has several values. For
+    an identity reducer, sorting that list takes a third of the time of grouping first.
     """
 
     joins_groups = False
@@ -51,7 +51,7 @@ class ObjectGroups(Runs):
         self._ordering = options.ordering
         self._block_bytes = block_bytes_for(options.memory_bytes // OBJECT_FACTOR)
         self._shape: Shape = MIXED
-        """The common shape of the keys in all runs."""
+        """The types of the keys in all spilled runs, which determine how a merge compares them."""
         self._groups: defaultdict[Any, list[Any]] = defaultdict(list)
         self._originals = Originals()
         self._held_bytes = 0
@@ -89,7 +89,7 @@ class ObjectGroups(Runs):
         )
 
     def pairs(self, counters: Counter[str]) -> Iterator[list[Pair]]:
-        """Yield all pairs in order, in parts. Counts the groups."""
+        """Yield all pairs in sorted batches, and count the keys in `reduce_input_groups`."""
         if self._pairs and self._sort_distinct(self._pairs):
             counters["reduce_input_groups"] += len(self._pairs)
             yield self._pairs
@@ -107,14 +107,17 @@ class ObjectGroups(Runs):
         counters["reduce_input_groups"] += count
 
     def _sort_distinct(self, pairs: list[Pair]) -> bool:
-        """Sort pairs stably if their keys are compared as they are. True if these are distinct."""
+        """Sort the pairs in place if their keys can be compared directly.
+
+        Returns True if the pairs were sorted and all keys are distinct.
+        """
         if not self._ordering.is_plain(list(map(_FIRST, pairs))):
             return False
         pairs.sort(key=_FIRST, reverse=self._ordering.descending)
         return all(itertools.starmap(operator.ne, itertools.pairwise(map(_FIRST, pairs))))
 
     def _group_pairs(self) -> None:
-        """Group all pairs, and those that are added later."""
+        """Move the flat list of pairs into `_groups`, where all later pairs will go too."""
         pairs = self._pairs
         self._pairs = None
         if pairs:
@@ -125,7 +128,7 @@ class ObjectGroups(Runs):
         groups = self._groups
         keys: Iterable[Any] = emitted
         if not is_canonical(shape_of(emitted)):
-            # Lazily: `register` must see the groups of the keys before.
+            # This must be lazy, because `register` needs to see the groups of earlier keys.
             keys = map(self._originals.register, emitted, itertools.repeat(groups))
         if counts is None:
             for key, value in zip(keys, values):
@@ -174,6 +177,6 @@ class ObjectGroups(Runs):
 
 
 def _join_entries(same: Iterator[Ranked]) -> ListedGroup:
-    """Join the entries of one key into a group. Of equal keys it keeps the first object."""
+    """Join the entries of one key into a group, using the key object of the first entry."""
     _, key, values = next(same)
     return key, itertools.chain((values,), map(_VALUES, same))

@@ -14,7 +14,7 @@ from mapreduce.engine.shuffle.blocks import (
 from mapreduce.engine.shuffle.codes import decoded
 
 CodedEntry = tuple[bytes, int, bytes]
-"""The code of a key, the number of some of its values, and their codes."""
+"""A block entry: an encoded key, a value count, and that many encoded values."""
 _SIZES_BYTES = 8
 
 
@@ -41,7 +41,10 @@ def packed(entries: Iterable[CodedEntry]) -> Iterator[Block]:
 
 
 def stored(columns: PackedColumns, records: int) -> Block:
-    """A block for the store. One that is too large has a single pair, which the error names."""
+    """Compress packed columns into a block for the store.
+
+    Only a block with a single pair can be too large, which raises a `BadPair` with its key.
+    """
     content = Packed(*columns)
     key = decoded(content.keys)[0] if records == 1 else None
     block = encoded_content(pickle.dumps(content, protocol=5), records, key)

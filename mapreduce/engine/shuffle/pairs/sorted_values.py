@@ -19,7 +19,7 @@ _LEAST_BYTES = 256 << 10
 
 
 class SortedValues(Runs):
-    """Sorts the values of one key after the other, stably."""
+    """A stable external sort for the values of one key at a time."""
 
     def __init__(self, options: GroupingOptions) -> None:
         super().__init__(options.scratch)
@@ -28,7 +28,10 @@ class SortedValues(Runs):
         self._block_bytes = block_bytes_for(self._limit_bytes // OBJECT_FACTOR)
 
     def sorted(self, parts: Iterable[list[Any]]) -> Iterator[list[Any]]:
-        """The same values in order, in parts. Those of the last call can't be read afterwards."""
+        """Sort batches of values, and return an iterator over sorted batches.
+
+        Each call invalidates the iterator that the previous call returned.
+        """
         for run in self._runs:
             with contextlib.suppress(OSError):
                 run.unlink()

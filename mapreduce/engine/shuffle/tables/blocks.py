@@ -1,5 +1,7 @@
-"""The content of blocks that hold a table: an Arrow IPC stream
-(arrow.apache.org/docs/format/Columnar.html). Its columns are
+"""Serializes the Arrow tables of `map_table` as the content of shuffle blocks.
+
+The format is an Arrow IPC stream (arrow.apache.org/docs/format/Columnar.html), with one of
+these sets of columns:
 
     key, unfolded        pairs whose keys may repeat
     key, value           partial results of "sum", "min" or "max"
@@ -24,18 +26,18 @@ def written(table: Any) -> bytes:
 
 
 def read(content: bytes) -> Any:
-    """The table that `written` has serialized."""
+    """Deserialize a table that `written` serialized."""
     with pyarrow.ipc.open_stream(content) as reader:
         return reader.read_all()
 
 
 def as_objects(table: Any) -> tuple[list[Any], None, list[Any]]:
-    """The rows of a table as the columns of other blocks."""
+    """Convert a table to Python objects, in the (keys, counts, values) form of decoded blocks."""
     return columns.values(table["key"]), None, values_of(table)
 
 
 def values_of(table: Any) -> list[Any]:
-    """The values in the rows of a table, as a reducer gets them."""
+    """Return each row's value for a reducer. Partial counts and means become `Partial`s."""
     values, *counts = map(columns.values, table.columns[1:])
     match table.column_names[1:]:
         case ["count"]:
@@ -47,6 +49,6 @@ def values_of(table: Any) -> list[Any]:
 
 
 def _as_floats(total: int) -> tuple[float, ...]:
-    """Floats whose exact sum is an integer of 64 bits."""
+    """Return floats whose exact sum equals the 64-bit integer `total`."""
     nearest = int(float(total))
     return exact_sums([nearest, total - nearest])

@@ -36,9 +36,12 @@ from mapreduce.errors import BadPair
 
 @dataclass
 class TableCollector:
-    """Folds the tables that a mapper returns for `aggregate`, and stores them as sorted runs.
-    Without a combiner, tables are folded only if that can't change the output. From the first pair
-    on that can't be stored in columns, all go to `rest`, which has the same writer."""
+    """Pre-aggregates a mapper's tables for the named reducer `aggregate`, and stores them.
+
+    Without a combiner, tables are aggregated only if that can't change the output. Once a
+    pair can't be stored in columns, it and all later pairs go to the fallback collector
+    `rest`, which shares `writer`.
+    """
 
     writer: PieceWriter
     partitioning: Partitioning
@@ -56,11 +59,11 @@ class TableCollector:
         self.rest.collect(self._store(pairs))
 
     def finish(self) -> tuple[Piece, ...]:
-        """Returns all pieces, in order of run and partition."""
+        """Flush the fallback collector, and return all pieces by run and partition."""
         return self.rest.finish()
 
     def _store(self, results: Results) -> Iterator[Pair]:
-        """Store tables. Returns the pairs that are left."""
+        """Store the leading results as tables, and return the rest as pairs."""
         aggregate = self.aggregate
         limit_bytes = self.memory_bytes // MEMORY_SHARE
         is_exact = not self.has_combiner
@@ -95,7 +98,7 @@ class TableCollector:
     def _write(self, part: FoldedTable) -> None:
         table = part.table
         self._count(part.records, table.num_rows)
-        if self.writer.runs:  # the memory was full before this run
+        if self.writer.runs:  # every sorted run after the first counts as a spill
             self.counters.update(spills=1, spilled_records=table.num_rows)
         groups = Groups(keys_of(table), ASCENDING)
         order = groups.order()  # the reducer groups sorted runs faster
@@ -118,7 +121,7 @@ class TableCollector:
 
 
 def _encode(table: Any) -> Iterator[Block]:
-    """One block, or several if one would be too large for the store."""
+    """Encode a table as one block, or as several if one would be too large for the store."""
     key = table["key"][0].as_py()
     if block := encoded_content(table_blocks.written(table), table.num_rows, key):
         yield block

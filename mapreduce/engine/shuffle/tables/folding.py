@@ -1,9 +1,10 @@
 """Folds the values of each key in tables, before the pairs become Python objects.
 
-Map tasks fold the tables of a mapper (`folded`), and both they and reduce tasks fold the results
-again (`merged`). The output is the same as for pairs. Tables of which Arrow would make something
-else stay as they are: those with nulls among the values, with other keys than texts, bytes and
-integers, and with sums that could exceed 64 bits.
+To *fold* a table is to aggregate it to one row per key. Map tasks fold a mapper's tables
+(`folded`), and both map and reduce tasks fold the partial results again (`merged`). The
+output is the same as for pairs, because a table is left unfolded if Arrow's result could
+differ from Python's: if it has null values, keys other than strings, bytes and integers, or
+sums that could exceed 64 bits.
 """
 
 import functools
@@ -25,25 +26,27 @@ from mapreduce.data.columnar.vectors import column_of
 from mapreduce.data.formats.arrow.tables import PAIRS, TablePairs
 
 MEMORY_SHARE = 16
-"""Tables that are folded, sorted or merged together have at most 1/16 of the memory limit: their
-hash table and their new order take several times as much."""
+"""Tables that are folded, sorted or merged together take at most 1/16 of the memory limit.
+
+Their hash table and sort order need several times as much memory.
+"""
 _REPEATING = 4
 _LEAST_SHRUNK = 0.9
-"""Keys repeat if folding tables together leaves less than this of their size."""
+"""Merged tables are kept for further merging only if they shrank to this fraction or less."""
 _KEYS = (
     *(types.is_string, types.is_large_string, types.is_binary, types.is_large_binary),
     types.is_integer,
 )
 _VALUES = *_KEYS, types.is_boolean, types.is_float32, types.is_float64
 _EXACT_LIMIT = 1 << 53
-"""Up to here, floats have all integers."""
+"""Floats represent every integer up to this limit exactly."""
 
 Functions = dict[str, tuple[str | None, Callable[[Any, Groups], Any]]]
-"""The name of a new column -> the column to fold (None: the rows), and the kernel."""
+"""Maps each result column to its input column (None to count rows) and aggregation function."""
 
 
 class Aggregate(NamedTuple):
-    """The kernels for a named reducer: from values, and from partial results."""
+    """How a named reducer aggregates columns of raw values, and columns of partial results."""
 
     of_values: Functions
     of_partials: Functions
@@ -64,7 +67,7 @@ AGGREGATES = {
 
 
 class FoldedTable(NamedTuple):
-    """A table with the columns of `tables.blocks`, folded from `records` rows."""
+    """A table of partial results for `records` input rows. `tables.blocks` lists its columns."""
 
     table: Any
     records: int
@@ -76,22 +79,28 @@ class FoldedTable(NamedTuple):
 
 
 Part = FoldedTable | Iterable[Pair]
-"""A part of the output of a map task."""
+"""A batch of map output: a table of partial results, or plain pairs."""
 
 
 def folded(
     aggregate: str, results: Iterable[Part], limit_bytes: int, *, is_exact: bool
 ) -> Iterator[Part]:
-    """The pairs of all results, with consecutive tables folded together, about `limit_bytes` at a
-    time. If the output `is_exact`, floats are not added up, as their sum depends on the order."""
+    """Aggregate consecutive tables by key, about `limit_bytes` at a time.
+
+    Other results pass through unchanged. With `is_exact`, floats are not summed, because
+    their sum depends on the order.
+    """
     prepared = (_prepared(aggregate, result, is_exact=is_exact) for result in results)
     functions = AGGREGATES[aggregate].of_values
     return map(functools.partial(_folded, functions), joined(prepared, limit_bytes))
 
 
 def merged(aggregate: str, parts: Iterable[Part], limit_bytes: int) -> Iterator[Part]:
-    """The same parts, with consecutive folded tables folded together. About `limit_bytes` of them
-    are in memory, or `_REPEATING` times as much if their keys repeat."""
+    """Merge consecutive tables of partial results by key, and pass other parts through.
+
+    About `limit_bytes` of tables are held in memory, or `_REPEATING` times as much while
+    repeated keys make them shrink.
+    """
     held: list[FoldedTable] = []
     held_bytes = 0
     allowed_bytes = limit_bytes
@@ -120,13 +129,16 @@ def merged(aggregate: str, parts: Iterable[Part], limit_bytes: int) -> Iterator[
 
 
 def unfolded(parts: Iterable[Part], limit_bytes: int) -> Iterator[Part]:
-    """The same parts, with tables that are not folded as `FoldedTable`s, of about `limit_bytes`."""
+    """Wrap unaggregated tables as `FoldedTable`s of about `limit_bytes`, for storing them."""
     return map(_as_folded, joined(map(_unfolded, parts), limit_bytes))
 
 
 def joined(items: Iterable[Any], limit_bytes: int) -> Iterator[Any]:
-    """The same items, with consecutive tables concatenated if they have the same columns, up to
-    `limit_bytes`. Use it with `map`, which does not keep a table while the next one is made."""
+    """Concatenate consecutive tables with the same schema, up to `limit_bytes`.
+
+    Other items pass through. Consume the result with `map`, because a loop variable would
+    keep one table alive while the next is built.
+    """
     held: list[Any] = []
     held_bytes = 0
     for item in items:
@@ -149,14 +161,14 @@ def joined(items: Iterable[Any], limit_bytes: int) -> Iterator[Any]:
 
 
 def _unfolded(part: Part) -> Any:
-    """The table of a part, or the same part if a task would need Python to convert it."""
+    """Return a part as an Arrow table, or unchanged if it must be converted to Python objects."""
     if not isinstance(part, TablePairs):
         return part
     keys, values = part.table.columns
     is_plain = _is_any(keys.type, _KEYS) and _is_any(values.type, _VALUES)
     table = pyarrow.table({"key": keys, "unfolded": values})
     try:
-        table.validate(full=True)  # the bytes of texts may be invalid
+        table.validate(full=True)  # strings may contain invalid UTF-8
     except pyarrow.ArrowInvalid:
         return part
     return table if is_plain else part
@@ -171,7 +183,7 @@ def _are_alike(one: FoldedTable, other: FoldedTable) -> bool:
 
 
 def _merged(aggregate: str, parts: list[FoldedTable]) -> list[FoldedTable]:
-    """One table from some folded tables, or the same ones if they can't be folded together."""
+    """Merge tables of partial results into one, or return them unchanged if that fails."""
     if len(parts) < 2:
         return parts
     table = pyarrow.concat_tables([part.table for part in parts])
@@ -180,7 +192,7 @@ def _merged(aggregate: str, parts: list[FoldedTable]) -> list[FoldedTable]:
 
 
 def _folded(functions: Functions, part: Any) -> Part:
-    """A table as a folded one, or as pairs if it can't be folded."""
+    """Aggregate an Arrow table by key, or return its pairs if it can't be aggregated."""
     if not isinstance(part, pyarrow.Table):
         return part  # type: ignore[no-any-return]
     result = fold(part, functions)
@@ -188,12 +200,12 @@ def _folded(functions: Functions, part: Any) -> Part:
 
 
 def _as_folded(part: Any) -> Part:
-    """A table as if it were folded."""
+    """Wrap an Arrow table as a `FoldedTable` without aggregating it."""
     return FoldedTable(part, part.num_rows) if isinstance(part, pyarrow.Table) else part
 
 
 def fold(table: Any, functions: Functions) -> Any:
-    """Fold the values of each key. None if a sum of integers could exceed 64 bits."""
+    """Aggregate a table to one row per key. Return None if a sum could exceed 64 bits."""
     groups = Groups(keys_of(table))
     try:
         results = {
@@ -210,14 +222,16 @@ def keys_of(table: Any) -> ItemTable:
 
 
 def _largest(integers: Any) -> int:
-    """The largest absolute value."""
+    """Return the largest absolute value in an integer column."""
     ends: dict[str, int | None] = pyarrow.compute.min_max(integers).as_py()
     return max(abs(end or 0) for end in ends.values())
 
 
 def _prepared(aggregate: str, result: Part, *, is_exact: bool) -> Any:
-    """A table with the column `key`, and `value` if it is needed, or the same result if it can't be
-    folded in columns."""
+    """Return a mapper's result as a table for `fold`, or unchanged if Arrow can't aggregate it.
+
+    The table has a `key` column, and a `value` column unless the aggregate is "count".
+    """
     if not isinstance(result, TablePairs):
         return result
     keys, values = result.table.columns
@@ -237,14 +251,14 @@ def _prepared(aggregate: str, result: Part, *, is_exact: bool) -> Any:
 
 
 def is_empty(result: Part) -> bool:
-    """True for a table or a list without pairs."""
+    """Return True if the result is an empty table, list or tuple."""
     if isinstance(result, TablePairs):
         return not result.table.num_rows
     return isinstance(result, list | tuple) and not result
 
 
 def _are_plain_floats(values: Any) -> bool:
-    """True for floats of 64 bits without -0.0, of which Arrow's sum is 0.0."""
+    """Return True for a float64 column without -0.0, which Arrow's sum would turn into 0.0."""
     if not types.is_float64(values.type):
         return False
     least = pyarrow.compute.min(pyarrow.compute.divide(1.0, values))
@@ -252,7 +266,7 @@ def _are_plain_floats(values: Any) -> bool:
 
 
 def has_plain_values(table: Any) -> bool:
-    """True if no value is null, NaN, infinite, or a partial result of "count" or "mean"."""
+    """Return True if no value is null, NaN, infinite, or a partial count or mean."""
     values = table.column(1)
     if "count" in table.column_names or values.null_count:
         return False
@@ -262,7 +276,7 @@ def has_plain_values(table: Any) -> bool:
 
 
 def as_part(aggregate: str, table: Any) -> Any:
-    """A table as a `FoldedTable`, if it has partial results that can be folded together."""
+    """Wrap a table as a `FoldedTable` if it has mergeable partial results, or else return it."""
     functions = AGGREGATES[aggregate].of_partials if aggregate in AGGREGATES else ()
     is_partial = table.column_names == ["key", *functions]
     if is_partial and types.is_integer(table.column(1).type):
@@ -271,8 +285,7 @@ def as_part(aggregate: str, table: Any) -> Any:
 
 
 def sorted_results(table: Any) -> Any:
-    """The keys and the results of a reducer, from its partial results for all values. Rows are in
-    the plain order of keys."""
+    """Turn a fully aggregated table into the reducer's final results, sorted by key."""
     keys, *columns = table.columns
     if len(columns) == 2:
         total, count = (column.cast(pyarrow.float64(), safe=False) for column in columns)
@@ -281,11 +294,10 @@ def sorted_results(table: Any) -> Any:
 
 
 def key_order(keys: Any) -> Any:
-    """The indices of keys in their plain order, in which None comes first. Equal keys keep their
-    order."""
+    """Return the indices that sort a key column stably, in ascending order with None first."""
     return column_of(codes_of_column(keys.combine_chunks()).order())
 
 
 def runs_of(keys: Any) -> Any:
-    """The runs of equal keys in a column: the keys are in `values`, and the ends in `run_ends`."""
+    """Run-length encode a key column. The result has the arrays `values` and `run_ends`."""
     return pyarrow.compute.run_end_encode(keys.combine_chunks(), run_end_type=pyarrow.int64())

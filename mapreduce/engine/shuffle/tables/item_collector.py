@@ -16,17 +16,20 @@ from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pieces import Piece
 
 RUN_SHARE = 4
-"""A run has up to 1/4 of the memory limit. It is copied once, and its keys get codes."""
+"""A batch takes up to 1/4 of the memory limit, because it is copied and its keys are encoded."""
 
 
 @dataclass
 class ItemCollector:
-    """Stores tables, and gives rows to `rest`, which has the same writer. The operations that made
-    the tables have checked their keys, and have done the work of the combiner."""
+    """Stores the tables of a `Dataset` as pieces.
+
+    Plain rows go to the fallback collector `rest`, which shares `writer`. The operations that
+    made the tables have already checked the keys and done the combiner's work.
+    """
 
     writer: PieceWriter
     partitioning: Partitioning
-    """By the default hash, or by the ranges of a total order."""
+    """Must be the default hash partitioning, or the range partitioning of a total order."""
     ordering: Ordering
     rest: Collector
 
@@ -40,14 +43,14 @@ class ItemCollector:
                 self._write_run(part)
             else:
                 self.rest.collect(part)
-            del part  # before the next one is gathered
+            del part  # free its memory before the next part is gathered
 
     def finish(self) -> tuple[Piece, ...]:
         return self.rest.finish()
 
     def _write_run(self, pairs: ItemTable) -> None:
         self.counters["map_output_records"] += pairs.size
-        if self.writer.runs:  # the memory was full before this run
+        if self.writer.runs:  # every batch after the first counts as a spill
             self.counters.update(spills=1, spilled_records=pairs.size)
         self.writer.runs += 1
         divide = self._by_hash if self.partitioning.is_default else self._by_range
@@ -61,7 +64,7 @@ class ItemCollector:
         return columnar.groups.divide(pairs, numbers, count)
 
     def _by_range(self, pairs: ItemTable) -> Iterator[tuple[int, ItemTable]]:
-        """Among sorted keys, the partitioner of pairs finds each border with a few calls."""
+        """Sort the pairs, and yield each partition's slice, found by binary search."""
         pairs = pairs.take(columnar.groups.codes_of(pairs.keys, self.ordering.directions).order())
 
         def partition_at(place: int) -> int:
@@ -76,8 +79,8 @@ class ItemCollector:
 
 
 def _encode(pairs: ItemTable) -> Iterator[Block]:
-    """One block, or several if one would be too large for the store."""
-    key = pairs.keys.item(0) if pairs.size == 1 else None  # it is needed for an error only
+    """Encode pairs as one block, or as several if one would be too large for the store."""
+    key = pairs.keys.item(0) if pairs.size == 1 else None  # only needed for an error message
     if block := encoded_content(columnar.arrays.encode(pairs), pairs.size, key):
         yield block
     else:

@@ -1,9 +1,9 @@
-"""The reduce side for pairs in `ItemTable`s: cuts a partition into ranges of keys that fit into
-memory.
+"""The reduce side for `ItemTable`s: cuts a partition into key ranges that fit into memory.
 
-A small partition is one range. A larger one is spilled as sorted runs. Their merge compares only a
-few keys: it has a block of each run in memory, and takes from all of them the pairs before the
-least of their last keys. That key may go on in further blocks, so it is a range of its own.
+A small partition is one range. A larger partition is spilled as sorted runs, which are merged
+with few key comparisons. The merge holds one block of each run, and finds the smallest of the
+blocks' last keys. All pairs before that key form a range. The key itself may continue in
+later blocks, so it forms a range of its own.
 """
 
 import bisect
@@ -26,10 +26,11 @@ from mapreduce.engine.shuffle.runs import Runs, block_bytes_for
 HELD_SHARE = 2
 """Pairs are held up to 1/2 of the memory limit, as they are copied once to become one table."""
 MERGE_SHARE = 8
+"""The blocks that a merge holds, one per spill file, take about 1/8 of the memory limit."""
 PORTION_SHARE = 16
-"""The shares of a block of each run, and of a table that is passed on."""
+"""A table that is passed to the next operation takes at most 1/16 of the memory limit."""
 CODE_BYTES = 24
-"""What counts for each pair besides its columns: its code, its group and its place."""
+"""The memory per pair needed for grouping: its key's code, group number and sort position."""
 
 
 def portion_bytes(memory_bytes: int) -> int:
@@ -38,15 +39,15 @@ def portion_bytes(memory_bytes: int) -> int:
 
 @dataclass
 class KeyRange:
-    """All pairs of some consecutive keys. To iterate over it makes their groups."""
+    """All pairs of a range of consecutive keys. Iteration yields each key with its values."""
 
     tables: Iterable[ItemTable]
-    """Not sorted, but the pairs of a key are in their order."""
+    """The pairs. They are not sorted, but pairs with equal keys are in their original order."""
     kinds: Sequence[ItemTable]
-    """An empty table for each stretch of the partition whose tables can be concatenated."""
+    """The partition's schemas: an empty table for each sequence of compatible input tables."""
     options: GroupingOptions
     is_one_key: bool = False
-    """If True, `tables` can be read only once, and may not fit into memory together."""
+    """Whether this is one streamed key, whose `tables` are readable once and may exceed memory."""
     _is_counted: bool = field(default=False, init=False)
 
     def __iter__(self) -> Iterator[Group]:
@@ -60,7 +61,10 @@ class KeyRange:
         return portion_bytes(self.options.memory_bytes)
 
     def fits_into_memory(self) -> bool:
-        """False for one key with more pairs than a task holds. No more than those are read."""
+        """Return False if this range is a single key with too many pairs to hold in memory.
+
+        Reads ahead only until the limit is exceeded.
+        """
         if not self.is_one_key:
             return True
         held: list[ItemTable] = []
@@ -73,26 +77,26 @@ class KeyRange:
         return left_bytes >= 0
 
     def grouped(self) -> tuple[ItemTable, "columnar.groups.Groups"]:
-        """All pairs as one table, and their groups. Those of a key must fit into memory."""
+        """Return all pairs as one table, and their grouping by key. They must fit into memory."""
         self.tables = list(self.tables)
         self.tables = [pairs := columnar.arrays.concatenate(self.tables)]
         return pairs, self.group(pairs.keys)
 
     def group(self, keys: ItemTable) -> "columnar.groups.Groups":
-        """Group the keys of all its pairs, and count them for the task."""
+        """Group the keys of all pairs in this range, and update the counters and progress."""
         groups = columnar.groups.Groups(keys, self.options.ordering.directions)
         self._count(groups.count, keys.size, *groups.largest())
         return groups
 
     def in_order(self) -> Iterator[ItemTable]:
-        """All pairs in the order of their keys."""
+        """Return an iterator over tables that contain all pairs, sorted by key."""
         if self.is_one_key:
             return self._of_one_key()
         pairs, groups = self.grouped()
         return _take(pairs, groups.order(), self.portion_bytes)
 
     def first_pairs(self) -> ItemTable:
-        """The first pair of each key, in order."""
+        """Return the first pair of each key, in order."""
         if self.is_one_key:
             return next(self._of_one_key()).slice(0, 1)
         pairs, groups = self.grouped()
@@ -116,7 +120,7 @@ class KeyRange:
 
 
 def key_ranges(tables: Iterable[ItemTable], options: GroupingOptions) -> Iterator[KeyRange]:
-    """The ranges of a partition with these pairs, in order. Read each before the next."""
+    """Yield a partition's pairs as key ranges, in order. Consume each range before the next."""
     limit_bytes = min(MOST_BYTES, options.memory_bytes // HELD_SHARE)
     held_bytes = 0
     stretches: list[_Stretch] = []
@@ -158,7 +162,7 @@ class _Stretch(Runs):
         return bool(self._runs)
 
     def add(self, table: ItemTable) -> bool:
-        """Hold a table. False if it is of another kind."""
+        """Add a table and return True, or return False if its schema is incompatible."""
         if table.shape != self.kind.shape or table.types != self.kind.types:
             try:
                 self.kind = columnar.arrays.concatenate([self.kind, table.slice(0, 0)])
@@ -199,13 +203,13 @@ class _Stretch(Runs):
 
 
 class KeptTables(Runs):
-    """Tables to be read several times. All but the first are on the local disk."""
+    """Stores tables for repeated reading: the first in memory, the others on the local disk."""
 
     count = 0
     _first: Sequence[ItemTable] = ()
 
     def keep(self, tables: Iterator[ItemTable]) -> None:
-        """Call it once, with at least one table."""
+        """Store the tables. This must be called only once, with at least one table."""
         self._first = [next(tables)]
         self.count = 1
         for second in tables:
@@ -226,19 +230,19 @@ def _encode(pairs: ItemTable) -> Block:
 
 
 def _merge(runs: list["_Run"]) -> Iterator[tuple[Iterable[ItemTable], bool]]:
-    """The tables of each range, and whether it is a single key that must be streamed."""
+    """Yield the tables of each key range, and whether it is one key that must be streamed."""
     while runs := [run for run in runs if run.fill()]:
         last = min(run.last_rank() for run in runs)
         if before := [table for run in runs if (table := run.take_before(last)).size]:
             yield before, False
         of_last = itertools.chain.from_iterable([run.take_all(last) for run in runs])
         yield of_last, True
-        for _ in of_last:  # what the reducer has not read
+        for _ in of_last:  # skip the pairs that the reducer did not read
             pass
 
 
 class _Run:
-    """Reads a sorted run."""
+    """A cursor over the sorted pairs of one spill file."""
 
     def __init__(self, blocks: Iterator[ItemTable], ordering: Ordering, block_bytes: int) -> None:
         self._blocks = blocks
@@ -247,9 +251,11 @@ class _Run:
         self._pairs = next(blocks)
 
     def fill(self) -> bool:
-        """Read on until a whole block is in memory, so that each range gets a good part of all
-        runs. False if no pair is left."""
-        # An empty slice may still count bytes, as of a bitmap that it shares.
+        """Read until a full block's worth of pairs is in memory. Return False if none are left.
+
+        Keeping every cursor filled lets each merge step produce a large key range.
+        """
+        # Check the row count too, because an empty slice may report a shared bitmap's bytes.
         while not self._pairs.size or self._pairs.size_bytes < self._block_bytes:
             if (block := next(self._blocks, None)) is None:
                 break
@@ -260,12 +266,12 @@ class _Run:
         return self._rank(self._pairs.size - 1)
 
     def take_before(self, rank: Rank) -> ItemTable:
-        """The pairs in memory with earlier keys."""
+        """Remove and return the buffered pairs whose keys sort before `rank`."""
         places = range(self._pairs.size if self._rank(0) < rank else 0)
         return self._take(bisect.bisect_left(places, rank, key=self._rank))
 
     def take_all(self, rank: Rank) -> Iterator[ItemTable]:
-        """All pairs of a key. No earlier key is left."""
+        """Yield all pairs of the key with this rank. Earlier keys must already be consumed."""
         while self.fill() and not rank < self._rank(0):
             yield self._take(bisect.bisect_right(range(self._pairs.size), rank, key=self._rank))
 

@@ -1,4 +1,4 @@
-"""Reduces the pieces of a partition in columns."""
+"""Applies a named reducer to a partition whose pieces are Arrow tables."""
 
 import bisect
 import itertools
@@ -39,16 +39,19 @@ from mapreduce.engine.shuffle.tables.folding import (
 from mapreduce.engine.shuffle.tables.key_ranges import KeyRange, key_ranges
 
 _ROWS_SHARE = 2
-"""Rows that are reduced in memory have at most 1/2 of the limit. To sort them takes the rest."""
+"""Rows that are reduced in memory take at most 1/2 of the limit, as sorting needs the rest."""
 ROWS = 1 << 16
-"""About so many rows are Python objects at a time."""
+"""The approximate number of rows that are converted to Python objects at a time."""
 _AS_PY = operator.methodcaller("as_py")
 
 
 def reduce_tables(
     aggregate: str, pieces: Sequence[Piece], fetch: Fetch, options: GroupingOptions
 ) -> Iterator[Group]:
-    """The same as `reduce_or_group`, for pieces that are tables."""
+    """Apply the named reducer `aggregate` to table pieces, and return `ReducedGroups`.
+
+    If the tables have incompatible schemas, their pairs are only grouped by key.
+    """
     memory_bytes = options.memory_bytes
     counters = options.counters
     progress = options.progress
@@ -90,14 +93,14 @@ def _as_table(pairs: ItemTable) -> Any:
 
 
 class Reducing(NamedTuple):
-    """Reduces with the reducer `aggregate`. Returns the results in the order of keys."""
+    """Applies the named reducer `aggregate` to tables. Results are sorted by key."""
 
     aggregate: str
     counters: Counter[str]
     progress: ReduceProgress
 
     def table(self, table: Any) -> Iterable[Pair]:
-        """The results for all keys in a table."""
+        """Reduce every key in a table."""
         if isinstance(as_part(self.aggregate, table), FoldedTable):
             folded = fold(table, AGGREGATES[self.aggregate].of_partials)
             if folded is not None:
@@ -106,7 +109,7 @@ class Reducing(NamedTuple):
         return itertools.chain.from_iterable(map(self._sorted, _sorted_parts(table)))
 
     def range(self, keys: KeyRange) -> Iterator[Pair]:
-        """The results for a range of keys."""
+        """Reduce every key in a key range."""
         if not keys.is_one_key:
             yield from self.table(_as_table(concatenate(list(keys.tables))))
             return
@@ -122,10 +125,10 @@ class Reducing(NamedTuple):
             raise
 
     def _sorted(self, table: Any) -> Iterator[Pair]:
-        """The results for sorted rows, from Python's own functions, which get a list for each key.
+        """Reduce sorted rows by calling a Python function on each key's list of values.
 
-        So they are those of the reducer's `reduce`, digit for digit. Arrow's would not be: Python's
-        `sum` compensates rounding errors since version 3.12.
+        This gives exactly the results of the reducer's `reduce` method. Arrow's results would
+        differ, because Python's `sum` compensates for rounding errors since version 3.12.
         """
         functions = _OF_PLAIN_VALUES if has_plain_values(table) else _FUNCTIONS
         runs = runs_of(table["key"])
@@ -147,7 +150,7 @@ class Reducing(NamedTuple):
         return table_blocks.values_of(table)
 
     def _note_key(self, error: Exception, key: Any) -> None:
-        """Add to an error in which reducer and at which key it occurred."""
+        """Add a note with the reducer's name and the key to an exception."""
         error.add_note(f'in the reducer "{self.aggregate}", at the key {key!r}')
 
 
@@ -171,11 +174,11 @@ _OF_PLAIN_VALUES: dict[str, Callable[[Any], Any]] = {
     "mean": _mean,
     "list": list,
 }
-"""Faster functions with the same results, if a table `has_plain_values`."""
+"""Faster equivalents of `_FUNCTIONS`, for tables that pass `has_plain_values`."""
 
 
 def _sorted_parts(table: Any) -> Iterator[Any]:
-    """The rows in the order of keys, in parts of about `ROWS`. No key is in two of them."""
+    """Yield the rows sorted by key, in tables of about `ROWS` rows that never split a key."""
     order = key_order(table["key"])
     ends = runs_of(table["key"].take(order)).run_ends
     start = 0
@@ -187,6 +190,6 @@ def _sorted_parts(table: Any) -> Iterator[Any]:
 
 
 def _results(folded: Any, counters: Counter[str]) -> Iterable[Pair]:
-    """The results for a table with one row for each key."""
+    """Return the final pairs for a table with one row per key, and count the groups."""
     counters["reduce_input_groups"] += folded.num_rows
     return TablePairs(sorted_results(folded))

@@ -1,4 +1,4 @@
-"""The compiled core of the shuffle, if this installation has one that fits its sources.
+"""The optional Cython core of the shuffle, used if it is built and matches its sources.
 
 _core.pyi describes its interface.
 """
@@ -6,9 +6,9 @@ _core.pyi describes its interface.
 from mapreduce.data import extensions
 
 WHY_MISSING = extensions.why_missing(f"{__name__}._core")
-"""Why the core is not used, or what to do about it; "" if it is used."""
+"""Why the compiled core is unavailable, or how to fix that. Empty if it is available."""
 IS_COMPILED = not WHY_MISSING
 CORE = "compiled" if IS_COMPILED else "python"
-"""What this process has for the shuffle of pairs."""
+"""The name of the pair shuffle implementation that this process uses."""
 MAX_HELD_BYTES = 16 << 30
-"""The most that a buffer holds, whatever the memory limit: half of what its offsets can reach."""
+"""The maximum buffer size under any memory limit: half of what the core's offsets can address."""
