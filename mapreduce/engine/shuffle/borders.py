@@ -71,8 +71,8 @@ def heavy(
     >>> list(heavy("abc", [1, 2, 1], 4)), list(heavy("abc", [1, 1, 1], 3))
     ([('b', 0.5)], [])
     """
-    least = min(HEAVY / partitions, NEARLY_HALF) * sum(weights)
-    too_large = [(weight, index) for index, weight in enumerate(weights) if weight > least]
+    threshold = min(HEAVY / partitions, NEARLY_HALF) * sum(weights)
+    too_large = [(weight, index) for index, weight in enumerate(weights) if weight > threshold]
     for weight, index in sorted(too_large, key=lambda item: (-item[0], item[1])):
         yield keys[index], weight / sum(weights)
 

@@ -91,8 +91,8 @@ def singleton_of(code: bytes, default: Any) -> Any:
     """
     if len(code) > _SINGLETON_BYTES:
         return default
-    one, other = decoded(code * 2)
-    return one if one is other else default
+    first, second = decoded(code * 2)
+    return first if first is second else default
 
 
 def copies(code: bytes, count: int) -> Iterator[Any]:

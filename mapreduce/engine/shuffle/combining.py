@@ -71,12 +71,12 @@ def fold_failed(
     if not is_built_in or not isinstance(error, TypeError | ValueError):
         return failed(fold, error, key)
     name = getattr(fold, "__name__", repr(fold))
-    wrong = BadPair(
+    bad_pair = BadPair(
         f"the combiner {name} can't fold the values {repr(held)[:60]} and {repr(value)[:60]} of "
         f"the key {repr(key)[:60]}: {error}"
     )
-    wrong.__suppress_context__ = True
-    return wrong.of_key(key) if is_late else wrong
+    bad_pair.__suppress_context__ = True
+    return bad_pair.of_key(key) if is_late else bad_pair
 
 
 def combined(combine: Combine, key: Any, values: Iterable[Any]) -> list[Any]:

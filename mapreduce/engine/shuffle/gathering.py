@@ -26,12 +26,12 @@ def group_by_key(pieces: Iterable[Piece], fetch: Fetch, **options: Any) -> Itera
     returned after all pieces were fetched.
     """
     pieces = list(pieces)
-    chosen = GroupingOptions(**options)
-    blocks = chosen.progress.reading(read_ahead(pieces, fetch))
+    grouping = GroupingOptions(**options)
+    blocks = grouping.progress.reading(read_ahead(pieces, fetch))
     if form := mergeable_form(pieces):
-        lines = merged_lines(blocks, form, chosen.scratch)
-        return LineGroups(chosen.progress.merging_lines(lines, form), form)
-    return SortedGroups((decode_block(block, unpacked) for block in blocks), chosen)
+        lines = merged_lines(blocks, form, grouping.scratch)
+        return LineGroups(grouping.progress.merging_lines(lines, form), form)
+    return SortedGroups((decode_block(block, unpacked) for block in blocks), grouping)
 
 
 def group_by_map(pieces: Iterable[Piece], fetch: Fetch, **options: Any) -> Iterator[Group]:
@@ -42,10 +42,10 @@ def group_by_map(pieces: Iterable[Piece], fetch: Fetch, **options: Any) -> Itera
     The pairs of a task are sorted by key; pairs with equal keys are in order of emission. Each
     task's pieces are fetched when its group is read, so only one task's pairs are in memory.
     """
-    chosen = GroupingOptions(**options)
-    blocks = chosen.progress.reading(read_ahead(pieces, fetch))
-    for map_index, its_blocks in itertools.groupby(blocks, lambda block: block[0].map_index):
-        groups = SortedGroups((decode_block(block, unpacked) for block in its_blocks), chosen)
+    grouping = GroupingOptions(**options)
+    blocks = grouping.progress.reading(read_ahead(pieces, fetch))
+    for map_index, map_blocks in itertools.groupby(blocks, lambda block: block[0].map_index):
+        groups = SortedGroups((decode_block(block, unpacked) for block in map_blocks), grouping)
         yield f"map-{map_index:05d}", ((key, value) for key, values in groups for value in values)
 
 
@@ -72,14 +72,14 @@ def group_in_ranges(
     Falls back to `group_by_key` unless all pieces are tables.
     """
     pieces = list(pieces)
-    chosen = GroupingOptions(**options)
+    grouping = GroupingOptions(**options)
     if not _are_tables(pieces):
         if any(piece.is_table for piece in pieces):
             context.reasons_for_rows.add("some map tasks have sent rows")
         return group_by_key(pieces, fetch, **options)
-    blocks = chosen.progress.reading(read_ahead(pieces, fetch))
+    blocks = grouping.progress.reading(read_ahead(pieces, fetch))
     return TableStream(
-        key_ranges((decode_block(block, unpacked) for block in blocks), chosen), context
+        key_ranges((decode_block(block, unpacked) for block in blocks), grouping), context
     )
 
 

@@ -41,19 +41,17 @@ class SortedRun(msgspec.Struct, frozen=True, array_like=True):
     """`Piece.salt` for each row, one byte each. Empty if all salts are 0."""
 
     def __post_init__(self) -> None:
-        if len(self.rows) % self._row.size or {len(self.attached), len(self.salts)} - {
-            0,
-            len(self),
-        }:
+        lengths = {len(self.attached), len(self.salts)}
+        if len(self.rows) % self._row.size or not lengths <= {0, len(self)}:
             raise ValueError("the rows of a sorted run are incomplete")
 
     @classmethod
     def of(cls, pieces: Sequence[Piece]) -> Self:
         try:
-            rows = b"".join(_NARROW.pack(*_row_of(one)) for one in pieces)
+            rows = b"".join(_NARROW.pack(*_row_of(piece)) for piece in pieces)
             is_wide = False
         except struct.error:
-            rows = b"".join(_WIDE.pack(*_row_of(one)) for one in pieces)
+            rows = b"".join(_WIDE.pack(*_row_of(piece)) for piece in pieces)
             is_wide = True
         first = pieces[0]
         attached = tuple(piece.attached for piece in pieces)
@@ -117,9 +115,9 @@ class MapOutput(msgspec.Struct, frozen=True, omit_defaults=True):
         in_order = sorted(pieces, key=attrgetter("run", "partition"))
         if not in_order:
             return cls()
-        alike = itertools.groupby(in_order, attrgetter("run", "lines", "is_table"))
+        by_run = itertools.groupby(in_order, attrgetter("run", "lines", "is_table"))
         try:
-            runs = tuple(SortedRun.of(list(some)) for _, some in alike)
+            runs = tuple(SortedRun.of(list(group)) for _, group in by_run)
         except struct.error:
             raise ValueError("a piece has a negative number") from None
         first = in_order[0]
@@ -163,16 +161,16 @@ def for_reducer(outputs: Iterable[MapOutput], partition: int) -> tuple[Piece, ..
     are added to carry them.
     """
     pieces = []
-    named = set[str]()
+    sent_types = set[str]()
     for output in sorted(outputs, key=attrgetter("map_index")):
         for piece in output.of_partition(partition):
-            if not piece.column_types or piece.column_types not in named:
-                named.add(piece.column_types)
+            if not piece.column_types or piece.column_types not in sent_types:
+                sent_types.add(piece.column_types)
                 pieces.append(piece)
             elif piece.records:  # drop a piece that has no pairs and no new column types
                 pieces.append(msgspec.structs.replace(piece, column_types=""))
-        if (text := output.column_types) and text not in named:
-            named.add(text)
+        if (types := output.column_types) and types not in sent_types:
+            sent_types.add(types)
             place = output.map_index, output.attempt, partition
-            pieces.append(Piece(*place, 0, 0, 0, 0, column_types=text, origin=output.origin))
+            pieces.append(Piece(*place, 0, 0, 0, 0, column_types=types, origin=output.origin))
     return tuple(pieces)

@@ -77,8 +77,8 @@ class Ordering(NamedTuple):
         if self.sort_key is None:
             rank: Rank = order(key)
         else:
-            chosen = comparable(call_for(self.sort_key, key))
-            rank = chosen, isinstance(key, str), portable_hash.written(key), _tie_break(key)
+            sort_by = comparable(call_for(self.sort_key, key))
+            rank = sort_by, isinstance(key, str), portable_hash.written(key), _tie_break(key)
         return rank if self.group_key is None else (order(call_for(self.group_key, key)), rank)
 
     def value_rank(self, value: Any) -> Rank:
@@ -93,13 +93,13 @@ class Ordering(NamedTuple):
             return values
         rank: Callable[[Any], Rank]
         if not callable(self.sort_values):
-            chosen = values
+            sort_by = values
             rank = order
         else:
-            chosen = call_for_each(self.sort_values, values, what="value")
+            sort_by = call_for_each(self.sort_values, values, what="value")
             rank = comparable
         try:
-            ranks = chosen if is_plain(shape_of(chosen)) else list(map(rank, chosen))
+            ranks = sort_by if is_plain(shape_of(sort_by)) else list(map(rank, sort_by))
             # `sorted` calls `key` once per value, in order, so `next` returns that value's rank.
             return sorted(
                 values, key=None if ranks is values else functools.partial(next, iter(ranks))

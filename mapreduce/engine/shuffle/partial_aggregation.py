@@ -50,7 +50,11 @@ def aggregate_of(reducer: Any, combiner: Any = None) -> str | None:
     """
     known: list[dict[str, Any]] = [REDUCERS] if combiner is None else [COMBINERS, PYTHON_COMBINERS]
     code = reducer if combiner is None else combiner
-    return next((name for names in known for name, one in names.items() if one is code), None)
+    for builtins in known:
+        for name, builtin in builtins.items():
+            if builtin is code:
+                return name
+    return None
 
 
 def partial_aggregation(reducer: Any) -> PartialAggregation | None:

@@ -58,8 +58,8 @@ class Partitioning(NamedTuple):
             return partitions_of(groups, self.partitions)
         except TypeError as error:
             group_of = group_key or (lambda key: key)
-            wrong = BadPair(str(error))
-            raise wrong.late(lambda pair: not has_partition(group_of(pair[0]))) from error
+            bad_pair = BadPair(str(error))
+            raise bad_pair.late(lambda pair: not has_partition(group_of(pair[0]))) from error
 
     def _call_partitioner(self, keys: Collection[Any], function: Partition) -> list[int]:
         each = getattr(function, "each", None)

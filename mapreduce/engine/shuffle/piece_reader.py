@@ -26,7 +26,7 @@ def windows(pieces: Iterable[Piece]) -> Iterator[list[BlockId]]:
     """Yield the block IDs of the pieces in batches, each small enough for one `fetch` call."""
     window: list[BlockId] = []
     held_bytes = 0
-    for piece, index in ((one, index) for one in pieces for index in range(one.blocks)):
+    for piece, index in ((p, index) for p in pieces for index in range(p.blocks)):
         block_bytes = piece.size_bytes // piece.blocks
         if window and (held_bytes + block_bytes > WINDOW_BYTES or len(window) == WINDOW_BLOCKS):
             yield window

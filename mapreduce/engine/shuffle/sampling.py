@@ -120,8 +120,8 @@ def needs_sections(split: Split) -> bool:
     That is the case if it can't be read from arbitrary offsets, and it exceeds its share of
     `WHOLE_BYTES`.
     """
-    is_much = split.size_bytes > WHOLE_BYTES * split.share
-    return is_much and not all(part.splittable for part in split.slices)
+    is_large = split.size_bytes > WHOLE_BYTES * split.share
+    return is_large and not all(part.splittable for part in split.slices)
 
 
 def some_sections(split: Split, sections: Sequence[Slice], partitions: int, number: int) -> Split:

@@ -64,7 +64,7 @@ class ChunkBuffer(ObjectBuffer):
         chunks = self._chunks
         append = self._chunks.append
         is_uniform = self.is_uniform
-        room = limit_bytes - self.held_bytes + chunks.size
+        capacity = limit_bytes - self.held_bytes + chunks.size
         # Mappers often emit the same value object with many keys, so encode it only once.
         last = self._first.value if is_uniform else NOTHING
         for pair in pairs:
@@ -90,11 +90,11 @@ class ChunkBuffer(ObjectBuffer):
                 key = key if type(key) in CANONICAL else self._register(key)
                 if key is emitted or (link := get(key)) is None:
                     link = 0
-                    room -= self._footprint.add(emitted)
+                    capacity -= self._footprint.add(emitted)
             links[key] = link + 1 if is_uniform else append(link, code)
-            if chunks.size > room:
+            if chunks.size > capacity:
                 break
-        self.is_uniform, self.held_bytes = is_uniform, limit_bytes - room + chunks.size
+        self.is_uniform, self.held_bytes = is_uniform, limit_bytes - capacity + chunks.size
 
     def combine(self, function: CombineKey, least: int) -> tuple[int, int]:
         links = self._groups

@@ -33,10 +33,14 @@ class Chunks:
         self.size = 0
         """The total size in bytes, including a header for each chunk."""
         self._data = bytearray()
-        self._limits, self._previous = array("Q", [0]), array("q", [0])
-        """Where each chunk ends, and the link that its key had before."""
-        self._free, self._counts = array("H", [0]), array("H", [0])
-        """The unused bytes of each chunk, and its number of values."""
+        self._limits = array("Q", [0])
+        """The end offset of each chunk in `_data`."""
+        self._previous = array("q", [0])
+        """For each chunk, the `Link` to the earlier values of the same key."""
+        self._free = array("H", [0])
+        """The number of unused bytes in each chunk."""
+        self._counts = array("H", [0])
+        """The number of values in each chunk."""
         self._unpicklable: dict[int, Unpicklable] = {}
         """Values that can't be encoded, by the index of the empty chunk that represents each."""
 

@@ -97,6 +97,6 @@ def _objects(codes: list[Any]) -> list[Any]:
     try:
         joined = b"".join(codes)
     except TypeError:
-        lists = ([one.value] if type(one) is Unpicklable else decoded(one) for one in codes)
+        lists = ([code.value] if type(code) is Unpicklable else decoded(code) for code in codes)
         return list(itertools.chain.from_iterable(lists))
     return decoded(joined)

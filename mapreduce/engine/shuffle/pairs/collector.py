@@ -133,8 +133,8 @@ class Collector:
             if not held.is_uniform or held.records >= LEAST_VALUES * len(held):
                 held.combine(lambda _, values: combine.folded(values), LEAST_VALUES)
         elif callable(combine):
-            least = 1 if held.is_uniform else 2
-            before, after = held.combine(functools.partial(combined, combine), least)
+            min_values = 1 if held.is_uniform else 2
+            before, after = held.combine(functools.partial(combined, combine), min_values)
             self.counters.update(combine_input_records=before, combine_output_records=after)
 
     def _write_run(self) -> None:

@@ -44,7 +44,7 @@ class FoldingBuffer(ObjectBuffer):
         values = self._groups
         get = self._groups.get
         function = self._fold.function
-        added = PLAIN_NUMBERS if self._fold.is_sum else ()
+        summable_types = PLAIN_NUMBERS if self._fold.is_sum else ()
         for pair in pairs:
             try:
                 if type(pair) is not tuple and not is_pair(pair):
@@ -54,7 +54,7 @@ class FoldingBuffer(ObjectBuffer):
             except (TypeError, ValueError) as error:
                 raise refusal(pair, error) from None
             try:
-                if type(held) in added and type(value) in added:
+                if type(held) in summable_types and type(value) in summable_types:
                     values[key] = held + value  # faster than a call
                     continue
                 if type(value) not in IMMUTABLE:
@@ -83,8 +83,8 @@ class FoldingBuffer(ObjectBuffer):
         if new_key is not NOTHING:
             self._keys_bytes += self._footprint.add(new_key) + NUMBER_BYTES
         if not self._until_measured:
-            most = limit_bytes // (8 * self._sizes.add(folded))
-            self._interval = max(1, min(2 * self._interval, BATCH_PAIRS, most))
+            max_interval = limit_bytes // (8 * self._sizes.add(folded))
+            self._interval = max(1, min(2 * self._interval, BATCH_PAIRS, max_interval))
             self._until_measured = self._interval
         self.held_bytes = self._keys_bytes + len(self._groups) * self._sizes.size
 

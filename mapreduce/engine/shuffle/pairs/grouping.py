@@ -89,7 +89,7 @@ class SortedGroups(Iterator[Group]):
             on_objects.add(columns)
         return on_objects
 
-    def _of_keys(self, held: "ByteGroups | ObjectGroups", many: SortedValues) -> Iterator[Group]:
+    def _of_keys(self, held: "ByteGroups | ObjectGroups", sorter: SortedValues) -> Iterator[Group]:
         """Yield each key with its values, sorted if requested, and update the task's progress."""
         ordering = self._options.ordering
         progress = self._options.progress
@@ -105,7 +105,7 @@ class SortedGroups(Iterator[Group]):
                     progress.largest_size = size
                 progress.values = unread = iter(values)
             else:
-                parts = many.sorted(values) if sorts else values
+                parts = sorter.sorted(values) if sorts else values
                 counted = map(progress.unread_part, itertools.repeat(key), parts)
                 unread = itertools.chain.from_iterable(counted)
             del values  # so the list is freed as soon as its iterator is exhausted

@@ -53,7 +53,7 @@ class ListBuffer(ObjectBuffer):
         lists = self._groups
         get = self._groups.get
         is_uniform = self.is_uniform
-        room = limit_bytes - self.held_bytes
+        free_bytes = limit_bytes - self.held_bytes
         # Mappers often emit the same value object with many keys, so encode it only once.
         last = self._first.value if is_uniform else NOTHING
         for pair in pairs:
@@ -80,15 +80,15 @@ class ListBuffer(ObjectBuffer):
                 if stand_in is key or (held := get(stand_in)) is None:
                     key_code = code_of(key)
                     held = lists[stand_in] = [key_code, 0]
-                    room -= _KEY_BYTES + 3 * len(key_code)
+                    free_bytes -= _KEY_BYTES + 3 * len(key_code)
             if is_uniform:
                 held[1] += 1
             else:
                 held.append(code)
-                room -= value_bytes
-            if room < 0:
+                free_bytes -= value_bytes
+            if free_bytes < 0:
                 break
-        self.is_uniform, self.held_bytes = is_uniform, limit_bytes - room
+        self.is_uniform, self.held_bytes = is_uniform, limit_bytes - free_bytes
 
     def combine(self, function: CombineKey, least: int) -> tuple[int, int]:
         lists = self._groups
@@ -123,8 +123,8 @@ def _size(codes: list[Any]) -> int:
 
 def _entries_of_key(key: Any, key_code: bytes, codes: list[Any]) -> Iterator[CodedEntry]:
     for start in range(0, len(codes), CUT_VALUES):
-        some = codes[start : start + CUT_VALUES]
-        for part in [some] if sum(map(len, some)) <= BLOCK_BYTES else zip(some):
+        batch = codes[start : start + CUT_VALUES]
+        for part in [batch] if sum(map(len, batch)) <= BLOCK_BYTES else zip(batch):
             try:
                 joined = b"".join(part)
             except TypeError:

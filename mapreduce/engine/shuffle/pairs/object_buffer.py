@@ -93,12 +93,12 @@ def refusal(pair: Any, error: Exception) -> Exception:
         return NotAPair(pair)
     if _is_hashable(pair[0]):
         return error
-    wrong = BadPair(
+    bad_pair = BadPair(
         f"{repr(pair[0])[:60]} can't be a key: {error}; a key must be hashable, such as a text, a "
         "number, or a tuple of these"
     )
-    wrong.is_about = lambda other: not _is_hashable(other[0])
-    return wrong
+    bad_pair.is_about = lambda other: not _is_hashable(other[0])
+    return bad_pair
 
 
 def _is_hashable(key: Any) -> bool:

@@ -104,9 +104,9 @@ class TableCollector:
         order = groups.order()  # the reducer groups sorted runs faster
         numbers = self._partitions(groups.keys)[groups.numbers[order]]
         self.writer.runs += 1
-        places = ItemTable.of(column_of(order), len(order))
-        for partition, own in divide(places, numbers, self.partitioning.partitions):
-            slices = table_frames.divided(table.take(own.layout), BLOCK_BYTES)
+        indexes = ItemTable.of(column_of(order), len(order))
+        for partition, rows in divide(indexes, numbers, self.partitioning.partitions):
+            slices = table_frames.divided(table.take(rows.layout), BLOCK_BYTES)
             blocks = itertools.chain.from_iterable(map(_encode, slices))
             self.writer.write(partition, blocks, is_table=True)
 

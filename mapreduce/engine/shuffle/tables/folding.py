@@ -117,7 +117,7 @@ def merged(aggregate: str, parts: Iterable[Part], limit_bytes: int) -> Iterator[
         if held_bytes <= allowed_bytes:
             continue
         held = _merged(aggregate, held)
-        left_bytes = sum(batching.array_bytes(one.table) for one in held)
+        left_bytes = sum(batching.array_bytes(kept.table) for kept in held)
         allowed_bytes = _REPEATING * limit_bytes
         if left_bytes > min(_LEAST_SHRUNK * held_bytes, allowed_bytes / 2):
             yield from held
@@ -178,8 +178,8 @@ def _is_any(kind: Any, checks: Iterable[Callable[[Any], bool]]) -> bool:
     return any(check(kind) for check in checks)
 
 
-def _are_alike(one: FoldedTable, other: FoldedTable) -> bool:
-    return bool(one.table.schema.equals(other.table.schema))
+def _are_alike(first: FoldedTable, second: FoldedTable) -> bool:
+    return bool(first.table.schema.equals(second.table.schema))
 
 
 def _merged(aggregate: str, parts: list[FoldedTable]) -> list[FoldedTable]:
@@ -261,8 +261,8 @@ def _are_plain_floats(values: Any) -> bool:
     """Return True for a float64 column without -0.0, which Arrow's sum would turn into 0.0."""
     if not types.is_float64(values.type):
         return False
-    least = pyarrow.compute.min(pyarrow.compute.divide(1.0, values))
-    return bool(least.as_py() != -math.inf)
+    min_reciprocal = pyarrow.compute.min(pyarrow.compute.divide(1.0, values))
+    return bool(min_reciprocal.as_py() != -math.inf)
 
 
 def has_plain_values(table: Any) -> bool:

@@ -54,8 +54,8 @@ class ItemCollector:
             self.counters.update(spills=1, spilled_records=pairs.size)
         self.writer.runs += 1
         divide = self._by_hash if self.partitioning.is_default else self._by_range
-        for partition, own in divide(pairs) if self.partitioning.partitions > 1 else [(0, pairs)]:
-            blocks = (block for some in own.divide(BLOCK_BYTES) for block in _encode(some))
+        for partition, table in divide(pairs) if self.partitioning.partitions > 1 else [(0, pairs)]:
+            blocks = (block for rows in table.divide(BLOCK_BYTES) for block in _encode(rows))
             self.writer.write(partition, blocks, is_table=True)
 
     def _by_hash(self, pairs: ItemTable) -> Iterator[tuple[int, ItemTable]]:

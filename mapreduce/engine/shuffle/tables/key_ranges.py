@@ -51,7 +51,7 @@ class KeyRange:
     _is_counted: bool = field(default=False, init=False)
 
     def __iter__(self) -> Iterator[Group]:
-        blocks = (some for table in self.tables for some in table.divide(BLOCK_BYTES))
+        blocks = (block for table in self.tables for block in table.divide(BLOCK_BYTES))
         for group in SortedGroups(blocks, self.options):
             self.options.counters["reduce_input_groups"] += not self._is_counted
             yield group
@@ -136,8 +136,8 @@ def key_ranges(tables: Iterable[ItemTable], options: GroupingOptions) -> Iterato
         kinds = [stretch.kind for stretch in stretches]
         if any(stretch.has_spilled for stretch in stretches):
             runs = [run for stretch in stretches for run in stretch.open_runs()]
-            for own, is_one_key in _merge(runs):
-                yield KeyRange(own, kinds, options, is_one_key)
+            for range_tables, is_one_key in _merge(runs):
+                yield KeyRange(range_tables, kinds, options, is_one_key)
         elif stretches:
             yield KeyRange([stretch.take_held() for stretch in stretches], kinds, options)
 

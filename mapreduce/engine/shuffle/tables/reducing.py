@@ -135,15 +135,15 @@ class Reducing(NamedTuple):
         keys = runs.values.to_pylist()
         ends = runs.run_ends.to_pylist()
         values = self._values(table)
-        of_keys = map(values.__getitem__, map(slice, [0, *ends], ends))
-        found: list[Any] = []
+        value_lists = map(values.__getitem__, map(slice, [0, *ends], ends))
+        results: list[Any] = []
         try:
-            found.extend(map(functions[self.aggregate], of_keys))
+            results.extend(map(functions[self.aggregate], value_lists))
         except Exception as error:
-            self._note_key(error, keys[len(found)])
+            self._note_key(error, keys[len(results)])
             raise
         self.counters["reduce_input_groups"] += len(keys)
-        return zip(keys, found)
+        return zip(keys, results)
 
     def _values(self, table: Any) -> list[Any]:
         self.progress.reduced += table.num_rows
