@@ -1,1 +1,4 @@
-"""Keys and values: when they are equal, and how they are hashed, copied and added up."""
+"""Keys and values: when they are equal, and how they are hashed, copied and added up.
+
+Read `canonical` first, then `portable_hash`.
+"""

@@ -1,9 +1,9 @@
-"""What the reducers and combiners with a name compute.
+"""The functions behind the named reducers and combiners, such as "sum" and "mean".
 
 "sum", "mean", "min" and "max" leave out nulls, and return None if nothing is left. NaN is a number
 that is greater than all others. Integers and decimals are added exactly.
 
-Each function reads its values once: those of a key may not fit into memory.
+Each function reads its values only once, because a key's values may not fit into memory.
 """
 
 import decimal
@@ -21,14 +21,14 @@ from mapreduce.values.partials import Partial, PartialTotal, exact_sums
 PLAIN_NUMBERS = frozenset([bool, int, float])
 """For these types `add` is the operator +."""
 _FEW_FLOATS = 256
-"""Up to so many floats of a key are added in one call."""
+"""The maximum number of floats that `total` adds on its fast path, a single call of `sum`."""
 _are_floats = frozenset([float]).issuperset
 _EXACT = decimal.Context(decimal.MAX_PREC, Emin=decimal.MIN_EMIN, Emax=decimal.MAX_EMAX, traps=[])
-"""Never rounds a sum. Python's default context rounds to 28 digits."""
+"""A decimal context that never rounds a sum. Python's default rounds to 28 digits."""
 
 
 def count(values: Iterable[Any]) -> int:
-    """The number of values, nulls included.
+    """Count the values, including nulls and the values that each `Partial` represents.
 
     >>> count(["a", None, Partial(3)])
     5
@@ -40,7 +40,7 @@ def count(values: Iterable[Any]) -> int:
 
 
 def add(one: Any, other: Any) -> Any:
-    """The combiner "sum".
+    """Add two values, ignoring nulls. This is the combiner "sum".
 
     >>> add(None, 2), add(Decimal("1e30"), 1)
     (2, Decimal('1000000000000000000000000000001'))
@@ -55,7 +55,7 @@ def add(one: Any, other: Any) -> Any:
 
 
 def _summand(value: Any) -> Any:
-    """None for a null, and Python's number for one of numpy's, whose sums overflow."""
+    """Convert any null to None, and a numpy number to a Python number to avoid overflow."""
     if type(value) in PLAIN_NUMBERS or isinstance(value, Decimal | complex):
         return value
     plain = canonical(value)
@@ -63,8 +63,10 @@ def _summand(value: Any) -> Any:
 
 
 def total(values: Iterable[Any]) -> Any:
-    """The sum. Floats are added in their order by Python's `sum`. Integers are added separately, so
-    it does not matter which of them a map task has added already.
+    """Return the sum of the non-null values, or None if there are none.
+
+    Floats are added in order by Python's `sum`. Integers are added separately, so the result
+    does not depend on which of them a map task has already added.
 
     >>> total([2, None, 0.5]), total([None])
     (2.5, None)
@@ -106,7 +108,7 @@ def _mixed_total(values: Iterable[Any], start: int | None) -> Any:
 
 
 def partial_total(values: Iterable[Any]) -> PartialTotal:
-    """What stands for these values, or partial totals, in `exact_total`."""
+    """Condense values or partial totals, without rounding, into one input for `exact_total`."""
     floats = []
     others = None
     for value in values:
@@ -120,7 +122,7 @@ def partial_total(values: Iterable[Any]) -> PartialTotal:
 
 
 def exact_total(values: Iterable[Any]) -> Any:
-    """The sum, whatever the order of the values: floats are added as by `math.fsum`.
+    """Return a sum that does not depend on the order. Floats are added as by `math.fsum`.
 
     >>> exact_total([1e100, 0.5, None, partial_total([-1e100, 2])]), exact_total([])
     (2.5, None)
@@ -135,7 +137,7 @@ def exact_total(values: Iterable[Any]) -> Any:
 
 
 def mean(values: Iterable[Any]) -> float | None:
-    """The exact sum divided by the number of values. For floats that is `statistics.fmean`.
+    """Return the exact sum divided by the count. For floats this equals `statistics.fmean`.
 
     >>> mean([0.1] * 10), mean([Partial(2, (3.0,)), None, 6]), mean([math.inf, -math.inf])
     (0.1, 3.0, nan)
@@ -150,7 +152,7 @@ def mean(values: Iterable[Any]) -> float | None:
 
 
 def partial_mean(values: Iterable[Any]) -> Partial:
-    """What stands for these values in `mean`."""
+    """Condense values into a `Partial` that `mean` accepts in their place."""
     terms = _Terms()
     floats = exact_sums(terms.finite_floats(values))
     others: list[float | Decimal] = [terms.decimals, terms.not_finite]
@@ -165,13 +167,14 @@ class _Terms:
     not_finite = 0.0
 
     def finite_floats(self, values: Iterable[Any]) -> Iterator[float]:
-        """The remaining values, for `math.fsum`."""
+        """Yield the values that `math.fsum` can add, and accumulate the others in attributes."""
         for value in values:
             if type(value) in PLAIN_NUMBERS and math.isfinite(value):
                 self.size += 1
                 yield value
             elif type(value) is Partial:
-                self.size += value.size - len(value.sums)  # the next line counts the sums
+                # The recursive call adds `len(value.sums)` back.
+                self.size += value.size - len(value.sums)
                 yield from self.finite_floats(value.sums)
             elif (value := _summand(value)) is not None:
                 self.size += 1
@@ -187,7 +190,7 @@ class _Terms:
 
 
 def minimum(values: Iterable[Any]) -> Any:
-    """The least value; of equal ones the first.
+    """Return the smallest non-null value. The first wins a tie.
 
     >>> minimum([math.nan, None, 3]), maximum([1, math.nan, 9]), maximum([None])
     (3, nan, None)
@@ -196,19 +199,19 @@ def minimum(values: Iterable[Any]) -> Any:
 
 
 def maximum(values: Iterable[Any]) -> Any:
-    """The greatest value; of equal ones the first."""
+    """Return the largest non-null value. The first wins a tie."""
     return _extreme(values, operator.gt)
 
 
 def lesser(one: Any, other: Any) -> Any:
-    """The combiner "min"."""
+    """Return the smaller of two values, ignoring nulls. This is the combiner "min"."""
     if type(one) in PLAIN_NUMBERS and type(other) in PLAIN_NUMBERS and one <= other:
         return one
     return _extreme((one, other), operator.lt)
 
 
 def greater(one: Any, other: Any) -> Any:
-    """The combiner "max"."""
+    """Return the larger of two values, ignoring nulls. This is the combiner "max"."""
     if type(one) in PLAIN_NUMBERS and type(other) in PLAIN_NUMBERS and one >= other:
         return one
     return _extreme((one, other), operator.gt)

@@ -1,9 +1,9 @@
-"""What keys and values mean, whatever their types: which are equal, and which comes first.
+"""Equality and ordering of keys and values across types.
 
-Python's own `==`, `hash` and `<` can't decide that. They take the two hours at the end of summer
-time for one. A `numpy.datetime64` may equal a `pandas.Timestamp` and have another hash. NaN is
-neither less nor greater than a number. So the engine compares stand-ins, which user code never
-gets as keys or values.
+Python's own `==`, `hash` and `<` are not enough. They confuse the two occurrences of the
+repeated hour at the end of daylight saving time. A `numpy.datetime64` may equal a
+`pandas.Timestamp` but have a different hash. NaN is neither less nor greater than a number.
+So the engine compares canonical stand-ins, which user code never receives as keys or values.
 
 numpy and pandas are never imported here: their objects exist only if the job has imported them.
 """
@@ -24,15 +24,16 @@ from uuid import UUID
 ORDERED = frozenset([bool, int, str, bytes, Fraction, date, timedelta, UUID])
 """Types whose objects `comparable` returns unchanged. Loops test for them to save the call."""
 CANONICAL = ORDERED | {float, type(None)}
-"""The same for `canonical`."""
+"""Types whose objects `canonical` returns unchanged."""
 
 
 # Equality ----------------------------------------------------------------------------------------
 
 
 def canonical(item: Any) -> Any:
-    """The stand-in for an item, with `==` and `hash` that follow its meaning. That is the item
-    itself where possible.
+    """Return a stand-in for an item, such that equivalent items are equal and hash alike.
+
+    The stand-in is the item itself where possible.
 
     >>> from zoneinfo import ZoneInfo
     >>> summer = datetime(2024, 10, 27, 2, 30, tzinfo=ZoneInfo("Europe/Rome"))
@@ -54,7 +55,7 @@ def canonical(item: Any) -> Any:
 
 @functools.lru_cache(maxsize=256)
 def _converter(kind: type) -> Callable[[Any], Any]:
-    """The function that computes `canonical` for objects of a class."""
+    """Return the function that computes `canonical` for objects of a class."""
     converters: dict[type, Callable[[Any], Any]] = {}  # subclasses come before their bases
     if pandas := sys.modules.get("pandas"):
         converters |= dict.fromkeys([type(pandas.NA), type(pandas.NaT)], lambda _: None)
@@ -84,7 +85,7 @@ def _of_collection(kind: type, items: Any) -> Any:
 
 
 def _of_decimal(number: Decimal) -> Decimal | int:
-    """A Decimal raises an error when it is compared with one of numpy's integers."""
+    """Convert a small integral Decimal to int, as comparing it to a numpy integer would raise."""
     is_small = number.is_finite() and number.adjusted() < 20  # 2**64 has 20 digits
     return int(number) if is_small and number == int(number) else number
 
@@ -101,24 +102,24 @@ def _of_numpy_float(number: Any) -> float | Fraction:
 
 
 def compares_fields(kind: type) -> bool:
-    """True for a dataclass with the `__eq__` that `dataclass` generates."""
+    """Return True for a dataclass with the `__eq__` that `dataclass` generates."""
     params = vars(kind).get("__dataclass_params__")
     return params is not None and params.eq
 
 
 def compared_fields(item: Any) -> dict[str, Any]:
-    """The names and values of the fields that a dataclass compares."""
+    """Return the names and values of the fields that a dataclass compares."""
     return {one.name: getattr(item, one.name) for one in dataclasses.fields(item) if one.compare}
 
 
 def compared_attributes(item: Any) -> dict[str, Any]:
-    """The same for an object of attrs, with the values that are compared in their place."""
+    """Return the names and values of an attrs object's compared fields, after any `eq_key`."""
     found = ((one, getattr(item, one.name)) for one in type(item).__attrs_attrs__ if one.eq)
     return {one.name: one.eq_key(value) if one.eq_key else value for one, value in found}
 
 
 def _with_fields(convert: Callable[[Any], Any], item: Any) -> Any:
-    """A dataclass with converted fields: a copy, unless none changes."""
+    """Apply `convert` to a dataclass's compared fields. Return a copy if any field changes."""
     for name, value in compared_fields(item).items():
         if (converted := convert(value)) is not value:
             item = copy.copy(item)
@@ -134,14 +135,16 @@ _ATTOSECONDS = {
     **{unit: 1000**power for power, unit in enumerate(["as", "fs", "ps", "ns", "us", "ms", "s"])},
     **{unit: s * 10**18 for unit, s in {"m": 60, "h": 3600, "D": 86_400, "W": 604_800}.items()},
 }
-"""The length of numpy's units of time."""
+"""The length of each numpy time unit in attoseconds."""
 
 
 @functools.total_ordering
 @dataclasses.dataclass(frozen=True, slots=True)
 class ExactTime:
-    """A moment or duration that is too precise or too large for Python's types: the sum of
-    `rounded` and `rest_attoseconds`, which is never 0."""
+    """A timestamp or duration that is too precise or too large for Python's types.
+
+    Its value is `rounded` plus `rest_attoseconds`, which is never 0.
+    """
 
     rounded: datetime | timedelta
     rest_attoseconds: int
@@ -153,7 +156,11 @@ class ExactTime:
 
 
 def _of_datetime(moment: datetime) -> datetime:
-    """With a fixed offset. Python compares times of one zone by their clocks alone (PEP 495)."""
+    """Return a plain datetime whose time zone, if any, is a fixed UTC offset.
+
+    Python compares times in the same zone by their wall clocks alone (PEP 495), which
+    confuses the repeated hour at the end of daylight saving time.
+    """
     if type(moment) is datetime and isinstance(moment.tzinfo, timezone | None):
         return moment
     offset = moment.utcoffset()
@@ -165,7 +172,10 @@ def _of_pandas_time(time: Any) -> Any:
 
 
 def _of_numpy_time(time: Any, zone: timezone | None = None) -> Any:
-    """A `datetime64` or `timedelta64`. Days, months and years equal their first moment."""
+    """Return the canonical form of a `datetime64` or `timedelta64`.
+
+    A day, month or year is converted to the instant at which it begins.
+    """
     if time.item() is None:  # NaT
         return None
     unit, step = sys.modules["numpy"].datetime_data(time.dtype)
@@ -191,7 +201,7 @@ def _of_numpy_time(time: Any, zone: timezone | None = None) -> Any:
 
 @functools.total_ordering
 class _Extreme:
-    """Is less than any other object, or greater."""
+    """A sentinel that sorts before all other objects if `is_least`, and otherwise after them."""
 
     def __init__(self, *, is_least: bool) -> None:
         self._is_least = is_least
@@ -205,8 +215,9 @@ NAN = _Extreme(is_least=False)
 
 
 def comparable(item: Any) -> Any:
-    """The stand-in for an item in sorting: `NULL` comes first, `NAN` last, and other objects are in
-    their own order. This also holds inside tuples, lists and dataclasses with `order=True`.
+    """Return a sort key that puts nulls first, NaN last, and other items in their own order.
+
+    The same rule applies inside tuples, lists and dataclasses with `order=True`.
 
     >>> sorted([2, math.nan, None, math.inf, 1], key=comparable)
     [None, 1, 2, inf, nan]
@@ -228,7 +239,7 @@ def comparable(item: Any) -> Any:
 
 
 def has_nan(key: Any) -> bool:
-    """True if a key is NaN, or a part of it is."""
+    """Return True if a key is or contains NaN."""
     if type(key) in ORDERED:
         return False
     if isinstance(key, tuple | frozenset):

@@ -11,20 +11,22 @@ from typing import Any, NamedTuple
 
 
 class Partial(NamedTuple):
-    """Stands for `size` values. For "mean", the exact sum of `sums` is that of the values."""
+    """A partial count or mean of `size` values. For a mean, `sums` adds up to their exact sum."""
 
     size: int
     sums: tuple[float | Decimal, ...] = ()
 
 
 class PartialTotal(NamedTuple):
-    """Stands for values whose exact sum is that of `terms`."""
+    """A partial sum, kept as several `terms` so that nothing is lost to rounding."""
 
     terms: tuple[Any, ...]
 
 
 def exact_sums(numbers: Iterable[float]) -> tuple[float, ...]:
-    """A few floats with the same exact sum as the numbers. Raises ValueError for nan and infinity.
+    """Return a few floats whose exact sum equals the exact sum of the numbers.
+
+    Raises ValueError for NaN and infinity.
 
     >>> exact_sums([0.1, 0.2]), exact_sums([2**60, 1])
     ((0.30000000000000004, -2.7755575615628914e-17), (1.152921504606847e+18, 1.0))

@@ -1,10 +1,10 @@
-"""Partitions and an order of keys that are the same on every machine and in every process.
+"""A hash and a sort order for keys that are the same on every machine and in every process.
 
-Python's `hash` of a text differs between processes. This module serializes a key to a canonical
-form that equal keys share (1 == 1.0 == Decimal(1)), and hashes that form with CRC-32.
+Python's `hash` of a string differs between processes. This module serializes a key to a
+canonical form that equal keys share (1 == 1.0 == Decimal(1)), and hashes that with CRC-32.
 
 A key is a hashable object that can be pickled and still equals itself afterwards. Its form contains
-- the value of None, numbers, texts, bytes, dates and times, UUIDs, tuples and frozensets;
+- the value of None, numbers, strings, bytes, dates and times, UUIDs, tuples and frozensets;
 - for the scalars of numpy and pandas, the form of Python's equal object
   (`mapreduce.values.canonical`);
 - the name of a class, and the name and value of a member of an Enum;
@@ -40,7 +40,7 @@ from mapreduce.values.canonical import (
 
 Order = tuple[Any, ...]
 Shape = frozenset[type] | tuple[Any, ...]
-"""The types of some keys. For tuples of one length, the shape at each position."""
+"""The set of types in a collection of keys. For equally long tuples, a shape per position."""
 
 MIXED: Shape = frozenset([object])
 NAN_KEY = "nan can't be a key: it does not equal itself; use None for a missing number"
@@ -55,7 +55,7 @@ _PLAIN = {frozenset([kind]) for kind in (str, bytes, Decimal, Fraction, date, ti
 
 
 def portable_hash(key: Any) -> int:
-    """A number from 0 to 2**32 - 1, the same for equal keys in every process.
+    """Return a hash from 0 to 2**32 - 1 that is the same for equal keys in every process.
 
     Raises TypeError if the object can't be a key.
 
@@ -66,13 +66,16 @@ def portable_hash(key: Any) -> int:
 
 
 def partition_of(key: Any, partitions: int) -> int:
-    """The partition of `key`, from 0 to `partitions` - 1. This is the default partitioner. Unlike
-    Python's `hash`, it gives the same result in all processes and on all machines."""
+    """Return the partition of `key`, from 0 to `partitions` - 1.
+
+    This is the default partitioner. Unlike Python's `hash`, it gives the same result in all
+    processes and on all machines.
+    """
     return portable_hash(key) % partitions
 
 
 def partitions_of(keys: Collection[Any], partitions: int) -> list[int]:
-    """The partition of each key, as in `partition_of`; fast for texts and bytes."""
+    """Return `partition_of` for each key, with fast paths for strings and bytes."""
     kinds = set(map(type, keys))
     if kinds == {str}:
         try:
@@ -85,7 +88,7 @@ def partitions_of(keys: Collection[Any], partitions: int) -> list[int]:
 
 
 def has_partition(key: Any) -> bool:
-    """True if the object can be a key."""
+    """Return True if the object can be a key."""
     try:
         written(key)
     except TypeError:
@@ -94,8 +97,11 @@ def has_partition(key: Any) -> bool:
 
 
 def written(key: Any) -> bytes:
-    """The canonical form of a key. Equal keys have the same form, and different keys rarely do.
-    Raises TypeError if the object can't be a key."""
+    """Serialize a key to its canonical form, for hashing.
+
+    Equal keys have the same form, and different keys rarely do. Raises TypeError if the
+    object can't be a key.
+    """
     if isinstance(key, str):
         return key.encode("utf-8", "surrogatepass")
     if isinstance(key, bytes):
@@ -129,7 +135,7 @@ def _written_int(number: int) -> bytes:
 
 
 def _written_other(key: Any) -> bytes:
-    """The form of keys other than text, int, float and containers."""
+    """Serialize a key that is not None, a string, bytes, an int, a float or a container."""
     kind = type(key)
     if isinstance(key, numbers.Number):
         return _written_other_number(key)
@@ -151,7 +157,7 @@ def _written_other(key: Any) -> bytes:
 
 
 def _written_other_number(key: Any) -> bytes:
-    """Decimal, Fraction, complex, and the numbers of other libraries."""
+    """Serialize a Decimal, a Fraction, a complex number or another library's number."""
     if isinstance(key, complex):
         return b"j" + _joined(map(written, (key.real, key.imag)))
     if isinstance(key, numbers.Integral):
@@ -161,7 +167,7 @@ def _written_other_number(key: Any) -> bytes:
 
 
 def _time_of(key: Any) -> bytes:
-    """One form for each moment: times with time zones are equal if they mean the same moment."""
+    """Serialize a date, time or duration. The same instant in any zone gives the same bytes."""
     if isinstance(key, date | timedelta) and not isinstance(key, datetime):
         return repr(key).encode()
     clock = timedelta(hours=key.hour, minutes=key.minute, seconds=key.second)
@@ -173,7 +179,7 @@ def _time_of(key: Any) -> bytes:
 
 
 def _written_object(key: Any) -> bytes:
-    """The form of an object of any class, from its pickled state."""
+    """Serialize an object of an arbitrary class from its class name and state."""
     kind = type(key)
     if kind.__hash__ is None:
         raise TypeError(f"{shown(key)} can't be a key: a {kind.__qualname__} is not hashable")
@@ -193,8 +199,11 @@ def _written_object(key: Any) -> bytes:
 
 
 def _state(key: Any) -> tuple[Any, ...]:
-    """What equal objects share. The pickles of attrs and pydantic have more, such as cached values
-    and the names of the fields that were given."""
+    """Return the state that equal objects have in common, normally their pickled state.
+
+    attrs and pydantic objects are special cases, because their pickles also contain such
+    things as cached values and the names of explicitly set fields.
+    """
     kind = type(key)
     if hasattr(kind, "__attrs_attrs__"):
         return tuple(compared_attributes(key).values())
@@ -206,7 +215,7 @@ def _state(key: Any) -> tuple[Any, ...]:
 
 
 def _written_part(part: Any) -> bytes:
-    """The form of a part of an object's state, which may have types that can't be keys."""
+    """Serialize a part of an object's state, which may be an unhashable list, dict or set."""
     if isinstance(part, list | tuple):
         return b"l" + _joined(map(_written_part, part))
     if isinstance(part, dict):
@@ -218,12 +227,12 @@ def _written_part(part: Any) -> bytes:
 
 
 def _joined(parts: Iterable[bytes]) -> bytes:
-    """The parts, each after its length, so that ("ab", "c") and ("a", "bc") differ."""
+    """Concatenate parts with length prefixes, so that ("ab", "c") and ("a", "bc") differ."""
     return b"".join(len(part).to_bytes(4, "big") + part for part in parts)
 
 
 def shown(key: Any) -> str:
-    """The beginning of a key's `repr`, for messages."""
+    """Return the beginning of a key's `repr`, for messages."""
     return repr(key)[:60]
 
 
@@ -231,7 +240,7 @@ def shown(key: Any) -> str:
 
 
 def shape_of(keys: Collection[Any]) -> Shape:
-    """The shape of some keys. Numbers with a NaN among them are `MIXED`.
+    """Return the types of the keys as a `Shape`. Numbers that include NaN are `MIXED`.
 
     >>> shape_of([("a", 1), ("b", 2)]) == (frozenset([str]), frozenset([int]))
     True
@@ -249,7 +258,7 @@ def shape_of(keys: Collection[Any]) -> Shape:
 
 
 def common_shape(shape: Shape, other: Shape) -> Shape:
-    """The shape of a collection with keys of both shapes."""
+    """Return the `Shape` (key types) of the union of two key collections."""
     if isinstance(shape, frozenset) and isinstance(other, frozenset):
         return shape | other
     if isinstance(shape, tuple) and isinstance(other, tuple) and len(shape) == len(other):
@@ -258,19 +267,19 @@ def common_shape(shape: Shape, other: Shape) -> Shape:
 
 
 def is_plain(shape: Shape) -> bool:
-    """True if Python's own order of keys with this shape is that of `order`."""
+    """Return True if Python's `<` sorts keys of these types in the same way as `order`."""
     if isinstance(shape, tuple):
         return all(map(is_plain, shape))
     return shape <= _NUMBERS or shape in _PLAIN
 
 
 def is_canonical(shape: Shape) -> bool:
-    """True if `canonical` returns all keys with this shape unchanged."""
+    """Return True if `canonical` leaves all keys of these types unchanged."""
     return all(map(is_canonical, shape)) if isinstance(shape, tuple) else shape <= CANONICAL
 
 
 def order(key: Any) -> Order:
-    """The rank by which keys of any types are sorted. Only equal keys have equal ranks.
+    """Return a key's rank, which sorts keys of mixed types. Only equal keys have equal ranks.
 
     Raises TypeError if the key has no order. Any two ranks can be compared, unless they belong to
     objects of one class whose `<` fails.
@@ -298,7 +307,7 @@ def order(key: Any) -> Order:
 
 
 def _order_of_object(key: Any) -> Order:
-    """Objects are sorted by class name, and within a class by its own order or their state."""
+    """Return a rank that sorts objects by class name, then by their own `<` or their state."""
     rounded = key.rounded if isinstance(key, ExactTime) else key
     kind = type(rounded)
     name = kind.__qualname__
@@ -306,7 +315,8 @@ def _order_of_object(key: Any) -> Order:
         return 6, f"{name} with time zone", key
     if _has_order(kind):
         rank = comparable(key)
-        # A dataclass with its own `<` is its own rank, whose `==` may overlook a difference.
+        # Break ties by the canonical form. `comparable` leaves a dataclass with a custom `<`
+        # unchanged, and its `==` may treat different keys as equal.
         return 6, name, rank, canonical(rank)
     if isinstance(key, Enum):
         return 6, name, order(key.value)
@@ -314,18 +324,19 @@ def _order_of_object(key: Any) -> Order:
         return 6, name, tuple(map(order, compared_fields(key).values()))
     if kind.__module__ == "builtins":
         raise TypeError(f"objects of the class {name}, such as {shown(key)}, have no order")
-    written(key)  # it refuses objects that their state does not identify
+    written(key)  # raises TypeError if the object's state does not identify it
     return 6, name, _order_of_part(_state(key))
 
 
 def _has_order(kind: type) -> bool:
     if (config := getattr(kind, "__struct_config__", None)) and not config.order:
-        return kind.__lt__ is not msgspec.Struct.__lt__  # type: ignore[operator]  # which refuses
+        # An unordered msgspec Struct inherits a `__lt__` that rejects all comparisons.
+        return kind.__lt__ is not msgspec.Struct.__lt__  # type: ignore[operator]
     return getattr(kind, "__lt__", None) is not _UNORDERED
 
 
 def _order_of_part(part: Any) -> Order:
-    """The rank of a part of an object's state, like `_written_part`."""
+    """Return the sort key for a part of an object's state, which may be a list, dict or set."""
     if type(part) in (list, tuple):
         return 4, tuple(map(_order_of_part, part))
     if isinstance(part, dict | set):

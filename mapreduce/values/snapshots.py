@@ -1,4 +1,7 @@
-"""What objects hold now: user code may go on changing them, such as one list for all pairs."""
+"""Defensive copies of emitted keys and values.
+
+User code may mutate an object after yielding it, for example by reusing one list for all pairs.
+"""
 
 import copy
 import dataclasses
@@ -19,15 +22,14 @@ IMMUTABLE: set[type] = {
     *(type(None), bool, int, float, complex, str, bytes, range, Decimal, Fraction, UUID),
     *(date, datetime, time, timedelta, timezone, type, FunctionType, BuiltinFunctionType),
 }
-"""Types of which no object can change. Where many values go by, `type(value) in IMMUTABLE` spares
-most of them the call of `snapshot`."""
+"""Immutable types. Hot loops test `type(value) in IMMUTABLE` to avoid calling `snapshot`."""
 are_plain = IMMUTABLE.issuperset
-"""Tells of types whether they are all such; for tuples, `are_plain(map(type, value))`."""
+"""Tests whether all given types are immutable, as in `are_plain(map(type, values))`."""
 _FLAT = frozenset([list, set, bytearray])
 
 
 def snapshot(value: Any) -> Any:
-    """The value itself if nothing can change it, else a copy of it with all that it holds.
+    """Return a deep copy of a mutable value, or the value itself if it is immutable.
 
     >>> record = ["fig", 12]
     >>> kept = snapshot(record)
@@ -51,7 +53,7 @@ def snapshot(value: Any) -> Any:
 
 
 def taken(pairs: Iterator[Any], count: int) -> list[Any]:
-    """The next `count` pairs, as they are now. What is not a pair comes as it is."""
+    """Return snapshots of the next `count` pairs. Items that are not pairs pass unchanged."""
     found: list[Any] = []
     add = found.append
     immutable = IMMUTABLE
@@ -62,12 +64,12 @@ def taken(pairs: Iterator[Any], count: int) -> list[Any]:
             add(pair)
             continue
         kind = type(value)
-        if kind is tuple:  # its parts are looked at here, as `are_plain` takes twice as long
+        if kind is tuple:  # an inline loop, because `are_plain` takes twice as long
             for part in value:
                 if type(part) not in immutable:
                     break
             else:
-                kind = str
+                kind = str  # treat the tuple like any immutable type
         if kind in immutable and type(key) in immutable and type(pair) is tuple:
             add(pair)
         else:
@@ -76,7 +78,7 @@ def taken(pairs: Iterator[Any], count: int) -> list[Any]:
 
 
 def _of_tuple(value: tuple[Any, ...]) -> tuple[Any, ...]:
-    if len(value) == 2:  # most are pairs, and this takes a third of the time
+    if len(value) == 2:  # most tuples are pairs, and this path takes a third of the time
         one, other = value
         first = one if type(one) in IMMUTABLE else snapshot(one)
         second = other if type(other) in IMMUTABLE else snapshot(other)
@@ -86,7 +88,7 @@ def _of_tuple(value: tuple[Any, ...]) -> tuple[Any, ...]:
 
 
 def _is_immutable(value: Any) -> bool:
-    """True for what only its class says of it, and for what holds nothing that can change."""
+    """Return True for enum members, classes, numpy scalars and deeply frozen containers."""
     kind = type(value)
     if isinstance(value, (Enum, type)):
         return True
@@ -103,7 +105,10 @@ def _is_immutable(value: Any) -> bool:
 
 
 def _copied(value: Any) -> Any:
-    """A copy by a pickle, as values travel, or else by `deepcopy`; the value if neither works."""
+    """Copy a value by pickling, as the shuffle does, or else with `deepcopy`.
+
+    Returns the value itself if both fail.
+    """
     for copied in (_pickled, copy.deepcopy):
         try:
             return copied(value)
