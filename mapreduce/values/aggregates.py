@@ -39,19 +39,19 @@ def count(values: Iterable[Any]) -> int:
 # Sums --------------------------------------------------------------------------------------------
 
 
-def add(one: Any, other: Any) -> Any:
+def add(left: Any, right: Any) -> Any:
     """Add two values, ignoring nulls. This is the combiner "sum".
 
     >>> add(None, 2), add(Decimal("1e30"), 1)
     (2, Decimal('1000000000000000000000000000001'))
     """
-    one = _summand(one)
-    other = _summand(other)
-    if one is None or other is None:
-        return other if one is None else one
-    if isinstance(one, Decimal) or isinstance(other, Decimal):
-        return _EXACT.add(one, other)
-    return one + other
+    left = _summand(left)
+    right = _summand(right)
+    if left is None or right is None:
+        return right if left is None else left
+    if isinstance(left, Decimal) or isinstance(right, Decimal):
+        return _EXACT.add(left, right)
+    return left + right
 
 
 def _summand(value: Any) -> Any:
@@ -71,7 +71,8 @@ def total(values: Iterable[Any]) -> Any:
     >>> total([2, None, 0.5]), total([None])
     (2.5, None)
     """
-    rest, integers = itertools.chain(values), None  # it begins only one pass over them
+    rest = itertools.chain(values)  # calls `iter(values)` only once, however often it is resumed
+    integers = None
     for value in rest:
         if type(value) is not int:
             ahead = [value, *itertools.islice(rest, _FEW_FLOATS if type(value) is float else 0)]
@@ -203,18 +204,18 @@ def maximum(values: Iterable[Any]) -> Any:
     return _extreme(values, operator.gt)
 
 
-def lesser(one: Any, other: Any) -> Any:
+def lesser(left: Any, right: Any) -> Any:
     """Return the smaller of two values, ignoring nulls. This is the combiner "min"."""
-    if type(one) in PLAIN_NUMBERS and type(other) in PLAIN_NUMBERS and one <= other:
-        return one
-    return _extreme((one, other), operator.lt)
+    if type(left) in PLAIN_NUMBERS and type(right) in PLAIN_NUMBERS and left <= right:
+        return left
+    return _extreme((left, right), operator.lt)
 
 
-def greater(one: Any, other: Any) -> Any:
+def greater(left: Any, right: Any) -> Any:
     """Return the larger of two values, ignoring nulls. This is the combiner "max"."""
-    if type(one) in PLAIN_NUMBERS and type(other) in PLAIN_NUMBERS and one >= other:
-        return one
-    return _extreme((one, other), operator.gt)
+    if type(left) in PLAIN_NUMBERS and type(right) in PLAIN_NUMBERS and left >= right:
+        return left
+    return _extreme((left, right), operator.gt)
 
 
 def _extreme(values: Iterable[Any], beats: Callable[[Any, Any], Any]) -> Any:

@@ -109,13 +109,14 @@ def compares_fields(kind: type) -> bool:
 
 def compared_fields(item: Any) -> dict[str, Any]:
     """Return the names and values of the fields that a dataclass compares."""
-    return {one.name: getattr(item, one.name) for one in dataclasses.fields(item) if one.compare}
+    fields = dataclasses.fields(item)
+    return {field.name: getattr(item, field.name) for field in fields if field.compare}
 
 
 def compared_attributes(item: Any) -> dict[str, Any]:
     """Return the names and values of an attrs object's compared fields, after any `eq_key`."""
-    found = ((one, getattr(item, one.name)) for one in type(item).__attrs_attrs__ if one.eq)
-    return {one.name: one.eq_key(value) if one.eq_key else value for one, value in found}
+    values = ((attr, getattr(item, attr.name)) for attr in type(item).__attrs_attrs__ if attr.eq)
+    return {attr.name: attr.eq_key(value) if attr.eq_key else value for attr, value in values}
 
 
 def _with_fields(convert: Callable[[Any], Any], item: Any) -> Any:
@@ -235,7 +236,9 @@ def comparable(item: Any) -> Any:
     if compares_fields(kind):
         return _with_fields(comparable, item) if kind.__dataclass_params__.order else item
     item = canonical(item)
-    return NULL if item is None else NAN if _is_nan(item) else item
+    if item is None:
+        return NULL
+    return NAN if _is_nan(item) else item
 
 
 def has_nan(key: Any) -> bool:

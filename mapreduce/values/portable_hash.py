@@ -124,10 +124,10 @@ def _written_number(key: int | float | Fraction) -> bytes:
             raise TypeError(NAN_KEY)
         if math.isinf(key):
             return b"f+" if key > 0 else b"f-"
-    top, bottom = key.as_integer_ratio()
-    if bottom == 1:
-        return b"i" + _written_int(top)
-    return b"q" + _joined((_written_int(top), _written_int(bottom)))
+    numerator, denominator = key.as_integer_ratio()
+    if denominator == 1:
+        return b"i" + _written_int(numerator)
+    return b"q" + _joined((_written_int(numerator), _written_int(denominator)))
 
 
 def _written_int(number: int) -> bytes:

@@ -54,8 +54,8 @@ def snapshot(value: Any) -> Any:
 
 def taken(pairs: Iterator[Any], count: int) -> list[Any]:
     """Return snapshots of the next `count` pairs. Items that are not pairs pass unchanged."""
-    found: list[Any] = []
-    add = found.append
+    batch: list[Any] = []
+    add = batch.append
     immutable = IMMUTABLE
     for pair in itertools.islice(pairs, count):
         try:
@@ -74,15 +74,15 @@ def taken(pairs: Iterator[Any], count: int) -> list[Any]:
             add(pair)
         else:
             add(snapshot(pair))
-    return found
+    return batch
 
 
 def _of_tuple(value: tuple[Any, ...]) -> tuple[Any, ...]:
     if len(value) == 2:  # most tuples are pairs, and this path takes a third of the time
-        one, other = value
-        first = one if type(one) in IMMUTABLE else snapshot(one)
-        second = other if type(other) in IMMUTABLE else snapshot(other)
-        return value if first is one and second is other else (first, second)
+        left, right = value
+        first = left if type(left) in IMMUTABLE else snapshot(left)
+        second = right if type(right) in IMMUTABLE else snapshot(right)
+        return value if first is left and second is right else (first, second)
     parts = tuple(map(snapshot, value))
     return value if all(map(operator.is_, parts, value)) else parts
 
