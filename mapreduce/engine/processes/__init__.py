@@ -1,1 +1,4 @@
-"""Processes on this machine: their limits, sandboxes and folders; measuring and killing them."""
+"""Operating system support for task processes: limits, sandboxes, measuring and killing.
+
+Read `launched` first for a process's life cycle, then `worker_limits` for its limits.
+"""

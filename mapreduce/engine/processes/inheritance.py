@@ -1,5 +1,8 @@
-"""What the processes of tasks inherit: from the process that starts them, or under
-`mapreduce cluster` from the job's program on another host."""
+"""The interpreter, module path, working folder and environment that task processes inherit.
+
+These normally come from the parent process. Under `mapreduce cluster` they come from the
+user's program, which may run on another host.
+"""
 
 import hashlib
 import json
@@ -12,9 +15,9 @@ from typing import NamedTuple
 from mapreduce.engine.processes import killing
 
 ALLOCATION = "MAPREDUCE_ALLOCATION"
-"""The variable in which `mapreduce cluster` gives its meeting folder to its command."""
+"""The environment variable by which `mapreduce cluster` passes on its rendezvous folder."""
 _SLURM_JOB = "MAPREDUCE_ALLOCATION_JOB"
-"""The Slurm job to which that cluster belongs."""
+"""The environment variable with the ID of the Slurm job in which `mapreduce cluster` runs."""
 _SET_BY_WORKERS = "DYNAMO_CONFIG", "DYNAMO_KEY"
 
 
@@ -22,9 +25,9 @@ class Inheritance(NamedTuple):
     python: str
     module_path: list[str]
     folder: str | None = None
-    """None: the current one."""
+    """The working folder, or None for the current folder."""
     changes: Mapping[str, str | None] = {}
-    """To the variables of this process; None removes one."""
+    """Changes to this process's environment variables. A value of None removes the variable."""
 
     @property
     def variables(self) -> dict[str, str]:
@@ -33,15 +36,18 @@ class Inheritance(NamedTuple):
 
 
 def read(file: str = "") -> Inheritance:
-    """That in a JSON file, by default that of this process. Raises OSError."""
+    """Load inherited settings from a JSON file, or return this process's. Raises OSError."""
     if file:
         return Inheritance(*json.loads(Path(file).read_text()))
     return Inheritance(sys.executable, [*map(str, sys.path)])
 
 
 def for_other_hosts(at_start: Mapping[str, str]) -> Inheritance:
-    """That of this process, with the variables that differ from the `digests` at the command's
-    start. For the others each host has its own value, as for TMPDIR."""
+    """Return the settings of this process that tasks on other hosts should inherit.
+
+    `at_start` contains the `digests` of the environment when the user's command started.
+    Variables that have not changed since then keep each host's own value, as TMPDIR must.
+    """
     changed = {name for name, _ in digests(os.environ).items() ^ at_start.items()}
     changes = {name: os.environ.get(name) for name in (*changed, *_SET_BY_WORKERS)}
     return read()._replace(folder=str(Path.cwd()), changes=changes)
@@ -52,13 +58,16 @@ def digests(variables: Mapping[str, str]) -> dict[str, str]:
 
 
 def allocation_variables(meeting: Path) -> dict[str, str]:
-    """What the command of `mapreduce cluster` needs to find its `allocation`."""
+    """Return the environment variables by which a command finds its `mapreduce cluster`."""
     return {ALLOCATION: str(meeting), _SLURM_JOB: os.environ.get("SLURM_JOB_ID", "")}
 
 
 def allocation() -> str | None:
-    """The meeting folder, in a program under `mapreduce cluster`. Not in a task, which would wait
-    for its own slot, and not in another Slurm job, to which sbatch passes all variables."""
+    """Return the rendezvous folder if this program runs under `mapreduce cluster`, or None.
+
+    Returns None inside a task, because a nested job would wait for the task's own slot. Also
+    returns None in another Slurm job, which has only inherited the variables through sbatch.
+    """
     job = os.environ.get("SLURM_JOB_ID")
     if killing.MARK in os.environ or (job and job != os.environ.get(_SLURM_JOB, job)):
         return None

@@ -1,12 +1,13 @@
 """Kills a task's process and every process that user code has started from it.
 
-Each task's process leads its own session, which one signal reaches. Processes that have left the
-session (a daemon forks twice and calls setsid) are found by descent. The task's process is a
-subreaper (prctl(2), PR_SET_CHILD_SUBREAPER), so Linux gives it the orphans instead of init, and
-they stay its descendants. If it has died itself, they are found by their environment, which they
-inherit from it (`MARK`). macOS has no subreapers.
+Each task process leads its own session and process group, which one signal reaches. Processes
+that have left the session (a daemon forks twice and calls setsid) are found by walking the
+process tree. The task process is a subreaper (prctl(2), PR_SET_CHILD_SUBREAPER), so Linux
+reparents orphans to it instead of to init. macOS has no subreapers. If the task process
+itself has died, its descendants are found by the environment variable `MARK`, which they
+inherit.
 
-psutil is imported late: each task's process imports this module, and would start 10 ms later.
+psutil is imported lazily, because it would add 10 ms to the start of each task process.
 """
 
 import contextlib
@@ -22,12 +23,14 @@ from pathlib import Path
 _PR_SET_PDEATHSIG = 1
 _PR_SET_CHILD_SUBREAPER = 36
 MARK = "MAPREDUCE_TASK_PROCESS"
-"""An environment variable with a value that is unique to each spawned process of tasks, and to each
-template with its forks."""
+"""The environment variable that identifies a task process and its descendants.
+
+Each spawned process has a unique value. A template process shares its value with its forks.
+"""
 
 _LISTS_CHILDREN = Path(f"/proc/self/task/{os.getpid()}/children").exists()
 SCANS = 3
-"""The search ends after this many scans in a row without a new process."""
+"""The search for processes to kill ends after this many consecutive scans find no new one."""
 
 
 def adopt_orphans() -> None:
@@ -37,8 +40,10 @@ def adopt_orphans() -> None:
 
 
 def resume_on_parent_death() -> None:
-    """Send this process SIGCONT when the thread that started it ends. If it is stopped at that
-    time, it can then clean up and exit."""
+    """Arrange for this process to receive SIGCONT when the thread that started it ends.
+
+    This lets a stopped process clean up and exit after its parent dies.
+    """
     with contextlib.suppress(OSError, AttributeError):
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGCONT, 0, 0, 0)
 
@@ -51,10 +56,10 @@ def signal_when_closed(pipe: int) -> None:
 
 
 def kill_task(leader: int, mark: str) -> None:
-    """Kill a session leader, its session, its descendants and all processes with its mark."""
+    """Kill a session leader, its group, its descendants and all processes with its `MARK`."""
     send(leader, signal.SIGSTOP)
-    # A daemon may fork and exit every millisecond. While the leader lives, its descendants are
-    # found faster than that; a search for the mark takes longer.
+    # Search the process tree first, because it is fast enough to catch a daemon that forks
+    # and exits every millisecond. Searching all environments for the marker is slower.
     _kill_all(lambda: descendants(leader))
     kill_leftovers(leader, mark)
 
@@ -85,7 +90,7 @@ def kill_descendants() -> bool:
     """Kill and wait for all descendants of this process. Returns False if there were none."""
     try:
         while os.waitpid(-1, os.WNOHANG)[0]:
-            pass  # it had exited already
+            pass  # reap the children that have already exited
     except ChildProcessError:
         return False
     _kill_all(lambda: descendants(os.getpid()))
@@ -112,8 +117,11 @@ def _kill_all(find: Callable[[], set[int]]) -> None:
 
 
 def stop_all(find: Callable[[], set[int]], scans: int) -> set[int]:
-    """Stop and return the processes that `find` returns, until so many scans in a row find no new
-    one: a single scan can miss a process that keeps forking and exiting."""
+    """Send SIGSTOP to the processes that `find` returns, and return their IDs.
+
+    Repeats until `scans` consecutive calls find no new process, because a single scan can
+    miss a process that keeps forking and exiting.
+    """
     stopped: set[int] = set()
     scans_without_new = 0
     while scans_without_new < scans:
@@ -126,7 +134,7 @@ def stop_all(find: Callable[[], set[int]], scans: int) -> set[int]:
 
 
 def descendants(ancestor: int) -> set[int]:
-    """The ids of a process's children, their children, and so on."""
+    """Return the ids of a process's children, their children, and so on."""
     result: set[int] = set()
     waiting = [ancestor]
     children = _lister()
@@ -138,23 +146,27 @@ def descendants(ancestor: int) -> set[int]:
 
 
 def _lister() -> Callable[[int], list[int]]:
-    """A function that lists the children of a process."""
+    """Return a function that lists the children of a process."""
     return _children if _LISTS_CHILDREN else _all_children().__getitem__
 
 
 def _children(process: int) -> list[int]:
-    """The children of a process, zombies included. psutil would read all processes of the machine,
-    which is too slow to catch one that keeps forking."""
+    """Return the children of a process, including zombies.
+
+    psutil would read all processes of the machine, which is too slow to catch one that keeps
+    forking.
+    """
     found: list[int] = []
     with contextlib.suppress(OSError):
-        for thread in os.listdir(f"/proc/{process}/task"):  # noqa: PTH208  # fifty times a second
+        # Avoid the overhead of pathlib, because this may run fifty times a second.
+        for thread in os.listdir(f"/proc/{process}/task"):  # noqa: PTH208
             with open(f"/proc/{process}/task/{thread}/children", "rb", buffering=0) as file:  # noqa: PTH123
                 found += map(int, file.read().split())
     return found
 
 
 def _all_children() -> dict[int, list[int]]:
-    """The children of all processes, for macOS and a kernel without CONFIG_PROC_CHILDREN."""
+    """Map each process to its children, on macOS or a kernel without CONFIG_PROC_CHILDREN."""
     import psutil
 
     children: dict[int, list[int]] = defaultdict(list)
@@ -165,12 +177,12 @@ def _all_children() -> dict[int, list[int]]:
 
 
 def marked(mark: str) -> set[int]:
-    """The ids of all processes that have this mark in their initial environment."""
+    """Return the IDs of all processes that started with the variable `MARK` set to `mark`."""
     result = set()
     if sys.platform == "linux":  # psutil is slow to import, and parses every variable
         entry = f"\0{MARK}={mark}\0".encode()
         for name in filter(str.isdigit, os.listdir("/proc")):  # noqa: PTH208
-            # It may have exited, or be another user's.
+            # The process may have exited, or belong to another user.
             with contextlib.suppress(OSError), open(f"/proc/{name}/environ", "rb", 0) as file:  # noqa: PTH123
                 if entry in b"\0" + file.read():
                     result.add(int(name))
@@ -178,7 +190,8 @@ def marked(mark: str) -> set[int]:
     import psutil
 
     for process in psutil.pids():
-        # It may have exited, or be another user's. On macOS psutil can then raise SystemError.
+        # The process may have exited, or belong to another user. On macOS, psutil can then
+        # raise SystemError.
         with contextlib.suppress(psutil.Error, OSError, SystemError):
             if psutil.Process(process).environ().get(MARK) == mark:
                 result.add(process)
@@ -192,7 +205,8 @@ def send(process: int, number: signal.Signals) -> None:
 
 
 def signal_name(number: int) -> str:
-    """
+    """Return the name of a signal, or "" if it has none.
+
     >>> signal_name(9), signal_name(40)
     ('SIGKILL', '')
     """

@@ -1,4 +1,4 @@
-"""A process that runs tasks, as the process that has launched it sees it."""
+"""Handles through which a parent polls, kills and waits for its task processes."""
 
 import contextlib
 import os
@@ -11,40 +11,43 @@ from mapreduce.engine.processes import killing, peak_memory
 
 
 class Ending(NamedTuple):
-    """How a process has ended, and what it has used in its whole life; 0 if that is not known."""
+    """A process's exit status and lifetime resource usage. Unknown usage figures are 0."""
 
     code: int
-    """Its exit code, or the negative number of the signal that has killed it."""
+    """The exit code, or the negated number of the signal that killed the process."""
     cpu_s: float = 0.0
     peak_bytes: int = 0
 
     @classmethod
     def of(cls, status: int, used: resource.struct_rusage) -> Self:
-        """From the results of `os.wait4`."""
+        """Create an `Ending` from the status and resource usage that `os.wait4` returns."""
         code = os.waitstatus_to_exitcode(status)
         return cls(code, used.ru_utime + used.ru_stime, peak_memory.maxrss_bytes(used))
 
 
 class Launched(Protocol):
-    """Any thread may use `pid`, `poll` and `kill`."""
+    """A handle to a spawned or forked task process. `pid`, `poll` and `kill` are thread-safe."""
 
     output: int
-    """The pipe to which it prints."""
+    """The read end of the pipe for the process's stdout and stderr."""
     has_failed_to_start: bool
-    """True if it has ended without having begun, through no fault of a task."""
+    """Whether the process could not be started, which is not the fault of any task."""
 
     @property
     def pid(self) -> int:
-        """0 until it has begun, and after it was waited for: another process may get its id."""
+        """The process ID, or 0 before the start and after reaping, when the ID may be reused."""
 
     def poll(self) -> Ending | None:
-        """None until it has ended."""
+        """Return how the process ended, or None if it has not ended yet."""
 
     def kill(self) -> None:
-        """Kill it, and every process that it has started."""
+        """Kill the process and all its descendants."""
 
     def await_exit(self, most_s: float) -> None:
-        """Its socket has closed. Wait if `kill` could still hide how it has ended."""
+        """Wait briefly for the exit status, after the process's socket has closed.
+
+        Otherwise a following `kill` could replace the real exit status with SIGKILL.
+        """
 
     def wait(self) -> Ending: ...
 
@@ -52,11 +55,11 @@ class Launched(Protocol):
         """Free the file descriptors of a process that has ended."""
 
     def disown(self) -> None:
-        """In a fork of the launching process: close, and leave the process alone."""
+        """Close this handle without killing the process. Call this in a fork of the parent."""
 
 
 class Spawned:
-    """A child that leads its own session, and has `mark` in its environment."""
+    """A `Launched` subprocess that leads its own session, with `killing.MARK` set to `mark`."""
 
     has_failed_to_start = False
 
@@ -90,7 +93,8 @@ class Spawned:
             with contextlib.suppress(ChildProcessError):  # another thread has just waited for it
                 ending = Ending.of(*os.wait4(self._process.pid, 0)[1:])
                 self._process.returncode = ending.code
-                # The kernel's mark also covers this process before exec.
+                # The child's `ru_maxrss` includes this parent's memory before exec, so it is
+                # only meaningful if it exceeds the parent's own peak.
                 own_bytes = peak_memory.maxrss_bytes(resource.getrusage(resource.RUSAGE_SELF))
                 return ending if ending.peak_bytes > own_bytes else ending._replace(peak_bytes=0)
         return Ending(self._process.wait())

@@ -1,4 +1,4 @@
-"""What this machine has for tasks, as far as this process may use it."""
+"""Detects the CPUs, memory and GPUs that this process may use for tasks."""
 
 import itertools
 import os
@@ -14,19 +14,22 @@ _INDEX = re.compile(r"\+?[0-9]+")
 
 
 def gpu_devices(device_files: Path = Path("/dev")) -> tuple[str, ...]:
-    """The GPUs as CUDA names them: those in CUDA_VISIBLE_DEVICES, or else all of NVIDIA's. A
-    container has device files only for its own."""
+    """Return the CUDA IDs of the GPUs in CUDA_VISIBLE_DEVICES, or else of all NVIDIA GPUs.
+
+    GPUs are counted by their device files, so a container sees only its own.
+    """
     count = len(list(device_files.glob("nvidia[0-9]*")))
     if VISIBLE_DEVICES in os.environ:
         return _visible(os.environ[VISIBLE_DEVICES], count)
-    # Slurm unsets the variable in a job without GPUs, which still sees the files of other jobs.
+    # Slurm unsets the variable in a job without GPUs, but that job can still see the device
+    # files of other jobs' GPUs.
     if _is_in_slurm_job() and os.environ.get("SLURM_GPUS_ON_NODE") != str(count):
         return ()
     return tuple(map(str, range(count)))
 
 
 def gpu_restriction() -> str:
-    """What has chosen this process's GPUs, for messages; "" if it may use all of the machine."""
+    """Name what restricts this process's GPUs, for messages. Return "" if nothing does."""
     if VISIBLE_DEVICES in os.environ:
         return VISIBLE_DEVICES
     return "the Slurm job" if _is_in_slurm_job() else ""
@@ -37,9 +40,11 @@ def _is_in_slurm_job() -> bool:
 
 
 def _visible(variable: str, count: int) -> tuple[str, ...]:
-    """The devices that CUDA finds in its variable: indexes or UUIDs, up to the first invalid one.
-    A device that is named twice hides all. `count` is the number of device files; without any, as
-    in WSL, every index is valid.
+    """Parse a value of CUDA_VISIBLE_DEVICES as CUDA does.
+
+    Returns the indexes or UUIDs before the first invalid entry, or nothing if a device is
+    listed twice. `count` is the number of device files. If it is 0, as in WSL, every index is
+    valid.
 
     Sources: the CUDA Programming Guide on environment variables, and PyTorch's tests of them.
 
@@ -59,8 +64,10 @@ def _visible(variable: str, count: int) -> tuple[str, ...]:
 
 
 def whole(processes: int = 0) -> WorkerLimits:
-    """All of it, for the local runner. Who asks for more `processes` than there are CPUs gets a CPU
-    for each."""
+    """Return worker limits that offer all usable resources, for the local runner.
+
+    If the user asks for more `processes` than there are CPUs, the CPU count is raised to match.
+    """
     cpus = max(processes, usable_cpus())
     memory_bytes = usable_memory_bytes()
     beyond = Resources()

@@ -3,11 +3,11 @@
 import os
 
 OUTPUT_BYTES = 64 << 10
-"""How much of an attempt's printed output is kept: the end."""
+"""The number of bytes kept from the end of an attempt's printed output."""
 
 
 class OutputTail:
-    """The end of the data that was read from a pipe."""
+    """The last `OUTPUT_BYTES` bytes that were read from a pipe."""
 
     def __init__(self, fd: int) -> None:
         os.set_blocking(fd, False)

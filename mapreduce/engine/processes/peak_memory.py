@@ -19,28 +19,29 @@ _MAXRSS_BYTES = 1 if sys.platform == "darwin" else 1024
 """The unit of `ru_maxrss`."""
 
 _children_bytes = 0
-"""The highest peak of the children that `reap` has seen since the last `PeakMemory` began."""
+"""The highest peak memory of any child that `reap` saw since the last `PeakMemory` was made."""
 _lowest_maxrss_bytes = 0
-"""The lowest `ru_maxrss` of this process that was read; 0 before the first."""
+"""The lowest `ru_maxrss` read for this process so far, or 0 before the first reading."""
 
 
 class PeakMemory:
-    """Measures from its creation on.
+    """Measures the peak memory of this process and its children since this object's creation.
 
-    With `resets`, the mark of the process is set back, which only Linux can do (clear_refs in
-    proc(5)). Otherwise a peak below an earlier one is missed, and the present size counts instead.
+    With `resets`, the kernel's high-water mark is reset, which only Linux supports
+    (clear_refs in proc(5)). Otherwise a peak below an earlier peak is invisible, and the
+    current size is reported instead.
     """
 
     def __init__(self, *, resets: bool) -> None:
         global _children_bytes
         _children_bytes = 0
         if not _lowest_maxrss_bytes:
-            _read_maxrss()  # before the process grows
+            _read_maxrss()  # record a baseline before the process grows
         self._earlier_bytes = 0 if resets and reset("self") else _own_peak_bytes()
         self._earlier_children_bytes = _children_peak_bytes()
 
     def read_bytes(self) -> int:
-        """The peak of the largest process so far."""
+        """Return the highest peak memory of this process or any finished child so far."""
         own = _own_peak_bytes()
         children = _children_peak_bytes()
         return max(
@@ -51,8 +52,11 @@ class PeakMemory:
 
 
 def reap(process: "subprocess.Popen[bytes]", *, wait: bool) -> bool:
-    """Like `process.wait` or `process.poll`, but its peak counts even if an earlier child had a
-    higher one. Returns True if it has ended."""
+    """Wait for or poll a child, and return True if it has ended.
+
+    Unlike `Popen.wait`, this records the child's peak memory for `PeakMemory`, even if an
+    earlier child had a higher peak.
+    """
     global _children_bytes
     try:
         pid, status, usage = os.wait4(process.pid, 0 if wait else os.WNOHANG)
@@ -65,8 +69,10 @@ def reap(process: "subprocess.Popen[bytes]", *, wait: bool) -> bool:
 
 
 def of_process(pid: int) -> int:
-    """The peak of another process since its last reset, or outside Linux its present size; 0 if it
-    has ended."""
+    """Return a process's peak memory since its last reset, or 0 if it has ended.
+
+    Outside Linux, the current memory is returned instead.
+    """
     return _high_water_bytes(pid) or _present_bytes(pid)
 
 
@@ -75,7 +81,7 @@ def maxrss_bytes(usage: resource.struct_rusage) -> int:
 
 
 def reset(pid: int | str) -> bool:
-    """Set the peak of a process back to its present size. Returns False if that is not possible."""
+    """Reset a process's peak memory to its current size. Return False if that is impossible."""
     try:
         return bool(_with_file(f"/proc/{pid}/clear_refs", os.O_WRONLY, os.write, b"5"))
     except OSError:
@@ -83,8 +89,10 @@ def reset(pid: int | str) -> bool:
 
 
 def _own_peak_bytes() -> int:
-    """On Linux `ru_maxrss` is the larger of the mark and the size of the parent that has started
-    this process. So above its lowest value it is the mark, which is much dearer to get from /proc.
+    """Return this process's memory high-water mark, avoiding a slow read of /proc if possible.
+
+    On Linux, `ru_maxrss` is the larger of the high-water mark and the parent's size at
+    launch. So a value above the lowest seen so far must be the high-water mark itself.
     """
     peak = _read_maxrss()
     return peak if peak > _lowest_maxrss_bytes else _high_water_bytes("self") or peak
@@ -102,7 +110,7 @@ def _children_peak_bytes() -> int:
 
 
 def _present_bytes(pid: int) -> int:
-    import psutil  # late, so that tasks on Linux start sooner
+    import psutil  # imported lazily, so that tasks on Linux start sooner
 
     with contextlib.suppress(psutil.Error):
         return int(psutil.Process(pid).memory_info().rss)
@@ -110,7 +118,7 @@ def _present_bytes(pid: int) -> int:
 
 
 def _high_water_bytes(pid: int | str) -> int:
-    """The mark in /proc/PID/status, which psutil lacks; 0 if there is none."""
+    """Return VmHWM from /proc/PID/status, which psutil lacks, or 0 if it is unavailable."""
     try:
         status = _with_file(f"/proc/{pid}/status", os.O_RDONLY, os.read, 4096)
         return int(status.partition(b"VmHWM:")[2].partition(b"kB")[0]) << 10
@@ -119,7 +127,10 @@ def _high_water_bytes(pid: int | str) -> int:
 
 
 def _with_file(path: str, flags: int, call: Callable[[int, A], R], argument: A) -> R:
-    """One read or write. File objects would take a twentieth of an empty task."""
+    """Open a file, call `call(descriptor, argument)`, and close the file.
+
+    Python file objects would take a twentieth of the run time of an empty task.
+    """
     descriptor = os.open(path, flags)
     try:
         return call(descriptor, argument)

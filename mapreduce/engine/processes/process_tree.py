@@ -1,10 +1,10 @@
 """Measures the resources that a process and its descendants use.
 
-While the first process lives, all of them can be found by descent: a task's process adopts orphans
-(`killing.adopt_orphans`), and so does the first process of a sandbox.
+While the root process lives, all processes that it started remain its descendants, because a
+task process adopts orphans (`killing.adopt_orphans`), as does the first process of a sandbox.
 
-Memory and open files are read from /proc (proc(5)), because psutil neither tells shared memory from
-mapped files, which cost nothing, nor lists deleted files.
+Memory and open files are read from /proc (proc(5)). psutil does not distinguish shared memory
+from mapped files, which cost nothing, and it does not list deleted files.
 """
 
 import contextlib
@@ -21,19 +21,18 @@ _PROC = "/proc"
 _BLOCK_BYTES = 512
 """The unit of `st_blocks` (stat(2))."""
 _ENTRY_BYTES = 4096
-"""An empty file counts this much: it takes a name and an inode, and a disk can run out of
-inodes."""
+"""The minimum disk space charged per file, because even empty files can exhaust the inodes."""
 _UNREADABLE = (errno.ENAMETOOLONG, errno.EACCES)
-"""The errors of a folder that is too deep for a path, and of one without permissions."""
+"""The errors from listing a folder that is nested too deeply, or lacks permissions."""
 
 
 def processes_of(leader: int) -> list[int]:
-    """A process and all its descendants, zombies included."""
+    """Return the IDs of a process and all its descendants, including zombies."""
     return [leader, *killing.descendants(leader)]
 
 
 def stop(leader: int) -> None:
-    """Stop a process and its descendants, also those that start meanwhile."""
+    """Send SIGSTOP to a process and its descendants, including any that start meanwhile."""
     killing.stop_all(lambda: set(processes_of(leader)), scans=1)
 
 
@@ -43,8 +42,8 @@ def resume(leader: int) -> None:
 
 
 def cpu_s(processes: list[int]) -> float:
-    """The processor time of these processes and of all children that they have waited for."""
-    import psutil  # late, as most workers never measure
+    """Return the CPU time of these processes and of all children that they have waited for."""
+    import psutil  # imported lazily, because most workers never measure CPU time
 
     total_s = 0.0
     for process in processes:
@@ -55,10 +54,10 @@ def cpu_s(processes: list[int]) -> float:
 
 
 def memory_bytes(processes: list[int], enough: int) -> int:
-    """The memory that these processes use.
+    """Return the total memory of these processes, counting shared pages once.
 
-    Shared pages count once. This takes long to measure, so a quick sum, in which they count for
-    each process, is returned if it is less than `enough`.
+    That is slow to measure. So a quick upper bound, which counts shared pages for each
+    process, is returned instead if it is less than `enough`.
     """
     quick = sum(_memory_bytes(p, "status", ("RssAnon", "RssShmem", "VmSwap")) for p in processes)
     if quick < enough:
@@ -77,8 +76,10 @@ def _memory_bytes(process: int, file: str, names: tuple[str, ...]) -> int:
 
 
 def disk_bytes(folder: str, processes: list[int]) -> float:
-    """The disk space of the files in a folder, and of deleted files that these processes have open.
-    Infinite if a folder can't be read."""
+    """Return the disk space used by a folder, and by deleted files that the processes hold open.
+
+    Returns infinity if the folder or a subfolder can't be read.
+    """
     return _folder_bytes(folder) + sum(_unnamed(processes).values())
 
 
@@ -101,18 +102,17 @@ def _folder_bytes(folder: str) -> float:
 
 
 def open_files(process: int) -> set[str]:
-    """The paths of its open files and devices. Empty if it has ended, and outside of Linux."""
+    """Return the paths that a process has open. The set is empty if it ended, or without /proc."""
     paths = set()
     with contextlib.suppress(OSError):
         for link in Path(_PROC, str(process), "fd").iterdir():
-            with contextlib.suppress(OSError):  # it was closed meanwhile
+            with contextlib.suppress(OSError):  # the file was closed meanwhile
                 paths.add(str(link.readlink()))
     return paths
 
 
 def _unnamed(processes: list[int]) -> dict[tuple[int, int], int]:
-    """The sizes of open files that were deleted or are in memory (memfd_create(2)), by device and
-    inode."""
+    """Return the sizes of open deleted or in-memory (memfd) files, by device and inode."""
     sizes = {}
     for process in processes:
         with contextlib.suppress(OSError):
@@ -125,7 +125,7 @@ def _unnamed(processes: list[int]) -> dict[tuple[int, int], int]:
 
 
 def _read(path: str) -> bytes:
-    """The content of a file in /proc; empty if the process has exited."""
+    """Read a file in /proc. Return b"" if its process has exited."""
     try:
         with open(path, "rb", buffering=0) as file:  # noqa: PTH123
             return file.read()

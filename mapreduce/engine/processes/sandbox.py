@@ -68,7 +68,7 @@ _NAMESPACES = (
     "--new-session",
 )
 OWN_PROCESSES = 2
-"""The number of bubblewrap's own processes: one outside, and the first one inside."""
+"""The number of bubblewrap's own processes: one outside the sandbox, and init inside it."""
 
 
 def wrapped(
@@ -78,9 +78,11 @@ def wrapped(
     filters: Iterable[int] = (),
     setting: int | None = None,
 ) -> list[str]:
-    """The command line that runs `command` in a sandbox. `filters` are inherited file descriptors
-    of system call filters (`mapreduce.engine.processes.syscalls`), `setting` is one of
-    `only_inside`."""
+    """Return the command line that runs `command` in a sandbox.
+
+    `filters` are the file descriptors of seccomp filters (see `syscalls`). `setting` is a
+    file descriptor from `only_inside`. bubblewrap must inherit all of them.
+    """
     options = [*_NAMESPACES, "--hostname", "task"]
     if setting is not None:
         options += ["--args", str(setting)]
@@ -92,7 +94,7 @@ def wrapped(
         options += ["--ro-bind-try", path, path]
     options += ["--dev", "/dev", "--size", str(SHM_BYTES), "--tmpfs", "/dev/shm"]
     options += ["--remount-ro", "/dev", "--proc", "/proc"]
-    if Path("/proc/keys").exists():  # it lists the names of the kernel's keys
+    if Path("/proc/keys").exists():  # hide this file, because it lists the kernel's keyrings
         options += ["--ro-bind", "/dev/null", "/proc/keys"]
     options += ["--remount-ro", "/proc"]
     options += ["--bind", scratch, INSIDE, "--chdir", INSIDE]
@@ -107,15 +109,14 @@ def wrapped(
 
 
 def _system(path: str) -> list[str]:
-    """The options for a system folder. /bin and others are links into /usr on most systems."""
+    """Return the options that expose a system folder, which may be a symlink into /usr."""
     if os.path.islink(path):  # noqa: PTH114
         return ["--symlink", os.readlink(path), path]  # noqa: PTH115
     return ["--ro-bind", path, path] if Path(path).is_dir() else []
 
 
 def _python() -> list[str]:
-    """The folders of Python, its environment and this project's packages, without those inside
-    others."""
+    """Return the outermost folders that contain Python, its environment and this project."""
     folders = {sys.base_prefix, sys.base_exec_prefix, sys.prefix, sys.exec_prefix}
     folders |= {str(_ROOT / package) for package in _PACKAGES}
     outermost: list[str] = []
@@ -126,8 +127,10 @@ def _python() -> list[str]:
 
 
 def _links_to_python() -> Iterator[Path]:
-    """The links from the environment to its Python that are in no folder of the sandbox, as uv
-    makes one in ~/.local/bin."""
+    """Yield the symlinks on the way to the Python executable that no sandbox mount contains.
+
+    For example, uv creates such a link in ~/.local/bin.
+    """
     visible = (*_SYSTEM, *(f"/etc/{name}" for name in _ETC), *_python())
     path = Path(sys.executable)
     while path.is_symlink():
@@ -137,14 +140,16 @@ def _links_to_python() -> Iterator[Path]:
 
 
 def module_path(path: Iterable[str]) -> list[str]:
-    """`sys.path` for a sandboxed process, without the current folder, which is another one
-    there."""
+    """Return `sys.path` for a sandbox, without the current folder, which differs there."""
     return [*filter(None, path), str(_ROOT)]
 
 
 def environment(own: Mapping[str, str]) -> dict[str, str]:
-    """The whole environment of a sandboxed process: fixed variables, the worker's language
-    settings, and `own`. bubblewrap must have the same one, as the process can read bubblewrap's."""
+    """Return a sandbox's environment: the worker's locale, fixed variables and `own`.
+
+    bubblewrap itself must start with this environment too, because the sandboxed process can
+    read bubblewrap's.
+    """
     kept = {name: os.environ[name] for name in _KEPT_VARIABLES if name in os.environ}
     path = f"{Path(sys.executable).parent}:/usr/local/bin:/usr/bin:/bin"
     fixed = {"PATH": path, "HOME": INSIDE, "TMPDIR": INSIDE, "USER": "task", "LOGNAME": "task"}
@@ -153,8 +158,11 @@ def environment(own: Mapping[str, str]) -> dict[str, str]:
 
 @contextlib.contextmanager
 def only_inside(variables: Mapping[str, str]) -> Iterator[int]:
-    """A file descriptor with the options that set a job's variables in the sandbox. In bubblewrap's
-    own environment, LD_PRELOAD would run code outside; its command line is for all to read."""
+    """Yield a file descriptor with bubblewrap options that set variables inside the sandbox.
+
+    The variables can't go into bubblewrap's own environment, where LD_PRELOAD would run code
+    outside the sandbox. Nor can they go on its command line, which every user can read.
+    """
     words = (word for name, value in variables.items() for word in ("--setenv", name, value))
     with _file_in_memory() as file:
         file.write(b"".join(os.fsencode(word) + b"\0" for word in words))
@@ -163,16 +171,20 @@ def only_inside(variables: Mapping[str, str]) -> Iterator[int]:
 
 
 def _file_in_memory() -> BinaryIO:
-    """A file without a name, for secrets. Builds of Python for an old C library, such as those of
-    conda-forge, lack `memfd_create`."""
+    """Open an anonymous in-memory file, so that secrets are not written to disk.
+
+    Python builds for an old C library, such as those of conda-forge, lack `memfd_create`.
+    """
     if hasattr(os, "memfd_create"):
         return os.fdopen(os.memfd_create("variables"), "w+b", buffering=0)
     return tempfile.TemporaryFile(buffering=0, dir="/dev/shm")
 
 
 def check(allowance: WorkerLimits) -> None:
-    """Raise `SandboxFailed` if this machine does not support the sandbox that its owner configured.
-    Tasks never run without it."""
+    """Raise `SandboxFailed` if this machine does not support the configured sandbox.
+
+    Tasks never fall back to running without the sandbox.
+    """
     if allowance.sandbox == "none":
         return
     if not Path("/proc/self/stat").exists():
@@ -213,7 +225,7 @@ def _try(allowance: WorkerLimits) -> None:
 
 
 def refused(allowance: WorkerLimits, reason: str) -> str:
-    """The error of a worker that can't have its sandbox. `reason` ends with a remedy."""
+    """Return the error for a worker whose sandbox is unavailable. End `reason` with a remedy."""
     return (
         f"worker {allowance.worker} does not start: sandbox = {allowance.sandbox} in its section "
         f"of cluster.ini, and {reason}; or set sandbox = none if you trust everyone who submits "
@@ -222,14 +234,19 @@ def refused(allowance: WorkerLimits, reason: str) -> str:
 
 
 _CLEANUP = 'exec 3<&0; { read done <&3 || { sleep 1; rm -rf -- "$0"; }; } &'
-"""Deletes the folder `$0` if its input closes without a line. It runs in the background as an
-orphan, so that it survives if the worker is killed with all its children."""
+"""A shell script that deletes the folder `$0` if its stdin closes before a line arrives.
+
+It runs as an orphan in the background, so it survives if the worker's process tree is killed.
+"""
 
 
 @contextlib.contextmanager
 def home() -> Iterator[str]:
-    """A folder for the scratch folders of a worker's tasks. It is deleted at the end of the `with`
-    block, or a second after this process was killed: sandboxed processes can't delete it."""
+    """Create and yield the parent folder for a worker's scratch folders.
+
+    The folder is deleted at the end of the `with` block. If this process is killed, a
+    background script deletes it a second later, because sandboxed processes can't.
+    """
     folder = tempfile.mkdtemp(prefix="mapreduce-worker-")
     cleanup_end, own_end = os.pipe()
     subprocess.run(

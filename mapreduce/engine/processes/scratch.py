@@ -1,8 +1,9 @@
 """Scratch folders: creates them, and deletes them, whatever user code has put into them.
 
-A process that is killed at a bad moment can't delete its folders. Each has a lock as long as its
-process lives, so that a later process finds the abandoned ones. NFS and Lustre may not show a lock
-to other hosts, so a folder's name stands for its host, and each host deletes only its own.
+A process that is killed can't delete its folders. So each folder is locked while its process
+lives, and later processes delete unlocked folders. NFS and Lustre may not show a lock to
+other hosts, so a folder's name identifies its host, and each host deletes only its own
+folders.
 """
 
 import contextlib
@@ -17,34 +18,40 @@ from pathlib import Path
 
 PREFIX = "mapreduce-scratch-"
 FRESH_S = 60.0
-"""Younger folders are not taken for abandoned: their process may be about to lock them."""
+"""The minimum age of an abandoned folder. A newer folder may be about to be locked."""
 _FORCED_REMOVAL = 'chmod -R u+rwX -- "$0"; rm -rf -- "$0"'
 
 
 def provide_root(root: str) -> str:
-    """`root`, or the system's temporary folder for "". It is made again if it is gone: cleaners of
-    /tmp delete what a worker has not used for days."""
+    """Return `root`, or the system's temporary folder for "", creating it if necessary.
+
+    The folder may be gone, because /tmp cleaners delete what a worker has not used for days.
+    """
     root = root or tempfile.gettempdir()
     Path(root).mkdir(0o700, parents=True, exist_ok=True)
     return root
 
 
 def create(root: str) -> tuple[str, int]:
-    """A new folder in `root`, or in the system's temporary folder for "". Also returns a file
-    descriptor with its lock, to be closed when the folder has been removed."""
+    """Create a scratch folder in `root`, or in the system's temporary folder for "".
+
+    Returns the path and a file descriptor that holds the folder's lock. Close the descriptor
+    after removing the folder.
+    """
     folder = tempfile.mkdtemp(prefix=_own_prefix(), dir=provide_root(root))
     return folder, locked(folder)
 
 
 def _own_prefix() -> str:
-    """It has a checksum of the host's name, because paths of sockets must be short."""
+    """Return this host's folder prefix. The host name is hashed to keep socket paths short."""
     return f"{PREFIX}{zlib.crc32(os.fsencode(os.uname().nodename)):08x}-"
 
 
 def locked(folder: str) -> int:
-    """A file descriptor with the lock of a new folder."""
+    """Lock a new scratch folder, and return the file descriptor that holds the lock."""
     lock = os.open(folder, os.O_RDONLY)
-    with contextlib.suppress(OSError):  # a file system without locks: `remove_abandoned` skips it
+    # If the file system has no locks, `remove_abandoned` can't lock the folder and skips it.
+    with contextlib.suppress(OSError):
         fcntl.flock(lock, fcntl.LOCK_EX)
     return lock
 
@@ -52,7 +59,7 @@ def locked(folder: str) -> int:
 def remove_abandoned(root: str) -> None:
     """Delete the folders of this host's processes that were killed."""
     for folder in Path(root or tempfile.gettempdir()).glob(f"{_own_prefix()}*"):
-        with contextlib.suppress(OSError):  # it is in use, has just been deleted, or is not ours
+        with contextlib.suppress(OSError):  # the folder is locked, already deleted, or not ours
             if folder.stat().st_mtime > time.time() - FRESH_S:
                 continue
             lock = os.open(folder, os.O_RDONLY)
@@ -64,8 +71,7 @@ def remove_abandoned(root: str) -> None:
 
 
 def remove(folder: str) -> None:
-    """Delete a folder with all its content, also if that has no permissions or is nested deeper
-    than a path or Python's recursion allows."""
+    """Delete a folder tree, even if it lacks permissions or is too deep for `rmtree`."""
     with contextlib.suppress(RecursionError):
         shutil.rmtree(folder, ignore_errors=True)
     if os.path.lexists(folder):

@@ -1,4 +1,4 @@
-"""What a new process inherits from the one that starts it."""
+"""Snapshots of the state that a new process would inherit from this process."""
 
 import os
 import resource
@@ -11,7 +11,7 @@ _LIMITS = [number for name, number in vars(resource).items() if name.startswith(
 
 
 def surroundings() -> dict[str, object]:
-    """Processes that were started in equal surroundings begin alike."""
+    """Return the inheritable state. Processes started with equal state are interchangeable."""
     return {
         "python": (sys.executable, [*map(str, sys.path)]),
         "variables": dict(os.environb),
@@ -21,7 +21,7 @@ def surroundings() -> dict[str, object]:
 
 
 def settings() -> dict[str, object]:
-    """The part of the surroundings that the kernel keeps."""
+    """Return the inheritable state that the kernel keeps, such as the umask and rlimits."""
     return {
         "folder": _current_folder(),
         "umask": _umask(),
@@ -34,16 +34,19 @@ def settings() -> dict[str, object]:
 
 
 def _current_folder() -> object:
-    """A folder may be deleted and made again under the same name."""
+    """Identify the current folder by path and inode, as it may be recreated under one name."""
     try:
         status = Path().stat()
         return str(Path.cwd()), status.st_dev, status.st_ino
     except OSError:
-        return object()  # equal to nothing
+        return object()  # never equal to another snapshot
 
 
 def _umask() -> int:
-    """Without Linux's file it can be read only by setting it, which other threads would notice."""
+    """Return the umask, from /proc if possible.
+
+    The only other way to read it is to set it briefly, which could affect other threads.
+    """
     try:
         return int(Path("/proc/self/status").read_bytes().partition(b"Umask:")[2].split()[0], 8)
     except (OSError, IndexError):

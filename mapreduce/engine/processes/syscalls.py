@@ -6,10 +6,10 @@ process (seccomp(2)):
     program     := instruction ...
     instruction := code u16 | jump if true u8 | jump if false u8 | k u32    (struct sock_filter)
 
-Namespaces don't isolate the kernel's keys: a process can use those of its user and of the session
-in which it was started. Nor do they isolate the sockets between a virtual machine and its host
-(vsock(7)), so only the usual socket families are allowed. Tasks don't need the other blocked calls,
-which have often been used to escape from sandboxes.
+Namespaces don't isolate the kernel's keyrings, so a process could use the keys of its user
+and login session. Nor do they isolate the sockets between a virtual machine and its host
+(vsock(7)), so only the usual socket families are allowed. Tasks don't need the other blocked
+calls, which have often been used to escape from sandboxes.
 """
 
 import errno
@@ -31,14 +31,14 @@ _NUMBERS = {
     "io_uring_enter": (426, 426),
     "io_uring_register": (427, 427),
 }
-"""System call -> its numbers on `_MACHINES`."""
+"""The blocked system calls, with their numbers on each architecture in `_MACHINES`."""
 REFUSED = {
     machine: {call: numbers[index] for call, numbers in _NUMBERS.items()}
     for index, machine in enumerate(_MACHINES)
 }
-"""Machine -> system call -> its number there."""
+"""The numbers of the blocked system calls, by architecture and name."""
 _SOCKET = {"x86_64": 41, "aarch64": 198}
-"""Machine -> the number of socket(2)."""
+"""The system call number of socket(2) on each architecture."""
 _FAMILIES = (socket.AF_UNIX, socket.AF_INET, socket.AF_INET6, 16)
 """The allowed socket families. The last is netlink(7), which Python uses to list interfaces."""
 _AUDIT_ARCH = {"x86_64": 0xC000003E, "aarch64": 0xC00000B7}
@@ -56,7 +56,7 @@ _ALLOW, _KILL_PROCESS, _REFUSE = 0x7FFF0000, 0x80000000, 0x00050000
 
 
 def program(machine: str) -> bytes:
-    """The filter for a machine, named as by uname(2). Empty for an unknown one.
+    """Return the filter for an architecture named as by uname(2), or b"" if it is unknown.
 
     >>> len(program("x86_64")) // 8, program("riscv64")
     (36, b'')
@@ -84,7 +84,7 @@ def _refuse(condition: int, number: int) -> bytes:
 
 
 def _sockets(number: int) -> bytes:
-    """Instructions for socket(2), which has this `number`: allow only the usual families."""
+    """Return instructions that restrict socket(2), system call `number`, to `_FAMILIES`."""
     allowed = [
         _instruction(_IF_EQUAL, family, if_false=1) + _instruction(_RETURN, _ALLOW)
         for family in _FAMILIES
@@ -100,8 +100,10 @@ def _instruction(code: int, k: int, if_true: int = 0, if_false: int = 0) -> byte
 
 @contextmanager
 def opened() -> Iterator[list[int]]:
-    """A file descriptor from which bubblewrap reads the filter for this machine; empty if there is
-    no filter for it."""
+    """Yield a list with the file descriptor from which bubblewrap reads the seccomp filter.
+
+    The list is empty if there is no filter for this architecture.
+    """
     filter_program = program(os.uname().machine)
     if not filter_program:
         yield []

@@ -1,5 +1,6 @@
-"""The limits that a job sets for its tasks. The executor enforces the time limit, the kernel the
-memory limit.
+"""The time and memory limits that a job sets for its tasks.
+
+The executor enforces the time limit, and the kernel enforces the memory limit.
 
 The memory limit is the soft RLIMIT_DATA (setrlimit(2)): the memory that the process has when the
 task begins, plus `memory_limit_bytes`. A soft limit can be raised again for the next task. Linux
@@ -19,7 +20,7 @@ MEMORY_NOT_LIMITED = "memory_limit_bytes (--memory-limit) is ignored, because it
 
 
 def too_slow(limit_s: float) -> str:
-    """The error of an attempt that reached its time limit.
+    """Return the error message for an attempt that reached its time limit.
 
     >>> print(too_slow(2.5))
     it took longer than its time limit of 2.5 s and was killed: give the job a larger time_limit_s (--time-limit), or 0 for none
@@ -31,7 +32,7 @@ def too_slow(limit_s: float) -> str:
 
 
 def too_large(limit_bytes: int) -> str:
-    """A note for errors that the job's memory limit may have caused."""
+    """Return a note for errors that the job's memory limit may have caused."""
     return (
         f"the task has a memory limit of {limit_bytes // MIB:,} MiB: give the job a larger "
         "memory_limit_bytes (--memory-limit), or 0 for none"
@@ -39,7 +40,7 @@ def too_large(limit_bytes: int) -> str:
 
 
 def room(place: str, folder: Path) -> str:
-    """A note for disk errors: the machine, and the free space of its disk."""
+    """Return a note for disk errors that names the machine and its free disk space."""
     try:
         return f"on {place}: {shutil.disk_usage(folder).free:,} bytes are free in {folder}"
     except OSError as error:
@@ -47,8 +48,10 @@ def room(place: str, folder: Path) -> str:
 
 
 def memory(limit_bytes: int) -> contextlib.AbstractContextManager[None]:
-    """Limit the memory of this process to `limit_bytes` more than it has now; 0: no limit. A
-    `MemoryError` gets a note about the limit."""
+    """Return a context in which this process may allocate at most `limit_bytes` more memory.
+
+    0 means no limit. A note about the limit is added to any `MemoryError`.
+    """
     return _limited(limit_bytes) if limit_bytes and CAN_LIMIT_MEMORY else contextlib.nullcontext()
 
 
@@ -71,7 +74,7 @@ def _limited(limit_bytes: int) -> Iterator[None]:
 
 
 def _data_bytes() -> int:
-    """The memory of this process that counts for RLIMIT_DATA; 0 if the system is not Linux."""
-    import psutil  # late, so that tasks without a limit start sooner
+    """Return this process's memory as RLIMIT_DATA counts it, or 0 outside Linux."""
+    import psutil  # imported lazily, so that tasks without a limit start sooner
 
     return getattr(psutil.Process().memory_info(), "data", 0)

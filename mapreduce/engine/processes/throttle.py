@@ -1,26 +1,27 @@
-"""Limits the processor time of tasks with a token bucket that fills at a steady rate.
+"""Limits the CPU time of tasks with a token bucket that fills at a steady rate.
 
-Tasks run until the bucket is empty, and are then stopped until it is full again. They may take more
-than it had, as time is measured at intervals. Then the level is negative, and they pause for
-longer. Time is an argument: nothing here reads a clock.
+Tasks run until the bucket is empty, and are then stopped until it is full again. They can
+overdraw the bucket, because CPU time is only measured at intervals. The level is then
+negative, and the pause is longer. Time is an argument: nothing here reads a clock.
 """
 
 PERIOD_S = 0.25
-"""The bucket holds the processor time of this period. Tasks stop and continue about as often."""
+"""The time in which the token bucket fills. Throttled tasks pause about once per period."""
 SLICE_S = 0.01
-"""The minimum time between measurements: the kernel counts processor time in units of this size."""
+"""The minimum time between measurements, because the kernel counts CPU time in such ticks."""
 POLL_S = 0.1
 """The interval at which idle tasks are measured."""
 LONGEST_STOP_S = 1.0
-"""After this time tasks run for a slice, whatever they owe. Otherwise their connections would time
-out."""
+"""The maximum pause. Tasks then run briefly in any case, so their connections don't time out."""
 EVADED_S = 2.0
-"""Tasks that owe this much time of all processors can't have been stopped: something resumes
-them."""
+"""The excess CPU time per CPU at which tasks are considered to have evaded the throttle.
+
+Stopped tasks could not use this much, so something must be resuming them.
+"""
 
 
 class Throttle:
-    """Limits processor time to the fraction `share` of `cpus` processors.
+    """A token bucket that limits CPU time to the fraction `share` of `cpus` CPUs.
 
     >>> throttle = Throttle(share=0.1, cpus=2)
     >>> throttle.spend(0.0, passed_s=1.0)
@@ -37,14 +38,14 @@ class Throttle:
     def __init__(self, share: float, cpus: int) -> None:
         self._cpus = cpus
         self._rate = share * cpus
-        """Seconds of processor time per second."""
+        """The allowed CPU seconds per second of real time."""
         self._full = self._level = self._rate * PERIOD_S
         self._stopped_s = 0.0
         self._idle = True
         self.stopped = False
 
     def spend(self, used_s: float, passed_s: float) -> None:
-        """Set `stopped` after the tasks have used `used_s` of processor time within `passed_s`."""
+        """Record that the tasks used `used_s` of CPU time in `passed_s`, and update `stopped`."""
         self._idle = used_s == 0 and not self.stopped
         self._level = min(self._full, self._level + self._rate * passed_s - used_s)
         if not self.stopped:
@@ -56,7 +57,7 @@ class Throttle:
 
     @property
     def owed_s(self) -> float:
-        """The processor time that the tasks have used beyond their share."""
+        """The CPU time that the tasks have used beyond their share."""
         return max(0.0, -self._level)
 
     @property
@@ -65,8 +66,7 @@ class Throttle:
 
     @property
     def pause_s(self) -> float:
-        """The time until the next measurement: at the latest when the bucket may be empty, or is
-        full again."""
+        """The time until the next measurement, when the bucket could be empty or full again."""
         if self.stopped:
             full_s = (self._full - self._level) / self._rate
             return max(SLICE_S, min(full_s, LONGEST_STOP_S - self._stopped_s))

@@ -1,5 +1,6 @@
-"""Limits that the owner of a machine sets in cluster.ini for the tasks of a worker. The limits that
-a job sets are in `mapreduce.engine.processes.task_limits`.
+"""The limits that a machine's owner sets in cluster.ini for a worker's tasks.
+
+The limits that a job sets are in `mapreduce.engine.processes.task_limits`.
 
 Memory and disk limits are for the whole worker and are divided by its slots; open files and
 processes are limited for each task. The kernel enforces hard limits (setrlimit(2)) on the task's
@@ -25,7 +26,7 @@ from mapreduce.errors import ProgramFailed
 MIB = 1 << 20
 Mode = Literal["none", "limits", "bwrap"]
 _LOWEST_PRIORITY = 19
-"""See nice(2)."""
+"""The highest nice value, which gives the lowest scheduling priority."""
 
 
 class BindMount(msgspec.Struct, frozen=True, array_like=True):
@@ -37,7 +38,7 @@ class BindMount(msgspec.Struct, frozen=True, array_like=True):
 
 
 class WorkerLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Limits for a worker's tasks, named like the keys of its section in cluster.ini; 0: no limit.
+    """Limits for a worker's tasks, named like its keys in cluster.ini. 0 means no limit.
 
     >>> allowance = WorkerLimits(worker="w1", slots=2, sandbox="limits", memory_mb=600)
     >>> allowance.task_memory_bytes >> 20
@@ -50,22 +51,22 @@ class WorkerLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     slots: int = 1
     sandbox: Mode = "none"
     cpu_share: float = 0.0
-    """The fraction of the machine's total processor time, from 0 to 1."""
+    """The fraction of the machine's total CPU time that tasks may use, from 0 to 1."""
     memory_mb: int = 0
     disk_mb: int = 0
     open_files: int = 0
     processes: int = 0
     scratch_root: str = ""
-    """The folder of the tasks' scratch folders; "": the system's folder for temporary files."""
+    """The parent of the tasks' scratch folders, or "" for the system's temporary folder."""
     binds: tuple[BindMount, ...] = ()
     cpus: int = 0
     memory_bytes: int = 0
     gpu_devices: tuple[str, ...] = ()
-    """These three are what tasks can ask for. They are divided, and not enforced."""
+    """The GPUs that tasks can request. Like `cpus` and `memory_bytes`, this is not enforced."""
     beyond: Resources = Resources()
     """See `Capacity.beyond`."""
     task_slots: int = 1
-    """In a task's process: how many slots the task takes."""
+    """The number of slots that a task occupies. It is set in the copy for that task's process."""
 
     @property
     def capacity(self) -> Capacity:
@@ -81,7 +82,7 @@ class WorkerLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 
     @property
     def limited(self) -> bool:
-        """True if a limit is set that has to be measured."""
+        """Whether any limit is set that the `ResourceMonitor` must enforce."""
         return any((self.cpu_share, self.memory_mb, self.disk_mb, self.processes))
 
     @property
@@ -93,8 +94,11 @@ class WorkerLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
         return self.disk_mb * MIB * self.task_slots // self.slots
 
     def exceeded(self, key: str, taken: float) -> str:
-        """The error message of a task that exceeded the limit `key`. `taken` is in bytes (infinite:
-        not measurable), in processes, or in seconds of processor time above the share."""
+        """Return the error message for a task that exceeded the limit named `key`.
+
+        `taken` is the amount used: bytes (infinite if unmeasurable), processes, or CPU
+        seconds above the share.
+        """
         what, allowed = {
             "cpu_share": (f"{taken:.1f} s too much processor time, although paused", "a share"),
             "memory_mb": (f"{_mib(taken)} of memory", _mib(self.task_memory_bytes)),
@@ -104,7 +108,7 @@ class WorkerLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
         return f"it used {what}; worker {self.worker} allows a task {allowed} {self._why(key)}"
 
     def explained(self, error: BaseException) -> str:
-        """An explanation of an error that these limits may have caused, or ""."""
+        """Return an explanation if these limits may have caused the error, or else ""."""
         return "\n".join(dict.fromkeys(map(self._explained, _chain(error)))).strip()
 
     def _explained(self, error: BaseException) -> str:
@@ -126,7 +130,7 @@ class WorkerLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 
     @property
     def closed(self) -> str:
-        """A description of the sandbox, for an error."""
+        """A description of the sandbox's restrictions, for error messages."""
         return (
             f"worker {self.worker} runs tasks in a sandbox (sandbox = bwrap in cluster.ini, set by "
             "its owner): it has no network, and no files except Python, the system's programs and "
@@ -156,14 +160,14 @@ def _mib(size_bytes: float) -> str:
 
 
 def _chain(error: BaseException | None) -> Iterator[BaseException]:
-    """An error and its causes."""
+    """Yield an exception and the chain of its causes."""
     while error is not None:
         yield error
         error = error.__cause__ or error.__context__
 
 
 def _is_outside(error: OSError) -> bool:
-    """True for an error that can come from an access to something outside the sandbox."""
+    """Return True if the error could come from accessing something outside the sandbox."""
     if isinstance(error, socket.gaierror) or error.errno in (*_NO_NETWORK, errno.EROFS):
         return True
     name = str(error.filename or "")
@@ -186,7 +190,7 @@ def apply_rlimits(allowance: WorkerLimits) -> None:
 
 
 _STACKS_BYTES = 64 << 20
-"""Allowance for thread stacks, which are reserved but mostly unused."""
+"""Extra memory allowed for thread stacks, which are reserved but mostly unused."""
 
 
 def _limit(kind: int, most: int) -> None:
@@ -197,10 +201,10 @@ def _limit(kind: int, most: int) -> None:
 
 
 def _unused_bytes() -> int:
-    """The memory that this process has reserved but not used. RLIMIT_DATA counts it too."""
-    import psutil  # late, so that tasks without a limit start sooner
+    """Return the memory that this process has reserved but not used, which RLIMIT_DATA counts."""
+    import psutil  # imported lazily, so that tasks without a limit start sooner
 
-    if sys.platform != "linux":  # others don't report it
+    if sys.platform != "linux":  # other systems don't report the data segment's size
         return 0
     memory = psutil.Process().memory_info()
     return max(0, int(memory.data - (memory.rss - memory.shared)))
