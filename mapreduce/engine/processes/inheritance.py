@@ -54,7 +54,7 @@ def for_other_hosts(at_start: Mapping[str, str]) -> Inheritance:
 
 
 def digests(variables: Mapping[str, str]) -> dict[str, str]:
-    return {name: hashlib.sha256(os.fsencode(one)).hexdigest() for name, one in variables.items()}
+    return {name: hashlib.sha256(os.fsencode(val)).hexdigest() for name, val in variables.items()}
 
 
 def allocation_variables(meeting: Path) -> dict[str, str]:

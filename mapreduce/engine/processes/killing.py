@@ -156,13 +156,13 @@ def _children(process: int) -> list[int]:
     psutil would read all processes of the machine, which is too slow to catch one that keeps
     forking.
     """
-    found: list[int] = []
+    children: list[int] = []
     with contextlib.suppress(OSError):
         # Avoid the overhead of pathlib, because this may run fifty times a second.
         for thread in os.listdir(f"/proc/{process}/task"):  # noqa: PTH208
             with open(f"/proc/{process}/task/{thread}/children", "rb", buffering=0) as file:  # noqa: PTH123
-                found += map(int, file.read().split())
-    return found
+                children += map(int, file.read().split())
+    return children
 
 
 def _all_children() -> dict[int, list[int]]:

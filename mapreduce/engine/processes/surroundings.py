@@ -29,7 +29,7 @@ def settings() -> dict[str, object]:
         "user": (os.getuid(), os.geteuid(), os.getgid(), os.getegid(), os.getgroups()),
         "priority": os.getpriority(os.PRIO_PROCESS, 0),
         "cpus": os.sched_getaffinity(0) if hasattr(os, "sched_getaffinity") else None,
-        "ignored": [one for one in signal.Signals if signal.getsignal(one) is signal.SIG_IGN],
+        "ignored": [sig for sig in signal.Signals if signal.getsignal(sig) is signal.SIG_IGN],
     }
 
 

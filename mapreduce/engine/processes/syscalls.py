@@ -49,10 +49,14 @@ _LOAD = 0x20
 _IF_EQUAL = 0x15
 _IF_AT_LEAST = 0x35
 _RETURN = 0x06
-_NUMBER_AT, _ARCH_AT, _FIRST_ARGUMENT_AT = 0, 4, 16
-"""The offsets of these fields in the program's input (struct seccomp_data)."""
-_ALLOW, _KILL_PROCESS, _REFUSE = 0x7FFF0000, 0x80000000, 0x00050000
-"""Return values of the program. An error number is added to the last."""
+# Field offsets in the filter's input (struct seccomp_data).
+_NUMBER_AT = 0
+_ARCH_AT = 4
+_FIRST_ARGUMENT_AT = 16
+# The filter's return values. `_REFUSE` is combined with an errno.
+_ALLOW = 0x7FFF0000
+_KILL_PROCESS = 0x80000000
+_REFUSE = 0x00050000
 
 
 def program(machine: str) -> bytes:

@@ -58,11 +58,11 @@ def memory(limit_bytes: int) -> contextlib.AbstractContextManager[None]:
 @contextlib.contextmanager
 def _limited(limit_bytes: int) -> Iterator[None]:
     before, hard = resource.getrlimit(resource.RLIMIT_DATA)
-    most = _data_bytes() + limit_bytes
-    owner_allows_less = hard != resource.RLIM_INFINITY and hard < most
+    soft = _data_bytes() + limit_bytes
+    owner_allows_less = hard != resource.RLIM_INFINITY and hard < soft
     if owner_allows_less:
-        most = hard
-    resource.setrlimit(resource.RLIMIT_DATA, (most, hard))
+        soft = hard
+    resource.setrlimit(resource.RLIMIT_DATA, (soft, hard))
     try:
         yield
     except MemoryError as error:

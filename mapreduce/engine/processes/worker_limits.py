@@ -193,11 +193,11 @@ _STACKS_BYTES = 64 << 20
 """Extra memory allowed for thread stacks, which are reserved but mostly unused."""
 
 
-def _limit(kind: int, most: int) -> None:
+def _limit(kind: int, limit: int) -> None:
     _, hard = resource.getrlimit(kind)
     if hard != resource.RLIM_INFINITY:
-        most = min(most, hard)
-    resource.setrlimit(kind, (most, most))
+        limit = min(limit, hard)
+    resource.setrlimit(kind, (limit, limit))
 
 
 def _unused_bytes() -> int:
