@@ -1,7 +1,9 @@
-"""What a job's tasks need where they run: variables and libraries (docs/guides/resources.md).
+"""The environment variables and libraries that a job's tasks need (docs/guides/resources.md).
+
+Read `variables` or `requirements` first.
 
 variables                  the environment variables that a job declares
-masking, masked_output     hide their values in all that tasks say
+masking, masked_output     hide the variables' values in logs, errors and reports
 requirements               the libraries that a job requires
 installing, installers     install them; `installations` is the cache
 library_versions           warns of workers whose libraries differ

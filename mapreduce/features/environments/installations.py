@@ -1,9 +1,9 @@
-"""The cache of the libraries that jobs require: one installation for each key, on each machine.
+"""A per-machine cache of installed job requirements, keyed by `key_of`.
 
     CACHE/KEY/site-packages     the libraries; the folder KEY appears when they are complete
-    CACHE/KEY.building          an installation that runs, was killed, or is being deleted
-    CACHE/KEY.lock              locked by the process that installs, and by its installer
-    CACHE/KEY.used              has a shared lock of each user; its time is that of the last use
+    CACHE/KEY.building          an installation that is in progress, was killed, or is being deleted
+    CACHE/KEY.lock              locked by the installing process, and by its pip or uv
+    CACHE/KEY.used              share-locked by each process that uses KEY; mtime is the last use
 
 Nothing here runs or opens what an installation contains.
 """
@@ -26,8 +26,9 @@ from mapreduce.features.environments import requirements, variables
 LIBRARIES = "site-packages"
 WAITING = "waiting for another process that installs them"
 KEPT_S = 30 * 24 * 3600.0
+"""The time after which an unused installation is deleted."""
 KEPT = 20
-"""Installations are deleted after this time without use, or when this many were used later."""
+"""The number of most recently used installations that the cache keeps."""
 _POLL_S = 0.1
 
 
@@ -36,15 +37,18 @@ def cache_folder() -> Path:
 
 
 def key_of(spec: JobSpec, *, is_sandboxed: bool = False) -> str:
-    """The name of the job's libraries in the cache. Whoever builds them can put anything there, so
-    what a sandbox has built serves only sandboxes, and only jobs of the same owner."""
+    """Return the cache key for a job's requirements.
+
+    Installing runs arbitrary code, which can put anything into the result. So an installation
+    built in a sandbox is used only by sandboxes, and only for jobs of the same owner.
+    """
     settings = {
         name: value
         for name, value in spec.env.items()
         if name.startswith(("PIP_", "UV_")) or f"${{{name}}}" in spec.requirements
     }
     content = requirements.with_files_at(spec.requirements, lambda name: name)
-    # Installed scripts name the interpreter in their first line.
+    # Include the interpreter's path, because installed scripts contain it in their shebang line.
     parts = content, sys.version, sys.executable, variables.fingerprint(settings)
     owner = spec.owner if is_sandboxed else None
     return hashlib.sha256(repr((owner, parts)).encode()).hexdigest()[:32]
@@ -58,7 +62,10 @@ def no_room(error: OSError) -> str:
 
 
 class Installation:
-    """The place of one installation, which is not deleted before `close`. Raises OSError."""
+    """A cache entry for one set of requirements, protected from deletion until `close`.
+
+    The libraries may not be installed yet. The constructor can raise OSError.
+    """
 
     def __init__(self, key: str) -> None:
         self.folder = cache_folder() / key
@@ -69,8 +76,11 @@ class Installation:
 
     @contextlib.contextmanager
     def turn_to_build(self, waiting: Callable[[], None]) -> Iterator[int | None]:
-        """Wait until it is complete, and yield None; or until no other process builds it, and yield
-        the file descriptor of the lock for that. `waiting` is called again and again meanwhile."""
+        """Wait until the installation is complete, or this process may build it.
+
+        Yields None if it is complete, and otherwise the file descriptor of the build lock.
+        `waiting` is called repeatedly while another process holds that lock.
+        """
         while not self.folder.exists():
             try:
                 lock = _locked(self.folder.with_suffix(".lock"), fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -95,7 +105,7 @@ def trim(cache: Path) -> None:
         complete = [use for use in uses if use.with_suffix("").exists()]
         kept = [use for use in complete[:KEPT] if use.stat().st_mtime > time.time() - KEPT_S]
         for use in set(uses).difference(kept):
-            with contextlib.suppress(OSError):  # it is in use
+            with contextlib.suppress(OSError):  # the installation is in use
                 _remove(use.with_suffix(""))
     scratch.remove_abandoned(str(cache))
 
@@ -106,16 +116,18 @@ def _remove(folder: Path) -> None:
     with _locked(use, at_once), _locked(lock, at_once):
         scratch.remove(str(building))
         if folder.exists():
-            folder.rename(building)  # half of it must never look complete
+            folder.rename(building)  # so a half-deleted installation never looks complete
             scratch.remove(str(building))
         lock.unlink()
         use.unlink()
 
 
 def _locked(path: Path, kind: int) -> BinaryIO:
-    """The file, locked with flock(2). If it was deleted meanwhile, that lock is worth nothing, and
-    a new file is made. On NFS a shared lock needs a file that is open for reading, and an exclusive
-    one a file that is open for writing."""
+    """Open a file and lock it with flock(2), retrying if it was deleted in between.
+
+    The file is opened for reading and writing, because NFS needs read access for a shared
+    lock and write access for an exclusive lock.
+    """
     while True:
         with contextlib.ExitStack() as closing:
             file = closing.enter_context(path.open("a+b"))

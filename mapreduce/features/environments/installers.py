@@ -1,8 +1,9 @@
 """Chooses the program that installs requirements.
 
-uv is faster than pip, but reads none of pip's settings. On a machine whose private index is named
-there, it would ask the public one for a private name, and install whatever has that name. So pip
-is used where only pip is configured. Where uv has to be used, it is given pip's settings.
+uv is faster than pip, but reads none of pip's settings. If those settings name a private
+index, uv would look up a private package on the public index, and install whatever has that
+name. So pip is preferred where only pip is configured. Otherwise pip's settings are passed on
+to uv.
 """
 
 import configparser
@@ -17,7 +18,7 @@ from typing import NamedTuple, NoReturn
 from mapreduce.errors import JobError
 
 _IN_UV = {
-    # The settings of pip for where packages come from, and the variable that tells uv the same.
+    # pip's settings for package sources, and the equivalent environment variables for uv.
     "index-url": "UV_INDEX_URL",
     "extra-index-url": "UV_EXTRA_INDEX_URL",
     "find-links": "UV_FIND_LINKS",
@@ -38,30 +39,30 @@ _NAMES_INDEX = re.compile(r"^(-i|--index-url)\b", re.MULTILINE)
 class Installer(NamedTuple):
     name: str
     command: list[str]
-    """It lacks the target and the requirements."""
+    """The install command, without the target folder and the requirements."""
     variables: dict[str, str]
-    """Defaults for its environment."""
+    """Default environment variables for the command."""
 
 
 def for_machine(required: str) -> Installer:
-    """The installer for the requirements `required`. Raises `JobError` if there is none."""
+    """Choose uv or pip for the requirements text `required`. Raises `JobError` without both."""
     settings = pip_settings()
     if settings and not _uv_has_sources() and (pip := _pip()):
         return pip
-    if _NAMES_INDEX.search(required):  # for pip that overrides its settings
+    if _NAMES_INDEX.search(required):  # as in pip, an index in the requirements takes precedence
         settings.pop("index-url", None)
     return _uv(settings) or _pip() or _fail()
 
 
 def offline() -> Installer:
-    """An installer that uses no index and no cache. Raises `JobError` if there is none."""
+    """Return an installer that uses no index and no cache. Raises `JobError` if there is none."""
     installer = _uv({}) or _pip() or _fail()
     options = ["--offline", "--no-cache"] if installer.name == "uv" else ["--no-cache-dir"]
     return installer._replace(command=[*installer.command, "--no-index", *options])
 
 
 def pip_settings() -> dict[str, str]:
-    """What pip's files and variables say about where packages come from."""
+    """Read pip's settings for package sources from its config files and the environment."""
     files = configparser.RawConfigParser(strict=False)
     try:
         files.read(_pip_files())
@@ -76,7 +77,7 @@ def pip_settings() -> dict[str, str]:
 
 
 def _pip_files() -> list[Path]:
-    """In pip's order: later ones override earlier ones."""
+    """Return the paths of pip's config files. Later files override earlier ones."""
     named = os.environ.get("PIP_CONFIG_FILE", "")
     if named == os.devnull:
         return []
@@ -97,14 +98,14 @@ def _uv_has_sources() -> bool:
 
 
 def _config_folders() -> tuple[list[Path], Path]:
-    """Those of the system and that of the user, as XDG specifies."""
+    """Return the system's XDG config folders and the user's XDG config folder."""
     system = (os.environ.get("XDG_CONFIG_DIRS") or "/etc/xdg").split(os.pathsep)
     user = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")  # noqa: PTH111
     return list(map(Path, system)), Path(user)
 
 
 def _uv(settings: dict[str, str]) -> Installer | None:
-    """uv with these settings of pip."""
+    """Return a uv installer that applies these pip settings, or None if uv is not found."""
     folders = os.pathsep.join([str(Path(sys.executable).parent), *os.get_exec_path()])
     if not (program := shutil.which("uv", path=folders)):
         return None

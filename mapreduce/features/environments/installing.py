@@ -25,9 +25,9 @@ from mapreduce.features.environments.installations import LIBRARIES, Installatio
 from mapreduce.features.environments.installers import Installer
 
 Tell = Callable[[str], None]
-"""Hears each line of progress, and "" at the end."""
+"""A callback that receives each line of installation progress, and "" at the end."""
 LocalFile = Callable[[str], str | os.PathLike[str]]
-"""The path of a side file of the job, by its name."""
+"""A function that returns the local path of a job's side file, given its name."""
 ERROR_LINES = 30
 _IN_SANDBOX = (
     "The installer runs in that sandbox too, so it can't reach an index. Send the packages with "
@@ -38,8 +38,10 @@ _IN_SANDBOX = (
 
 @contextlib.contextmanager
 def activated(spec: JobSpec, local_file: LocalFile, tell: Tell | None = None) -> Iterator[None]:
-    """Let this process and its children find the job's libraries first, during the block. Installs
-    them if needed. Raises `JobError`."""
+    """Install the job's requirements if needed, and make them importable during the block.
+
+    They take precedence over other libraries, also in child processes. Raises `JobError`.
+    """
     with contextlib.ExitStack() as stack:
         try:
             installation = Installation(installations.key_of(spec))
@@ -54,11 +56,11 @@ def activated(spec: JobSpec, local_file: LocalFile, tell: Tell | None = None) ->
 
 @contextlib.contextmanager
 def importable(installed: Path) -> Iterator[None]:
-    """The same for a complete installation."""
+    """Put a complete installation first on `sys.path`, PYTHONPATH and PATH during the block."""
     folder = installed / LIBRARIES
     _warn_of_loaded(folder)
     before = [*sys.path]
-    site.addsitedir(str(folder))  # it also follows .pth files
+    site.addsitedir(str(folder))  # this also processes .pth files
     added = [path for path in sys.path if path not in before]
     sys.path[:] = [*added, *before]
     paths = {"PYTHONPATH": str(folder), "PATH": str(folder / "bin")}
@@ -87,7 +89,8 @@ def _complete(installation: Installation, spec: JobSpec, local_file: LocalFile, 
                 installer = installers.for_machine(spec.requirements)
                 arguments = _arguments(spec, local_file, building)
                 if installer.name == "uv" and requirements.has_local_files(spec.requirements):
-                    # It takes a wheel of a known name from its cache. `--refresh` fails offline.
+                    # Otherwise uv would use a cached wheel with the same name, whose content
+                    # may differ. `--refresh` is no alternative, because it fails offline.
                     arguments.append("--reinstall")
                 tell(f"installing them with {installer.name} into {installation.folder}")
                 _run(installer, arguments, tell, [lock])
@@ -108,11 +111,12 @@ def in_sandbox(
         _run(installer, arguments, tell)
     except JobError as error:
         raise JobError(f"{error}\n{limits.closed}. {_IN_SANDBOX}") from None
-    compileall.compile_dir(folder / LIBRARIES, quiet=2)  # tasks can't save their bytecode
+    # Precompile, because tasks see this folder read-only and can't cache bytecode.
+    compileall.compile_dir(folder / LIBRARIES, quiet=2)
 
 
 def _arguments(spec: JobSpec, local_file: LocalFile, folder: Path) -> list[str]:
-    """Prepare `folder`, and return what tells an installer to install into it."""
+    """Write requirements.txt to `folder`, and return the arguments for installing there."""
     target = folder / LIBRARIES
     listed = folder / "requirements.txt"
     target.mkdir(parents=True)
@@ -124,7 +128,10 @@ def _arguments(spec: JobSpec, local_file: LocalFile, folder: Path) -> list[str]:
 
 
 def _run(installer: Installer, arguments: list[str], tell: Tell, locks: Sequence[int] = ()) -> None:
-    """The installer inherits `locks`: if it outlives this process, nobody writes beside it."""
+    """Run the installer, and pass its output to `tell`. Raises `JobError` if it fails.
+
+    The installer inherits `locks`, so no second installer starts if it outlives this process.
+    """
     last: deque[str] = deque(maxlen=ERROR_LINES)
     fixed = {"PIP_ROOT_USER_ACTION": "ignore", "PIP_USER": "no", "NO_COLOR": "1"}
     with subprocess.Popen(
@@ -149,7 +156,7 @@ def _run(installer: Installer, arguments: list[str], tell: Tell, locks: Sequence
 
 
 def _warn_of_loaded(folder: Path) -> None:
-    """A library that this process has imported already stays as it is."""
+    """Warn of required libraries that this process has already imported in another version."""
     for found in sorted(folder.glob("*.dist-info")):
         name, _, version = found.name.removesuffix(".dist-info").rpartition("-")
         loaded = getattr(sys.modules.get(name.lower()), "__version__", version)

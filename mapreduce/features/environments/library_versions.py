@@ -1,7 +1,8 @@
 """Warns of workers that ran a step with different versions of its libraries.
 
-Finding the libraries of a job takes half a second in each process. So workers report a digest of
-all that they have installed, and tasks look only if these digests differ.
+Finding the libraries that a job uses takes half a second in each process. So each worker
+reports a digest of its installed packages, and tasks list library versions only if the
+digests differ.
 """
 
 import contextlib
@@ -14,11 +15,11 @@ from mapreduce.engine.plan.notes import Note
 from mapreduce.features.outcomes import FullResult
 
 NAMED_WORKERS = 5
-"""Of the workers with one version, at most this many are named."""
+"""The maximum number of workers that a warning names for each library version."""
 
 
 def installed_digest() -> str:
-    """A digest of the names and versions of the distributions that this process can import."""
+    """Return a digest of the names and versions of all importable distributions."""
     names: set[str] = set()
     for folder in filter(None, sys.path):
         with contextlib.suppress(OSError):
@@ -27,7 +28,7 @@ def installed_digest() -> str:
 
 
 def notes(results: Iterable[FullResult]) -> Iterator[Note]:
-    """A warning for each library of which the tasks had several versions.
+    """Yield a warning for each library that the tasks used in more than one version.
 
     >>> had = {"w1": "2.1", "w2": "1.26", "w3": "2.1"}
     >>> [note] = notes(FullResult(worker=w, libraries={"numpy": had[w]}) for w in had)

@@ -1,8 +1,9 @@
-"""Masks what this process prints, for tasks without an executor: inline, replayed and on Spark.
+"""Masks secrets in this process's output, for inline, replayed and Spark tasks.
 
-`sys.stdout` and `sys.stderr` are wrapped. Child processes, libraries in C and loggers that have the
-old streams write past them, so the file descriptors are diverted too, unless they are terminals: a
-debugger needs these, and they are no logs.
+These tasks have no executor to mask their output, so `sys.stdout` and `sys.stderr` are
+wrapped. Child processes, C libraries and existing log handlers bypass the wrappers, so the
+file descriptors are redirected too. Terminals are not redirected, because debuggers need them
+and they are not logs.
 """
 
 import contextlib
@@ -35,10 +36,10 @@ def masked_output(env: Mapping[str, str]) -> Iterator[None]:
 
 @contextlib.contextmanager
 def data_output() -> Iterator[TextIO]:
-    """The standard output, for data: a `masked_output` inside the block does not change it."""
+    """Yield a copy of stdout for job results, which a nested `masked_output` does not mask."""
     stream = sys.stdout
     with contextlib.ExitStack() as stack:
-        with contextlib.suppress(OSError):  # without a descriptor it is not diverted
+        with contextlib.suppress(OSError):  # a stream without a descriptor needs no copy
             copy = os.dup(stream.fileno())
             stream = stack.enter_context(
                 os.fdopen(copy, "w", encoding=stream.encoding, errors=stream.errors)
@@ -73,11 +74,13 @@ def _flush() -> None:
 
 
 def _logs() -> Iterable[list[int]]:
-    """The standard descriptors that are no terminals. Those of one file stay together, so that
-    their lines keep their order."""
+    """Return the stdout and stderr descriptors that are not terminals, grouped by file.
+
+    Descriptors for the same file are redirected together, so their lines keep their order.
+    """
     by_file: dict[tuple[int, int], list[int]] = {}
     for descriptor in (1, 2):
-        with contextlib.suppress(OSError):  # it is closed
+        with contextlib.suppress(OSError):  # the descriptor is closed
             file = os.fstat(descriptor)
             if not os.isatty(descriptor):
                 by_file.setdefault((file.st_dev, file.st_ino), []).append(descriptor)
@@ -86,8 +89,10 @@ def _logs() -> Iterable[list[int]]:
 
 @contextlib.contextmanager
 def _diverted(descriptors: list[int], env: Mapping[str, str]) -> Iterator[None]:
-    """Let the descriptors write to a temporary file, which a thread copies. A pipe would block
-    for ever if C code filled it while it has the GIL."""
+    """Redirect descriptors to a temporary file, which a thread masks and copies to the original.
+
+    A pipe would deadlock if C code filled it while holding the GIL.
+    """
     ended = threading.Event()
     original = os.dup(descriptors[0])
     with tempfile.TemporaryFile("a+b") as file:
@@ -106,7 +111,7 @@ def _diverted(descriptors: list[int], env: Mapping[str, str]) -> Iterator[None]:
 
 
 def _copy(source: int, target: int, env: Mapping[str, str], ended: threading.Event) -> None:
-    """Copy whole lines, so that no value is cut, and at the end the rest."""
+    """Copy and mask a growing file until `ended`, in whole lines so that no secret is split."""
     offset = 0
     unfinished = b""
     is_last = False

@@ -1,6 +1,6 @@
-"""Hides the values of a job's environment variables in what its tasks say.
+"""Hides the values of a job's environment variables, which may be secrets, in task messages.
 
-Text leaves a task in three ways, and each is masked in one place for all that read it later:
+Text leaves a task in four ways, and each is masked in one place:
 
     its result                  `result`, where the attempt ends (`mapreduce.executor.handlers`)
     its error                   `masked_error`, where it becomes text (`mapreduce.executor.child`)
@@ -34,10 +34,12 @@ Span = tuple[int, int]
 
 MASK = "***"
 SHORTEST = 4
-"""Values with fewer characters are short."""
+"""The minimum length of a value that is masked anywhere. Shorter ones must be whole words."""
 SHORTEST_PART = 12
-"""Messages and logs cut long texts. This much of a value's beginning or end is hidden too; it is
-what `reprlib` leaves."""
+"""The minimum length of a secret's prefix or suffix that is masked too.
+
+Messages and logs truncate long strings, and `reprlib` keeps this many characters.
+"""
 _OURS_IN_ERRORS = r"""(?mx)
     ^([ |]+) File\ ".*",\ line\ \d+ (,\ in\ .* (\n\1\ \ .*)*)?  # a frame, with its line of code
     | \([^()\n]+,\ line\ \d+\)                                  # the place of a function
@@ -45,11 +47,14 @@ _OURS_IN_ERRORS = r"""(?mx)
     | (exited\ with\ status | killed\ by\ signal)\ \d+          # the end of a program
     | [\d.,]+\ [KMGT]iB                                         # a limit
     """
-"""All else in an error may come from user code, as our own messages quote keys and items."""
+"""Matches the engine-generated parts of an error, in which short values are not masked.
+
+Everything else may come from user code, because engine messages quote keys and items.
+"""
 
 
 def masked(text: str, env: Mapping[str, str]) -> str:
-    """A text from user code without the values of `env`.
+    """Replace the values of `env` with `MASK` in a string that came from user code.
 
     >>> masked("GET /?key=a%2Fb+cd failed", {"KEY": "a/b cd"})
     'GET /?key=*** failed'
@@ -60,7 +65,7 @@ def masked(text: str, env: Mapping[str, str]) -> str:
 
 
 def masked_ours(text: str, env: Mapping[str, str]) -> str:
-    """A text of the engine without the long values of `env`.
+    """Mask the values of `env` in an engine-generated string, except for very short values.
 
     >>> masked_ours("task 1 has read /sesame", {"DEBUG": "1", "WORD": "sesame"})
     'task 1 has read /***'
@@ -69,7 +74,7 @@ def masked_ours(text: str, env: Mapping[str, str]) -> str:
 
 
 def masked_error(text: str, env: Mapping[str, str]) -> str:
-    """The text of an exception without the values of `env`. Its places stay readable.
+    """Mask the values of `env` in an error message, keeping line numbers and offsets readable.
 
     >>> masked_error("in Sum.reduce (sum.py, line 1), at the key 1", {"DEBUG": "1"})
     'in Sum.reduce (sum.py, line 1), at the key ***'
@@ -79,12 +84,12 @@ def masked_error(text: str, env: Mapping[str, str]) -> str:
 
 
 def counter_name(name: str, env: Mapping[str, str]) -> str:
-    """The name of a user's counter without the values. Those that get one name are added up."""
+    """Mask the values of `env` in a counter's name. Counters with equal results are added up."""
     return masked(name, env) if env and isinstance(name, str) else name
 
 
 def counter_warnings(names: Collection[str], env: Mapping[str, str]) -> tuple[Note, ...]:
-    """Programs read counters as results, so there is a warning if a name has changed."""
+    """Return a warning if masking changes a counter's name, because programs read counters."""
     if not (env and (renamed := {counter_name(name, env) for name in names}.difference(names))):
         return ()
     text = (
@@ -95,8 +100,10 @@ def counter_warnings(names: Collection[str], env: Mapping[str, str]) -> tuple[No
 
 
 def result(done: FullResult, env: Mapping[str, str]) -> FullResult:
-    """The result without the values in its keys, notes and lines of code. Its counters stay: a
-    value such as "input" must not rename those of the engine."""
+    """Mask the values of `env` in the keys, notes and source lines of a task's result.
+
+    Counters are not masked here, because a value such as "input" would rename built-in counters.
+    """
     if not env:
         return done
     users = functools.partial(masked, env=env)
@@ -115,8 +122,10 @@ def result(done: FullResult, env: Mapping[str, str]) -> FullResult:
 
 
 def outcome(ended: Outcome, env: Mapping[str, str]) -> Outcome:
-    """The outcome without the values in its output, and in what the executor has added to its
-    error and its result."""
+    """Mask the values of `env` in an attempt's printed output, error and result.
+
+    The child process has masked the error and result already, but the executor adds to them.
+    """
     if not env:
         return ended
     return replace(
@@ -128,8 +137,10 @@ def outcome(ended: Outcome, env: Mapping[str, str]) -> Outcome:
 
 
 def warn_of_short(env: Mapping[str, str]) -> None:
-    """Tell who submits a job of its short values. It is no note of the run, which other users would
-    read."""
+    """Print a warning for each variable whose value is too short to be masked safely.
+
+    The warning is not a note of the run, because other users can read those.
+    """
     for name, value in env.items():
         if _is_short(value):
             _warn_once(name)
@@ -150,7 +161,7 @@ def _changed(struct: S, **changes: Callable[[str], str]) -> S:
 
 
 def _hidden(text: str, spans: Iterable[Span]) -> str:
-    """The text with a mask for each span. Spans that overlap or touch get one."""
+    """Replace each span of the text with `MASK`, merging spans that overlap or touch."""
     parts: list[str] = []
     end = None
     for start, stop in sorted(spans):
@@ -165,7 +176,7 @@ def _is_short(value: str) -> bool:
 
 
 def _short_spans(text: str, env: Mapping[str, str]) -> Iterator[Span]:
-    r"""Where short values are whole words. One may also begin after an escape such as \n."""
+    r"""Yield the spans where short values occur as whole words, also after an escape like \n."""
     for value in filter(_is_short, env.values()):
         for form in set(_forms(value.strip())):
             word = rf"(?:(?<!\w)|(?<=\\[nrt])){re.escape(form)}(?!\w)"
@@ -173,7 +184,7 @@ def _short_spans(text: str, env: Mapping[str, str]) -> Iterator[Span]:
 
 
 def _long_spans(text: str, env: Mapping[str, str]) -> Iterator[Span]:
-    """Where long values, their beginnings and their ends are."""
+    """Yield the spans where long values, or their prefixes or suffixes, occur in the text."""
     backwards = text[::-1]
     for value in env.values():
         for form in _long_forms(value):
@@ -183,7 +194,7 @@ def _long_spans(text: str, env: Mapping[str, str]) -> Iterator[Span]:
 
 
 def _beginnings(form: str, text: str) -> Iterator[Span]:
-    """Where the text has `form`, or at least its first `SHORTEST_PART` characters.
+    """Yield the spans that match `form`, or at least its first `SHORTEST_PART` characters.
 
     >>> list(_beginnings("0123456789abcdef", "0123456789a, 0123456789abc..."))
     [(13, 26)]
@@ -199,12 +210,12 @@ def _beginnings(form: str, text: str) -> Iterator[Span]:
 
 @functools.lru_cache(256)
 def _long_forms(value: str) -> set[str]:
-    """The forms of a value and of each of its lines, unless these are short."""
+    """Return the plain and escaped forms of a value and its lines, omitting short ones."""
     texts = {value, *map(str.strip, value.splitlines())}
     return {form for text in texts if len(text) >= SHORTEST for form in _forms(text)}
 
 
 def _forms(text: str) -> tuple[str, ...]:
-    """The text, also as Python, JSON and URLs escape it."""
+    """Return the string itself and its escaped forms in Python, JSON and URLs."""
     escaped = repr(text)[1:-1], repr(text.encode())[2:-1], json.dumps(text)[1:-1]
     return text, *escaped, quote(text), quote(text, safe=""), quote_plus(text)

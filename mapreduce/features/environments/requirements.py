@@ -1,8 +1,9 @@
 """Reads the libraries that a job requires, in the format of pip's requirements files.
 
-A job has the text, not the path, as workers have other files than the user. Local packages, and
-what `--find-links` and `-c` name by a relative path, are sent as side files. A line that names
-something local gets a comment with its digest, so the text changes whenever the content does.
+A job contains the text of its requirements, because workers can't read the user's files.
+Local packages, and relative paths after `--find-links` and `-c`, are sent as side files. A
+line that names a local file receives a comment with the file's digest, so the text changes
+whenever the file does.
 
     sent line = ["--find-links " | "--constraint "] path comment
               | name [extras] " @ file://" quoted-path [fragment] [marker] [options] comment
@@ -22,7 +23,7 @@ from mapreduce.errors import JobError
 Declared = str | os.PathLike[str] | Sequence[str]
 """The path of a requirements file, or its lines."""
 
-# Compiled at their first use: every job imports this module, and few have requirements.
+# The patterns are not precompiled, because every job imports this module but few use it.
 _COMMENT = r"(^|\s)#.*"
 _INCLUDE = r"(?:-r\s*|--requirement[=\s]\s*)(.+)"
 _LOCAL_OPTION = r"(-f|--find-links|-c|--constraint)[=\s]\s*(?!.*\$\{)(\S+)"
@@ -42,11 +43,11 @@ _PROJECT = r"-e\b.*|--editable\b.*|[./].*"
 
 
 class InstallTask(Task, frozen=True, kw_only=True):
-    """Only install the job's requirements. A worker asks this of a sandbox."""
+    """A task that only installs the job's requirements. A worker runs it in a sandbox."""
 
 
 def read(declared: Declared) -> str:
-    """The requirements without comments, and with the files that `-r` includes. Raises `JobError`.
+    """Return the requirements without comments and with `-r` expanded. Raises `JobError`.
 
     >>> read(["numpy==2.1  # for arrays", "", "tokenizers"])
     'numpy==2.1\\ntokenizers'
@@ -62,7 +63,7 @@ def read(declared: Declared) -> str:
 
 
 def sent_files(text: str) -> list[str]:
-    """The files that a job sends for a result of `read`."""
+    """Return the local files that must be sent with the requirements that `read` returned."""
     return list(dict.fromkeys(map(_sent_path, re.finditer(_SENT, text))))
 
 
@@ -71,7 +72,7 @@ def has_local_files(text: str) -> bool:
 
 
 def with_files_at(text: str, path_of: Callable[[str], str | os.PathLike[str]]) -> str:
-    """A result of `read` with the paths that its sent files, given by name, have elsewhere.
+    """Replace the path of each sent file in the requirements with `path_of(file name)`.
 
     >>> print(with_files_at("--find-links /here/a.whl  # sent, sha256 1f", "/there/{}".format))
     --find-links /there  # sent, sha256 1f
@@ -124,15 +125,17 @@ def _cleaned(lines: Iterable[str], folder: Path, including: tuple[Path, ...]) ->
 
 
 def _path(place: str, folder: Path) -> str:
-    """The local path for a path or a URL. "" for other URLs, and for a file: URL of something that
-    is not here, as the workers may have it."""
+    """Return the local path that a requirement's path or URL refers to, or else "".
+
+    A file: URL that does not exist here also gives "", because it may exist on the workers.
+    """
     if url := re.fullmatch(_FILE_URL, place):
         return unquote(url[1]) if (folder / unquote(url[1])).exists() else ""
     return "" if "://" in place or "${" in place else place
 
 
 def _sent_package(line: re.Match[str], path: Path) -> str:
-    """The line for a wheel or a source archive, however it was written."""
+    """Return the normalized requirement line, with digest, for a local wheel or source archive."""
     is_wheel = path.suffix == ".whl"
     if is_wheel and line[0] == line["place"]:
         return _sent("", path)
@@ -146,7 +149,10 @@ def _sent_package(line: re.Match[str], path: Path) -> str:
 
 
 def _local(option: str, folder: Path, name: str) -> list[str]:
-    """The lines for an option with a path. Workers must have an absolute one themselves."""
+    """Return the requirement lines for `--find-links` or `--constraint` with a local path.
+
+    Files at a relative path are sent with the job. An absolute path must exist on the workers.
+    """
     path = (folder / name).absolute()
     files = [path]
     if option == _FIND_LINKS:
@@ -161,7 +167,7 @@ def _sent(option: str, path: Path) -> str:
 
 
 def _digest(path: Path) -> str:
-    """Of a file, or of the files directly in a folder."""
+    """Return the SHA-256 digest of a file, or of the files directly inside a folder."""
     digest = hashlib.sha256()
     for one in sorted(filter(Path.is_file, path.iterdir())) if path.is_dir() else [path]:
         with one.open("rb") as file:

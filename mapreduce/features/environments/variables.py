@@ -1,7 +1,8 @@
 """The environment variables that a job declares for its tasks.
 
-Their values may be secrets. The master keeps them apart, and its specifications have tokens in
-their place (`mapreduce.cluster.master.vault`). What tasks print is masked before it is shown.
+Their values may be secrets. The master stores the values separately, and replaces them with
+tokens in job specs (see `mapreduce.cluster.master.vault`). Task output is masked before it is
+shown.
 """
 
 import contextlib
@@ -15,11 +16,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from mapreduce.errors import JobError
 
 Declared = Mapping[str, object] | Iterable[str]
-"""Values by name, or texts NAME=VALUE or NAME. A name alone, or with the value None, stands for
-its value in the program that starts the job."""
+"""Declared variables: a mapping of names to values, or "NAME=VALUE" and "NAME" strings.
+
+A name without a value, or with None, takes its value from the program that starts the job.
+"""
 
 TOTAL_LIMIT = 100_000
-"""Of all names and values, in bytes. Linux starts no process with a variable above 128 KiB."""
+"""The maximum bytes of all names and values together. Linux rejects a variable over 128 KiB."""
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _RESERVED = {
     "CUDA_VISIBLE_DEVICES": "the worker sets it: ask for gpus instead",
@@ -31,7 +34,7 @@ _RESERVED = {
 
 
 def parsed(declared: Declared) -> dict[str, str | None]:
-    """The declared values by name. Raises `JobError` for a name that is not allowed.
+    """Return the declared values by name. Raises `JobError` for a name that is not allowed.
 
     >>> parsed(["TOKEN", "MODE=a=b", "EMPTY="]), parsed({"ROUNDS": 3})
     ({'TOKEN': None, 'MODE': 'a=b', 'EMPTY': ''}, {'ROUNDS': '3'})
@@ -47,7 +50,10 @@ def parsed(declared: Declared) -> dict[str, str | None]:
 
 
 def resolved(declared: Declared) -> dict[str, str]:
-    """All values, with those from this process. Raises `JobError` if one is not set here."""
+    """Return the variables, taking omitted values from this process's environment.
+
+    Raises `JobError` if such a variable is not set.
+    """
     values = {
         name: os.environ.get(name) if value is None else value
         for name, value in parsed(declared).items()
@@ -61,9 +67,10 @@ def resolved(declared: Declared) -> dict[str, str]:
 
 
 def check(values: Mapping[str, str]) -> None:
-    """Raise `JobError` unless a process can have these variables. No error has a value in it."""
+    """Raise `JobError` for invalid, reserved or oversized variables, without showing a value."""
     for number, (name, value) in enumerate(values.items(), 1):
-        if not (isinstance(name, str) and _NAME.fullmatch(name)):  # it may be a misplaced value
+        # The error omits the invalid name, because it may be a misplaced secret.
+        if not (isinstance(name, str) and _NAME.fullmatch(name)):
             raise JobError(
                 f"environment variable number {number} of the job has no valid name: use letters, "
                 "digits and '_', and don't begin with a digit"
@@ -94,8 +101,9 @@ def applied(values: Mapping[str, str]) -> Iterator[None]:
 
 
 def fingerprint(values: Mapping[str, str]) -> str:
-    """A digest that changes with every name and value; "" if there are none. It is slow on purpose
-    (scrypt, RFC 7914), so that trying out passwords against it is slow too.
+    """Return a digest of all names and values, or "" if there are none.
+
+    The digest is deliberately slow (scrypt, RFC 7914), to make guessing secrets from it slow.
 
     >>> fingerprint({"A": "1"}) == fingerprint({"A": "1"}) != fingerprint({"A": "2"})
     True
