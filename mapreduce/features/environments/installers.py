@@ -68,12 +68,12 @@ def pip_settings() -> dict[str, str]:
         files.read(_pip_files())
     except (configparser.Error, UnicodeDecodeError) as error:
         raise JobError(f"the settings of pip on this machine can't be read: {error}") from None
-    given = [item for name in ("global", "install") if name in files for item in files.items(name)]
-    given += [(name[4:], value) for name, value in os.environ.items() if name.startswith("PIP_")]
-    found = {name.lower().replace("_", "-").lstrip("-"): value for name, value in given if value}
-    if found.get(_NO_INDEX, "").lower() in ("0", "n", "no", "f", "false", "off"):
-        del found[_NO_INDEX]
-    return {name: value for name, value in found.items() if name in (*_IN_UV, _NO_INDEX)}
+    items = [item for name in ("global", "install") if name in files for item in files.items(name)]
+    items += [(name[4:], value) for name, value in os.environ.items() if name.startswith("PIP_")]
+    config = {name.lower().replace("_", "-").lstrip("-"): value for name, value in items if value}
+    if config.get(_NO_INDEX, "").lower() in ("0", "n", "no", "f", "false", "off"):
+        del config[_NO_INDEX]
+    return {name: value for name, value in config.items() if name in (*_IN_UV, _NO_INDEX)}
 
 
 def _pip_files() -> list[Path]:

@@ -148,17 +148,17 @@ def _run(installer: Installer, arguments: list[str], tell: Tell, locks: Sequence
             tell(line)
     if process.returncode:
         name = installer.name
-        said = "\n".join(f"  {line}" for line in last)
+        output = "\n".join(f"  {line}" for line in last)
         raise JobError(
             f"{name} could not install the job's requirements (exit code {process.returncode}); "
-            f"correct them, or the settings of {name} on this machine. It said:\n{said}"
+            f"correct them, or the settings of {name} on this machine. It said:\n{output}"
         )
 
 
 def _warn_of_loaded(folder: Path) -> None:
     """Warn of required libraries that this process has already imported in another version."""
-    for found in sorted(folder.glob("*.dist-info")):
-        name, _, version = found.name.removesuffix(".dist-info").rpartition("-")
+    for info in sorted(folder.glob("*.dist-info")):
+        name, _, version = info.name.removesuffix(".dist-info").rpartition("-")
         loaded = getattr(sys.modules.get(name.lower()), "__version__", version)
         if str(loaded) != version:
             _print(f"warning: {name} {loaded} is loaded already, and is used instead of {version}")

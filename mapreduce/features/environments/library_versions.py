@@ -41,7 +41,7 @@ def notes(results: Iterable[FullResult]) -> Iterator[Note]:
             workers.setdefault(library, {}).setdefault(version, set()).add(result.worker)
     for library, by_version in sorted(workers.items()):
         if len(by_version) > 1:
-            where = "; ".join(f"{one} on {_named(by_version[one])}" for one in sorted(by_version))
+            where = "; ".join(f"{v} on {_named(by_version[v])}" for v in sorted(by_version))
             yield Note(
                 topic="warning",
                 text=f"workers have different versions of {library}: {where}. Results may depend "

@@ -90,7 +90,10 @@ def counter_name(name: str, env: Mapping[str, str]) -> str:
 
 def counter_warnings(names: Collection[str], env: Mapping[str, str]) -> tuple[Note, ...]:
     """Return a warning if masking changes a counter's name, because programs read counters."""
-    if not (env and (renamed := {counter_name(name, env) for name in names}.difference(names))):
+    if not env:
+        return ()
+    renamed = {counter_name(name, env) for name in names}.difference(names)
+    if not renamed:
         return ()
     text = (
         f"names of counters, such as {min(renamed)!r}, had the value of an environment variable, "
@@ -111,13 +114,13 @@ def result(done: FullResult, env: Mapping[str, str]) -> FullResult:
     return replace(
         done,
         largest_key=done.largest_key and _changed(done.largest_key, key=users),
-        heavy_keys=tuple(_changed(one, key=users) for one in done.heavy_keys),
+        heavy_keys=tuple(_changed(heavy, key=users) for heavy in done.heavy_keys),
         skipped=tuple(
-            _changed(one, position=users, item=users, error=ours) for one in done.skipped
+            _changed(record, position=users, item=users, error=ours) for record in done.skipped
         ),
-        notes=tuple(_changed(one, text=ours, subject=ours) for one in done.notes),
-        sightings={key: _changed(one, complaint=ours) for key, one in done.sightings.items()},
-        profile=tuple(_changed(one, source=ours) for one in done.profile),
+        notes=tuple(_changed(note, text=ours, subject=ours) for note in done.notes),
+        sightings={key: _changed(seen, complaint=ours) for key, seen in done.sightings.items()},
+        profile=tuple(_changed(line, source=ours) for line in done.profile),
     )
 
 
@@ -180,7 +183,7 @@ def _short_spans(text: str, env: Mapping[str, str]) -> Iterator[Span]:
     for value in filter(_is_short, env.values()):
         for form in set(_forms(value.strip())):
             word = rf"(?:(?<!\w)|(?<=\\[nrt])){re.escape(form)}(?!\w)"
-            yield from (found.span() for found in re.finditer(word, text))
+            yield from (match.span() for match in re.finditer(word, text))
 
 
 def _long_spans(text: str, env: Mapping[str, str]) -> Iterator[Span]:

@@ -169,7 +169,7 @@ def _sent(option: str, path: Path) -> str:
 def _digest(path: Path) -> str:
     """Return the SHA-256 digest of a file, or of the files directly inside a folder."""
     digest = hashlib.sha256()
-    for one in sorted(filter(Path.is_file, path.iterdir())) if path.is_dir() else [path]:
-        with one.open("rb") as file:
-            digest.update(os.fsencode(one.name) + hashlib.file_digest(file, "sha256").digest())
+    for entry in sorted(filter(Path.is_file, path.iterdir())) if path.is_dir() else [path]:
+        with entry.open("rb") as file:
+            digest.update(os.fsencode(entry.name) + hashlib.file_digest(file, "sha256").digest())
     return digest.hexdigest()
