@@ -1,4 +1,5 @@
-"""Runs attempts in child processes. Here the engine's tasks meet the features.
+"""Runs task attempts in child processes, and connects the engine's tasks to the features.
 
-`executor` is the parent's side, `child` the child's, and `handlers` has each kind of task.
+Read `executor` first, which is the parent's side. `child` is the child's side, and `handlers`
+contains the function for each kind of task.
 """

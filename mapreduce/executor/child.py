@@ -47,37 +47,46 @@ if TYPE_CHECKING:
     from mapreduce.executor.warm.resting import Resting
 
 _PACKAGE = str(Path(__file__).parents[1]) + os.sep, "mapreduce/engine/shuffle/", "mapreduce/data/"
-"""Tracebacks are shown from the first frame outside of this folder. Frames of the compiled core
-have the relative paths of its build."""
+"""Path prefixes of the engine's frames, which are cut from the start of a task's traceback.
+
+The relative prefixes match frames of the compiled extensions, which carry their build paths.
+"""
 _THREAD_LEFT = (
     "warning: a thread still runs the job's code after its task has ended, and what it emits is "
     "lost: join it in cleanup()"
 )
 _KEPT_BYTES = 64 << 20
-"""As much as glibc keeps on its own, once a process has freed a buffer of nearly 32 MiB."""
+"""The amount of freed memory that malloc keeps for reuse.
+
+glibc would keep as much by itself once the process had freed a buffer of nearly 32 MiB.
+"""
 _EXIT_S = 60.0
-"""How long a task pauses so that its process can clean up and exit."""
+"""How long a task is paused after the parent dies, so that the watcher thread can clean up."""
 
 _messages: msgspec.msgpack.Decoder[list[Message]] = msgspec.msgpack.Decoder(list[Message])
 
 
 def main(fd: int, parent_pipe: int, scratch: str) -> None:
-    """Run tasks that arrive on the socket `fd` until the parent exits, which closes `parent_pipe`.
-    `scratch` is the process's own folder."""
+    """Run the tasks that arrive on the socket `fd`, until the parent exits.
+
+    `parent_pipe` closes when the parent exits. `scratch` is this process's scratch folder.
+    """
     for inherited in (fd, parent_pipe):
         os.set_inheritable(inherited, False)
     killing.adopt_orphans()
     killing.resume_on_parent_death()  # the parent may have stopped this process
     watcher = threading.Thread(target=_end_with_parent, args=(parent_pipe, scratch), daemon=True)
     watcher.start()
-    # A slow regular expression lets no other thread run, but it does call handlers of signals.
+    # A slow regular expression holds the GIL, which blocks the watcher, but it does run
+    # signal handlers. So a handler pauses the main thread when the parent's pipe closes.
     signal.signal(signal.SIGIO, lambda *_: watcher.join(_EXIT_S))
     killing.signal_when_closed(parent_pipe)
     for stream in (sys.stdout, sys.stderr):
         # Line buffering, so that a crash loses no complete line.
         stream.reconfigure(line_buffering=True, errors="backslashreplace")  # type: ignore[union-attr]
     collect_seldom()
-    with contextlib.suppress(OSError, EOFError):  # the parent has exited; `_end_with_parent` acts
+    # These errors mean that the parent has exited, which `_end_with_parent` handles.
+    with contextlib.suppress(OSError, EOFError):
         connection: Connection[bytes, bytes] = Connection(fd)
         config = msgspec.msgpack.decode(connection.recv_bytes(), type=ChildConfig)
         Child(config, connection, scratch).serve()
@@ -86,21 +95,23 @@ def main(fd: int, parent_pipe: int, scratch: str) -> None:
 
 
 def collect_seldom() -> None:
-    """With millions of live pairs, garbage collections are slow and free nothing."""
+    """Make garbage collections rare: with millions of live pairs they are slow and useless."""
     gc.freeze()
     gc.set_threshold(100_000, 50, 100)
     gc.enable()
 
 
 def _end_with_parent(parent_pipe: int, scratch: str) -> None:
-    """Wait for the parent to exit, then clean up. Nothing is ever written to the pipe, so the read
-    returns only when the parent's end is closed."""
+    """Wait for the parent to exit, then clean up and kill this process.
+
+    Nothing is ever written to the pipe, so the read returns only when the parent's end closes.
+    """
     os.read(parent_pipe, 1)
     _exit(scratch)
 
 
 def _exit(scratch: str) -> None:
-    # A parent that exits normally does this itself; one that was killed can't.
+    # The parent normally does this cleanup, but it can't if it was killed.
     remove(scratch)
     killing.kill_descendants()
     os.killpg(os.getpgrp(), signal.SIGKILL)
@@ -139,7 +150,8 @@ class Child:
         self._rested = Rested()
         self._resting: Resting | None = None
         if config.may_rest:
-            from mapreduce.executor.warm import resting  # only the runs of programs need it
+            # Imported lazily, because only a program's local runs keep processes between runs.
+            from mapreduce.executor.warm import resting
 
             self._resting = resting.Resting()
         keep = self._resting.results.result if self._resting else None
@@ -149,7 +161,7 @@ class Child:
         self._updates: deque[MapOutputUpdate] = deque()
 
     def serve(self) -> None:
-        """Carry out the parent's messages until it exits. Returns if no further run can follow."""
+        """Handle the parent's messages. Return when a run ends and no results are kept."""
         while True:
             for message in self._next():
                 match message:
@@ -162,12 +174,14 @@ class Child:
                         self._updates.clear()
                         gc.collect(1)  # a few objects in a cycle may hold megabytes
                     case MapOutputUpdate():
-                        self._updates.append(message)  # it may arrive before its attempt
+                        self._updates.append(message)  # an update may arrive before its task
                     case Rest():
                         if not self._rest():
                             return
                         if not self._connection.poll(message.idle_s):
-                            os._exit(IDLE_EXIT)  # it has neither a folder nor descendants
+                            # No cleanup is needed, because an idle process has no folder or
+                            # children.
+                            os._exit(IDLE_EXIT)
                     case Resume():
                         assert self._resting is not None
                         self._config = message.config
@@ -189,7 +203,7 @@ class Child:
         )
 
     def _rest(self) -> bool:
-        """End the run. Returns True if this process has results for another."""
+        """Unload the finished run. Return True if `per_process` results remain for later runs."""
         assert self._resting is not None
         self._store = self._subjob = None
         self._updates.clear()
@@ -204,7 +218,7 @@ class Child:
         return bool(self._rested.kept)
 
     def _next_update(self) -> MapOutputUpdate:
-        """The next update for the running attempt. No other messages arrive while it runs."""
+        """Wait for the next map output update. No other messages arrive during an attempt."""
         while not self._updates:
             self._updates += (m for m in self._next() if isinstance(m, MapOutputUpdate))
         return self._updates.popleft()
@@ -228,7 +242,7 @@ class Child:
         except LoadedOnce:
             return Outcome(attempt=task_spec.attempt, spent=True)
         except BaseException as error:
-            # Also SystemExit: later tasks need this process.
+            # Catch SystemExit too, because later tasks need this process.
             return Outcome(
                 attempt=task_spec.attempt,
                 error=self._described(error, subjob),
@@ -237,13 +251,13 @@ class Child:
         return Outcome(attempt=task_spec.attempt, result=result)
 
     def _clean_up(self) -> bool:
-        """Kill the processes that a task has left. Returns True if this one can run more tasks."""
+        """Kill a task's leftover processes. Return True if this process can run more tasks."""
         has_thread = threading.active_count() > self._threads and has_own_thread()
         if has_thread:
             with contextlib.suppress(OSError, ValueError):  # user code may have closed the stream
                 print(_THREAD_LEFT, file=sys.stderr)
         if killing.kill_descendants():
-            self._code.unload()  # its modules may depend on the killed processes
+            self._code.unload()  # the job's modules may depend on the killed processes
             if pools.may_have_servers():
                 pools.remove_leftovers()
                 return False
@@ -253,7 +267,7 @@ class Child:
         if self._store is None:
             self._store = pickle.loads(self._config.open_store)()
             start_threads(self._store)
-            # Before any user code runs, and after the threads of this package have started.
+            # Set the limits after the store's threads have started, but before any user code.
             worker_limits.apply_rlimits(self._config.allowance)
             _tune_malloc(self._config.allowance, subjob)
             self._threads = self._threads or threading.active_count()
@@ -273,7 +287,7 @@ class Child:
         return handlers.dispatch(host, subjob, task_spec)
 
     def _tell_of_installing(self, attempt: AttemptId, line: str) -> None:
-        """While the job's requirements are installed, that is the attempt's status."""
+        """Print a line of installer output, and report it as the attempt's status."""
         text = f"requirements: {line}" if line else ""
         if text:
             print(text, file=sys.stderr)
@@ -290,8 +304,10 @@ class Child:
 
 
 def within(allowed: worker_limits.WorkerLimits, subjob: SubjobSpec) -> SubjobSpec:
-    """Lower the job's `memory_bytes` to half of the worker's memory limit, so that tasks spill
-    before they reach the limit."""
+    """Return the subjob with `memory_bytes` capped at half the worker's limit for one task.
+
+    This makes tasks spill before they reach the limit.
+    """
     limit = allowed.task_memory_bytes // 2
     if not limit or subjob.spec.memory_bytes <= limit:
         return subjob
@@ -300,22 +316,25 @@ def within(allowed: worker_limits.WorkerLimits, subjob: SubjobSpec) -> SubjobSpe
 
 
 def _tune_malloc(allowed: worker_limits.WorkerLimits, subjob: SubjobSpec) -> None:
-    """Keep freed buffers in a worker's tasks, unless they would count against a limit. Local tasks
-    receive no chunks: they would gain little time, for a higher peak."""
+    """Let malloc keep freed buffers on a worker, unless they would count against a limit.
+
+    Local tasks are excluded because they receive no chunks from the store. They would gain
+    little time, at the cost of a higher peak memory.
+    """
     if allowed.worker and not (allowed.memory_mb or subjob.spec.memory_limit_bytes):
         keep_freed_memory(_KEPT_BYTES)
 
 
 def full_disk(error: BaseException) -> bool:
-    """True if the error means that a disk is full."""
+    """Return True if the error means that a disk is full."""
     return isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT)
 
 
 def describe(error: BaseException, env: Mapping[str, str]) -> str:
-    """Format an error for the user, with the traceback from the first frame of user code, and
-    without the values of the job's variables `env`.
+    """Format an error for the user, masking the values of the job's variables `env`.
 
-    An error of this system without user code in its traceback is one line.
+    The traceback starts at the first frame of user code. A `DynamoError` without user code in
+    its traceback is shown without a traceback.
     """
     trace = error.__traceback__
     while trace is not None and trace.tb_frame.f_code.co_filename.startswith(_PACKAGE):

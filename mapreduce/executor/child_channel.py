@@ -22,7 +22,10 @@ SMALL_BYTES = 64 << 10
 
 
 class ChildChannel:
-    """The parent's end. Any thread may call `enqueue`, only the slot's thread the rest."""
+    """The parent's end of a child's socket.
+
+    Any thread may call `enqueue`. Only the slot's thread may call the other methods.
+    """
 
     def __init__(self, connection: "Connection[bytes, bytes]") -> None:
         self._connection = connection
@@ -36,8 +39,7 @@ class ChildChannel:
         return bool(self._waiting)
 
     def send(self, messages: Sequence[SubjobSpec | Task | Rest | Resume]) -> None:
-        """Send messages, and block until the socket has accepted them. Raises OSError if the child
-        has died."""
+        """Send messages, blocking until the socket accepts them. Raises OSError if the child died."""
         with self._sending:
             self._connection.send_bytes(msgspec.msgpack.encode(messages))
 
@@ -51,7 +53,7 @@ class ChildChannel:
                 self._sending.release()
 
     def flush(self) -> None:
-        """Send queued messages while the socket is writable. Blocks for a large one."""
+        """Send queued messages while the socket is writable. A large message may block."""
         if self._waiting:
             with self._sending:
                 self._send(None)

@@ -40,29 +40,29 @@ from mapreduce.features.outcomes import Outcome
 from mapreduce.features.skipping import search
 
 IDLE_S = 60.0
-"""A process with a job's variables, libraries or resources ends after this time without a task."""
+"""The idle time after which a process with job-specific variables, libraries or resources ends."""
 
 
 @dataclass(slots=True)
 class _Attempt:
-    """An attempt that was started."""
+    """The state of an attempt that is running, or waiting for a slot."""
 
     subjob: SubjobSpec
     task_spec: Task
-    """Includes all map output updates so far."""
+    """The task, including all map output updates received so far."""
     slot: Slot | None = None
-    """None while it waits for one."""
+    """The slot that runs the attempt, or None while the attempt is waiting."""
     process: TaskProcess | None = None
-    """None until its slot has one for it."""
+    """The process that runs the attempt, or None until the slot has provided one."""
     began: float = 0.0
     is_installing: bool = False
-    """True while its process says that it waits for the job's requirements."""
+    """Whether the task process reports that it is installing or awaiting the requirements."""
     has_installer: bool = False
-    """True while its slot runs the sandbox that installs them."""
+    """Whether the slot is running a separate sandbox that installs the job's requirements."""
     installer_output: str = ""
 
     def limit_time(self) -> None:
-        """Start its time limit, which covers neither installing nor waiting for maps."""
+        """Restart the attempt's time limit, or suspend it while installing or awaiting maps."""
         if self.process:
             is_free = self.is_installing or self.has_installer or is_early(self.task_spec)
             self.process.limit_time(0.0 if is_free else self.subjob.spec.time_limit_s)
@@ -73,7 +73,7 @@ class _Attempt:
 
 
 class _Killed(Exception):
-    """The attempt was killed before its next run in a process could start."""
+    """The attempt was killed before its task could be sent to a process."""
 
 
 def _clean(limits: WorkerLimits, cache: Path) -> None:
@@ -84,12 +84,17 @@ def _clean(limits: WorkerLimits, cache: Path) -> None:
 class Executor:
     """Runs `slots` attempts at a time, in child processes that each belong to one run.
 
-    `open_store` is pickled and called once in each child. It returns the store with the job's code
-    (`store_keys.code(run)`), the pieces and, with `files="store"`, the inputs and outputs.
-    `on_done` is called from a thread of the executor, once for each started attempt that was
-    neither killed nor returned. `place` names this machine in errors. `allowance` has the limits
-    set by the machine's owner. `open_gate` opens a connection to the store for each sandboxed
-    process. `spares` has the processes with kept results, and gets them at the end.
+    Args:
+        slots: The number of attempts that can run at once.
+        open_store: Pickled, and called once in each child. It returns the store that contains
+            the job's code, the pieces and, with `files="store"`, the inputs and outputs.
+        on_done: Called from an executor thread with the outcome of each started attempt,
+            except those passed to `kill` or dropped by `return_prefetched`.
+        files: Whether inputs and outputs are local or in the store.
+        place: The name of this machine in error messages.
+        allowance: The worker limits that the machine's owner has set.
+        open_gate: Opens a store proxy endpoint for each sandboxed process.
+        spares: Supplies processes with kept `per_process` results, and takes them back at the end.
     """
 
     def __init__(
@@ -112,10 +117,10 @@ class Executor:
         self._monitor = ResourceMonitor(allowance) if allowance.limited else None
         self._on_done = on_done
         self._lock = RLock()
-        """Protects the tables below."""
+        """Protects the slot and attempt state below."""
         self._slots = Slots(allowance)
         self._inboxes: dict[Slot, SimpleQueue[_Attempt | None]] = {}
-        """The next attempt of each slot; None only wakes its thread."""
+        """The queue that passes attempts to each slot's thread. None only wakes the thread."""
         self._waiting: dict[AttemptId, _Attempt] = {}
         self._running: dict[AttemptId, _Attempt] = {}
         self._progress: dict[AttemptId, AttemptProgress] = {}
@@ -130,7 +135,8 @@ class Executor:
             cleaner.start()
             for thread in self._threads:
                 thread.start()
-        except BaseException:  # such as a signal: without an object, no caller could stop them
+        # Stop the threads even on Ctrl-C, because the caller has no object to close.
+        except BaseException:
             self.close()
             raise
 
@@ -149,7 +155,7 @@ class Executor:
             return tuple(self._progress.values())
 
     def printed(self) -> dict[AttemptId, str]:
-        """The end of the output that each running attempt has printed so far."""
+        """Return the end of the output that each running attempt has printed so far."""
         with self._lock:
             return {
                 id: masking.masked(
@@ -172,7 +178,7 @@ class Executor:
             return self._window.work_s(len(self._waiting), len(self._threads))
 
     def _stuck(self) -> int:
-        """How many slots run a long task."""
+        """Return the number of slots whose attempts have run for longer than `STUCK_S`."""
         now = time.monotonic()
         running = self._running.values()
         return sum(a.slot.claim.slots for a in running if a.slot and now - a.began > STUCK_S)
@@ -194,8 +200,10 @@ class Executor:
             return tuple(id for id, attempt in attempts.items() if is_early(attempt.task_spec))
 
     def update_reduce(self, update: MapOutputUpdate) -> bool:
-        """Pass further pieces to an early reduce. Returns False if an earlier update was lost: then
-        the master has to send all pieces again."""
+        """Pass new pieces to a reduce attempt that started before all maps had finished.
+
+        Returns False if an earlier update was lost, so the master must send all pieces again.
+        """
         with self._lock:
             attempt = (self._running | self._waiting).get(update.attempt)
             if attempt is None or not is_early(attempt.task_spec):
@@ -210,7 +218,7 @@ class Executor:
         return True
 
     def return_prefetched(self) -> tuple[AttemptId, ...]:
-        """Drop and return the waiting attempts if they wait for long tasks only."""
+        """Drop the prefetched attempts if only long tasks are ahead of them. Return their IDs."""
         with self._lock:
             oldest = next(iter(self._waiting.values()), None)
             if oldest is None or not self._running or self._stuck() < self._slots.taken:
@@ -224,7 +232,8 @@ class Executor:
     def kill(self, attempt: AttemptId) -> None:
         """Kill an attempt with its whole process tree. `on_done` is not called for it.
 
-        Returns immediately. Does nothing if the attempt is not running."""
+        Returns immediately. Does nothing if the attempt is neither running nor waiting.
+        """
         with self._lock:
             self._waiting.pop(attempt, None)
             running = self._running.pop(attempt, None)
@@ -235,12 +244,12 @@ class Executor:
 
     @property
     def runs(self) -> tuple[str, ...]:
-        """The runs that have processes here, until they are forgotten."""
+        """The runs that have task processes here. `forget` ends those processes."""
         with self._lock:
             return tuple({run for slot in self._inboxes for run in slot.runs})
 
     def forget(self, runs: Collection[str]) -> None:
-        """End the processes of runs that have ended, unless an attempt of theirs is still here."""
+        """Kill the processes of finished runs, except runs that still have an attempt here."""
         with self._lock:
             busy = {attempt.subjob.run for attempt in (self._running | self._waiting).values()}
             for slot in self._slots.forget(set(runs) - busy):
@@ -258,7 +267,7 @@ class Executor:
             for inbox in self._inboxes.values():
                 inbox.put(None)
         for thread in self._threads:
-            if thread.is_alive():  # else it has not started, and will end as soon as it does
+            if thread.is_alive():  # a thread that has not started yet exits as soon as it does
                 thread.join()
         if self._monitor is not None:
             self._monitor.close()
@@ -272,13 +281,13 @@ class Executor:
     # A slot --------------------------------------------------------------------------------------
 
     def _serve(self) -> None:
-        """The thread of one slot: run one attempt after the other."""
+        """Run one slot's attempts, one at a time. This is the body of the slot's thread."""
         slot = Slot(self._config, self._monitor, self._open_gate, self._spares)
         with self._lock:
             self._inboxes[slot] = SimpleQueue()
         try:
             while not self._closed:
-                with contextlib.suppress(Exception):  # the next attempt will report it
+                with contextlib.suppress(Exception):  # the next attempt will report the error
                     slot.prepare()
                 if task := self._next(slot):
                     outcome = self._outcome(slot, task)
@@ -293,7 +302,7 @@ class Executor:
         """Wait for a task. Returns None if the thread was woken without one, or after `IDLE_S`."""
         inbox = self._inboxes[slot]
         with self._lock:
-            if self._closed:  # perhaps before this slot had an inbox
+            if self._closed:  # `close` may have run before this slot had an inbox to wake it
                 return None
             self._slots.release(slot)
             self._dispatch()
@@ -306,7 +315,7 @@ class Executor:
             return None
 
     def _dispatch(self) -> None:
-        """Give the waiting attempts to idle slots, the oldest first. None overtakes a large one."""
+        """Assign waiting attempts to idle slots, strictly in order so large ones don't starve."""
         while self._waiting and self._slots.has_idle:
             id, attempt = next(iter(self._waiting.items()))
             if (slot := self._slots.take(Setup.of(attempt.subjob), attempt.subjob.run)) is None:
@@ -337,7 +346,10 @@ class Executor:
             return Outcome(attempt=task_spec.attempt, error=message)
 
     def _provide_requirements(self, slot: Slot, task: _Attempt) -> str:
-        """Processes without a sandbox install them themselves. Returns an error, or ""."""
+        """Install and mount a sandboxed job's requirements. Return an error message, or "".
+
+        Processes without a sandbox install the requirements themselves.
+        """
         spec = task.subjob.spec
         id = task.task_spec.attempt
         if not (self._config.allowance.is_sandboxed and spec.requirements) or slot.libraries:
@@ -358,7 +370,8 @@ class Executor:
 
         installer_output: list[str] = []
         error = sandboxed_installing.provide(slot, spec, install, waiting)
-        task.installer_output = "".join(installer_output)  # no process has it any more
+        # Save the output, because the installer's process has ended.
+        task.installer_output = "".join(installer_output)
         return error
 
     def _attempt(self, slot: Slot, subjob: SubjobSpec, task_spec: Task) -> Outcome:
@@ -371,7 +384,7 @@ class Executor:
             running.process = process
             if is_early(task_spec):
                 task_spec = running.task_spec
-            # Under the lock, because the update with the last maps starts the limit again.
+            # Hold the lock, because `update_reduce` also restarts the time limit.
             running.is_installing = False
             running.limit_time()
         outcome = process.run(subjob, task_spec, self._save_progress)
@@ -381,7 +394,10 @@ class Executor:
         return outcome if has_begun or not outcome.spent else self._attempt(slot, subjob, task_spec)
 
     def _await_process(self, slot: Slot, subjob: SubjobSpec, id: AttemptId) -> TaskProcess:
-        """Call it without the lock: it may wait for the template, or for other processes to end."""
+        """Wait until the slot has a process for the subjob. Raises `_Killed` if killed meanwhile.
+
+        Don't hold the lock, because this may wait for the template or for other processes to end.
+        """
         while id in self._running:
             with contextlib.suppress(TemplateBusy):
                 return slot.process_for(subjob)

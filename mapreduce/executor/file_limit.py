@@ -1,4 +1,4 @@
-"""Makes room for the pipes and sockets that an executor has for its processes."""
+"""Raises the open file limit to fit the pipes and sockets of an executor's processes."""
 
 import os
 import sys
@@ -6,17 +6,19 @@ import sys
 from dynamo import open_files
 
 FILES_PER_PROCESS = 8
-"""Six stay open; a few more are needed while a process starts or ends."""
+"""File descriptors per task process: six stay open, and more are needed to start or end it."""
 OTHER_FILES = 64
 
 
 def slots_that_fit(wanted: int) -> int:
-    """Raise the limit on open files if `wanted` processes come near it. Returns fewer, with a
-    warning, if the hard limit is too low.
+    """Return how many of `wanted` processes fit the open file limit, raising it if necessary.
 
-    Otherwise the limit stays, since the program and its children may rely on it for `select`."""
+    Prints a warning if the hard limit is too low for all of them. The limit is raised only
+    when needed, because the program and its children may rely on a low limit for `select`.
+    """
     needed = wanted * FILES_PER_PROCESS + OTHER_FILES
-    if needed > (open_files.limit() - _open_now()) // 2:  # other threads may start runs too
+    # Leave a margin, because other threads may start runs too.
+    if needed > (open_files.limit() - _open_now()) // 2:
         open_files.allow_many_files()
     slots = min(wanted, max(1, (open_files.limit() - OTHER_FILES) // FILES_PER_PROCESS))
     if slots < wanted:

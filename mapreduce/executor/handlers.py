@@ -1,4 +1,4 @@
-"""What each kind of task does, wherever it runs: a child, Spark's, or the user's own."""
+"""The function for each kind of task, shared by child processes, Spark and the inline runner."""
 
 import contextlib
 import functools
@@ -41,20 +41,23 @@ from mapreduce.features.skipping.some_records import SomeRecords, all_records
 
 
 class Host(NamedTuple):
-    """What a process has for one attempt. See `AttemptEnvironment` for the first three."""
+    """The services that a process provides to one attempt.
+
+    See `AttemptEnvironment` for `store`, `files` and `scratch`.
+    """
 
     store: Store
     files: Files
     scratch: Path
     load: Callable[[], Loaded]
-    """Returns the code of the attempt's run."""
+    """Loads the job's code if necessary, and returns it."""
     meter: Meter
-    """Measures the attempt, also if it fails."""
+    """Measures the attempt's resource usage, even if the attempt fails."""
     allowance: WorkerLimits = UNLIMITED
     reporter: ProgressReporter | None = None
     next_update: Callable[[], MapOutputUpdate] | None = None
     tell: Callable[[str], None] = print
-    """Hears how the job's requirements are installed."""
+    """Receives progress lines while the job's requirements are installed."""
 
 
 def dispatch(host: Host, subjob: SubjobSpec, task: Task) -> FullResult:
@@ -65,7 +68,7 @@ def dispatch(host: Host, subjob: SubjobSpec, task: Task) -> FullResult:
 def _run_map_or_reduce(
     host: Host, subjob: SubjobSpec, task_spec: TaskSpec, selection: Selection | None = None
 ) -> FullResult:
-    """Run the engine's attempt, while the features watch."""
+    """Run a map or reduce attempt with metering, file tracking for reuse, and secret masking."""
     _refuse_outside(host.allowance, subjob, task_spec)
     loaded = host.load()
     env = subjob.spec.env
@@ -93,7 +96,8 @@ def _run_map_or_reduce(
         ):
             done = attempts.run_attempt(task, functools.partial(masking.counter_name, env=env))
         reads = watch.reads(task.context)
-        if operations := task.context.rejecting_all:  # a service may have been down
+        # Never reuse a task that rejected every item, because a service may have been down.
+        if operations := task.context.rejecting_all:
             reads = replace(reads, never=f"{min(operations)} rejected all items of a task")
         result = FullResult(
             **asdict(done), reads=reads, isolation=loaded.code.cost, reload_seconds=reload_seconds

@@ -1,4 +1,4 @@
-"""The command line and the environment of a process that runs tasks, and of a template."""
+"""Builds the command lines and environments of task and template processes, and starts them."""
 
 import contextlib
 import errno
@@ -19,53 +19,60 @@ from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.engine.usercode.shipping.ownership import is_own_file
 
 START_METHOD = "MAPREDUCE_START_METHOD"
-"""An environment variable: with "spawn", each process of tasks is a new Python."""
+"""The environment variable that selects "fork" (default) or "spawn" for task processes."""
 
 _ROOT = Path(__file__).parents[2]
 _ENVIRONMENT = {"PYTHONHASHSEED": "0"}
-"""Makes `hash` of a string, and the order of a set of strings, the same in all children on all
-machines. So user code that depends on them gives the same result whichever attempt wins."""
+"""Makes string hashes, and so the order of string sets, the same in all task processes.
+
+User code that depends on them then gives the same result whichever attempt wins.
+"""
 _BOOT = (
     "import gc, json, os, sys; gc.disable(); "
     "sys.path[:], path, arguments = json.loads(sys.argv.pop()); "
 )
-"""How both programs begin. They import this package with one module path, and user code with
-another. Garbage collection is off meanwhile: imports create no garbage. The argument is removed,
-because user code would take it for one of the user's program."""
+"""The start of the `python -c` program for task and template processes.
+
+This package is imported with one module path, and user code with another. Garbage collection
+is disabled because imports create no garbage. The JSON argument is removed from `sys.argv`,
+because user code would mistake it for its own.
+"""
 _CHILD = "from mapreduce.executor import child; sys.path[:] = path; child.main(*arguments)"
 _TEMPLATE = (
     "null = os.open(os.devnull, os.O_WRONLY); os.dup2(null, 1); os.dup2(null, 2); os.close(null); "
     "from mapreduce.executor.templates import template; template.main(*arguments, path)"
 )
-"""Nobody reads what a template prints. It starts with pipes all the same, so that Python makes the
-streams that its forks need."""
+"""The program of a template process, whose output is discarded.
+
+The process still starts with pipes, so that Python creates the kind of streams its forks need.
+"""
 
 
 @dataclass(frozen=True)
 class Origin:
-    """Processes of equal origins begin alike."""
+    """The starting state of a task process. Processes with equal origins are interchangeable."""
 
     surroundings: object
-    """What `here` has returned."""
+    """A snapshot of the parent's inheritable state, from `here`."""
     variables: Mapping[str, str] = field(repr=False)
-    """They are added to the environment."""
+    """Extra environment variables for the process."""
     libraries: frozenset[str] = frozenset()
-    """The modules of libraries that its template has imported."""
+    """The third-party modules that the template process imports before forking."""
     engine: frozenset[str] = field(default=frozenset(), compare=False)
-    """The same for this package. They make no difference to a job but time."""
+    """The engine modules that the template imports. They affect only speed, so aren't compared."""
     inheritance: str = ""
-    """See `Caller.inheritance`; "": they inherit from this process."""
+    """The file with the inherited settings (`Caller.inheritance`), or "" for this process's."""
 
 
 def here() -> object:
-    """Differs when a new process would inherit something else, or find other packages."""
+    """Return a value that changes with this process's inheritable state or installed packages."""
     folders = (folder for folder in map(str, sys.path) if folder)
     installed = (folder for folder in folders if not is_own_file(f"{folder}/any.py"))
     return surroundings(), [*map(_changed_ns, installed)]
 
 
 def _changed_ns(folder: str) -> int:
-    """Each installation adds, replaces or removes an entry of the folder."""
+    """Return a folder's mtime, which changes whenever a package is installed or removed there."""
     try:
         return Path(folder).stat().st_mtime_ns
     except OSError:
@@ -73,10 +80,11 @@ def _changed_ns(folder: str) -> int:
 
 
 def forks(allowance: WorkerLimits, variables: Mapping[str, str]) -> bool:
-    """True if processes are forks of a template. Raises OSError for an unknown start method.
+    """Return True if task processes should be forked from a template instead of spawned.
 
-    A sandbox is entered by a command, and limits would count the template's memory. The system
-    libraries of macOS don't survive a fork.
+    Sandboxes need a command to enter them, and worker limits would count the template's
+    memory. The system libraries of macOS don't survive a fork. Raises OSError for an unknown
+    start method.
     """
     method = variables.get(START_METHOD) or os.environ.get(START_METHOD) or "fork"
     if method not in ("fork", "spawn"):
@@ -86,8 +94,7 @@ def forks(allowance: WorkerLimits, variables: Mapping[str, str]) -> bool:
 
 
 def spawned(fds: list[int], scratch: str, allowance: WorkerLimits, origin: Origin) -> Spawned:
-    """Start a process for tasks. It inherits the file descriptors `fds`. `scratch` is its own
-    folder. Raises OSError."""
+    """Spawn a task process that inherits `fds` and owns the folder `scratch`. Raises OSError."""
     mark = secrets.token_hex(8)
     variables = origin.variables
     own = {**_ENVIRONMENT, killing.MARK: mark}
@@ -119,10 +126,12 @@ def _command(program: str, parent: Inheritance, *arguments: int | str) -> list[s
 
 
 def _without_current_folder(parent: Inheritance) -> list[str]:
-    """A module path without the current folder, where a file such as `queue.py` would replace a
-    module of the standard library."""
+    """Return the parent's module path without the current folder.
+
+    A file there, such as `queue.py`, could shadow a module of the standard library.
+    """
     current = {""}
-    with contextlib.suppress(FileNotFoundError):  # it has been deleted
+    with contextlib.suppress(FileNotFoundError):  # the current folder has been deleted
         current.add(parent.folder or str(Path.cwd()))
     return [*(folder for folder in parent.module_path if folder not in current), str(_ROOT)]
 

@@ -37,7 +37,10 @@ class Loaded:
     comparison: "Comparison | None" = None
 
     def warnings(self) -> tuple[Note, ...]:
-        """Of the program's values that tasks miss. Call it at the end of a task."""
+        """Return warnings about module globals that differ between the user's program and tasks.
+
+        Call this at the end of a task.
+        """
         return self.comparison.warnings() if self.comparison else ()
 
     @functools.cached_property
@@ -53,10 +56,14 @@ class Loaded:
 
 
 def comparison_for(spec: JobSpec) -> "Comparison | None":
-    """Compare the newly loaded modules of a job with the program's, if it has any."""
+    """Compare the user's freshly loaded modules with their state in the submitting program.
+
+    Returns None if the job has no such modules.
+    """
     if not spec.code.compared.checksums:
         return None
-    from mapreduce.features.own_modules.comparison import Comparison  # many jobs have none
+    # Imported lazily, because many jobs have no modules of their own.
+    from mapreduce.features.own_modules.comparison import Comparison
 
     return Comparison(spec)
 
@@ -68,7 +75,9 @@ def with_requirements(
     installed: Path | None = None,
 ) -> contextlib.AbstractContextManager[None]:
     """Install the job's requirements if needed, and make them importable during the block.
-    `installed` is their folder if a worker has provided them."""
+
+    `installed` is their folder if the worker has already installed them.
+    """
     if not spec.requirements:
         return contextlib.nullcontext()
     from mapreduce.features.environments import installing  # few jobs need it
@@ -81,8 +90,9 @@ def with_requirements(
 class CodeLoader:
     """Loads the code of a run at its first task, and unloads it when a task of another run comes.
 
-    `files` says whether side files are local or in the store. `scratch` is a folder for them.
-    `installed` is where a sandbox has the requirements of its job. `keep` is as for `TaskCode`.
+    `files` says whether side files are local or in the store, and `scratch` is a folder for
+    them. `installed` is the folder where a sandbox finds the job's requirements. `keep` is
+    passed on to `TaskCode`.
     """
 
     def __init__(
@@ -95,7 +105,7 @@ class CodeLoader:
     ) -> None:
         self._keep = keep
         self._has_earlier_runs = False
-        """True if it has had runs that `end_run` has forgotten."""
+        """Whether this process has served an earlier run, which ended with `end_run`."""
         self._installed = installed
         self._has_shadowed = False
         self._has_unloaded = False
@@ -109,8 +119,11 @@ class CodeLoader:
     def load(
         self, subjob: SubjobSpec, store: Store, tell: Callable[[str], None] | None = None
     ) -> Loaded:
-        """The code of the subjob's run. Raises `LoadedOnce` if that needs a new process.
-        `tell` hears how the job's requirements are installed."""
+        """Return the code of the subjob's run, loading it if necessary.
+
+        `tell` receives progress lines while requirements are installed. Raises `LoadedOnce`
+        if the code can only be loaded in a new process.
+        """
         spec = subjob.spec
         run = subjob.run
         if self._loaded and self._loaded.run == run:
@@ -146,17 +159,20 @@ class CodeLoader:
 
     @property
     def has_results(self) -> bool:
-        """True if the loaded run has results of `per_process` here."""
+        """Whether this process holds `per_process` results of the loaded run."""
         return self._loaded is not None and self._loaded.code.has_results
 
     @property
     def is_harmless(self) -> bool:
-        """True if all code that has run since `end_run` is still loaded, and has replaced no
-        package."""
+        """Whether the process may be kept for later runs, as far as its code is concerned.
+
+        That requires that no code was unloaded during this run, and that none of the job's
+        modules has shadowed an installed package.
+        """
         return not (self._has_shadowed or self._has_unloaded)
 
     def end_run(self) -> None:
-        """Unload the code. The next run may have the same name."""
+        """Unload the code and forget the run's name, which the next run may use again."""
         self.unload()
         self._has_earlier_runs = True
         self._has_unloaded = False
@@ -168,8 +184,10 @@ class CodeLoader:
         self._imports.close()
 
     def _check_versions(self, modules: list[str]) -> None:
-        """Let a run with its own version of an installed package share no process with other runs.
-        Other packages keep the version that they have imported, and C code can't be unloaded."""
+        """Raise `LoadedOnce` if a job shadows an installed package in a reused process.
+
+        Other packages would keep the version that they have imported, and C code can't be unloaded.
+        """
         self._has_shadowed |= bool(shadowed_by(modules))
         if self._has_shadowed and self._has_earlier_runs:
             raise LoadedOnce("two jobs need different versions of a package")

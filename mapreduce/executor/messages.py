@@ -1,4 +1,4 @@
-"""What an executor sends to a child process."""
+"""The messages between an executor and its child processes."""
 
 import msgspec
 
@@ -17,11 +17,11 @@ from mapreduce.features.reuse.code.messages import FingerprintTask, LookTask
 from mapreduce.features.skipping.selection import SelectedTask
 
 IDLE_EXIT = 75
-"""The exit code of a child that has waited in vain for another run."""
+"""The exit code of an idle child that timed out while waiting for another run."""
 
 
 class ChildConfig(msgspec.Struct, frozen=True):
-    """The first message. `open_store` is a pickled function."""
+    """The first message to a new child process. `open_store` is a pickled function."""
 
     open_store: bytes
     files: Files
@@ -29,17 +29,20 @@ class ChildConfig(msgspec.Struct, frozen=True):
     """The name of the machine or worker in error messages."""
     allowance: WorkerLimits = WorkerLimits()
     may_rest: bool = False
-    """True if it may keep results of `per_process` for later runs."""
+    """Whether the child may stay alive after the run, to keep its `per_process` results."""
 
 
 class Rest(msgspec.Struct, frozen=True, tag=True):
-    """The run has ended. The child answers `Rested`, and exits if no `Resume` comes in time."""
+    """Tells a child that its run has ended.
+
+    The child answers `Rested`, and exits if no `Resume` arrives within `idle_s`.
+    """
 
     idle_s: float
 
 
 class Resume(msgspec.Struct, frozen=True, tag=True):
-    """Another run begins. The child repeats its `Rested`, to show that it still waits."""
+    """Tells an idle child that a new run begins. It repeats `Rested` to show that it is alive."""
 
     config: ChildConfig
 
@@ -49,14 +52,14 @@ class KeptFunction(msgspec.Struct, frozen=True):
 
     name: str
     package: str = ""
-    """The package that has both defined and decorated it, if any."""
+    """The package that both defined and decorated the function, or ""."""
 
 
 class Rested(msgspec.Struct, frozen=True):
-    """The child has dropped the code of its run."""
+    """A child's confirmation that it has unloaded the code of its last run."""
 
     kept: frozenset[KeptFunction] = frozenset()
-    """The functions whose results it has. Without any it exits."""
+    """The functions whose results the child keeps. The child exits if there are none."""
     memory_bytes: int = 0
     advice: tuple[Note, ...] = ()
 
@@ -64,6 +67,6 @@ class Rested(msgspec.Struct, frozen=True):
 AnyTask = (
     MapTask | ReduceTask | RewriteTask | SelectedTask | InstallTask | FingerprintTask | LookTask
 )
-"""The tasks of the engine, and those of the features. `handlers` has what each kind does."""
+"""Every kind of task that a child can run. `handlers` contains the function for each."""
 Message = SubjobSpec | AnyTask | MapOutputUpdate | Rest | Resume
-"""All later messages."""
+"""Any message that the executor sends to a child after `ChildConfig`."""

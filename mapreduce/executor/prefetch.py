@@ -5,18 +5,18 @@ master. This matters only for short tasks. So a worker prefetches enough tasks f
 work, estimated by the longest of its recent tasks. If a running task turns out to be long, the
 worker returns the waiting ones, as another worker may be free.
 
-So prefetching delays another job's fair share by about `PREFETCH_S`. While other people's jobs run,
-the scheduler prefetches tasks that may be long only up to their person's share.
+So prefetching delays another job's fair share by about `PREFETCH_S`. While other users' jobs
+run, the scheduler prefetches potentially long tasks only up to their user's fair share.
 """
 
 PREFETCH_S = 0.1
-"""The work that waits for each slot: about two round trips to the master under load."""
+"""The seconds of work to queue per slot: about two round trips to a busy master."""
 PREFETCH_LIMIT = 64
 """The maximum number of waiting tasks for each slot."""
 STUCK_S = 0.25
 """A task that has run for this time counts as long, whatever the earlier ones took."""
 _DECAY = 0.9
-"""With each shorter task the remembered duration shrinks to this fraction."""
+"""The factor by which the estimated task duration can shrink after each shorter task."""
 
 
 class PrefetchWindow:
@@ -44,11 +44,11 @@ class PrefetchWindow:
         self._seconds = max(seconds, (self._seconds or 0.0) * _DECAY)
 
     def size(self, slots: int) -> int:
-        """How many tasks should wait for all `slots` together."""
+        """Return how many tasks should wait for all `slots` together."""
         if self._seconds is None:
             return 0
         return slots * min(PREFETCH_LIMIT, int(PREFETCH_S / max(self._seconds, 1e-6)))
 
     def work_s(self, tasks: int, slots: int) -> float:
-        """About how long so many tasks keep the slots busy; rather more than less."""
+        """Estimate, on the high side, how long this many tasks keep the slots busy."""
         return (self._seconds or 0.0) * tasks / slots

@@ -52,7 +52,7 @@ _MESSAGE_BYTES = 256 << 20
 _FLUSH_POLL_S = 0.05
 """The interval at which queued messages are offered to a child that does not read."""
 _EXIT_WAIT_S = 0.5
-"""The end of a process may be known only a moment after its socket has closed."""
+"""How long to wait for a process's exit status after its socket has closed."""
 
 _KILL_WAIT_S = 60.0
 _REST_WAIT_S = 60.0
@@ -62,8 +62,7 @@ _SIGNALLED = 128
 
 
 class StoreEndpoint(Protocol):
-    """The connection of a sandboxed process to the store
-    (`dynamo.net.server.proxy.ProxyEndpoint`)."""
+    """A sandbox's connection to the store (see `dynamo.net.server.proxy.ProxyEndpoint`)."""
 
     folder: str
 
@@ -77,8 +76,11 @@ OpenEndpoint = Callable[[], StoreEndpoint]
 
 
 class TaskProcess:
-    """One child process. Any thread may call `kill`, `update_reduce` and `printed`, only its slot's
-    thread the rest."""
+    """The parent's handle to one child process that runs tasks.
+
+    Any thread may use `kill`, `update_reduce` and `printed`. The slot's thread runs the
+    attempts and ends the process.
+    """
 
     def __init__(
         self,
@@ -88,10 +90,11 @@ class TaskProcess:
         *,
         is_fork: bool = False,
     ) -> None:
-        """Start the process and send it `config`, with its own scratch folder. Raises OSError."""
+        """Create a scratch folder, start the process, and send it `config`. Raises OSError."""
         self.origin = origin
         self._is_resting = self._is_resumed = self._has_ended = False
-        scratch.provide_root(config.allowance.scratch_root)  # the gate is there too
+        # The store proxy's sockets are in this folder too.
+        scratch.provide_root(config.allowance.scratch_root)
         self._endpoint = open_gate() if open_gate else None
         if self._endpoint is not None:
             config = _with_store_sockets(config, self._endpoint.folder)
@@ -127,22 +130,22 @@ class TaskProcess:
         self._watch = UsageWatch(self._process)
         self._limit_s = self._limited_since = 0.0
         self._is_starting = is_fork
-        """True while its template may still import, which is not the time of an attempt."""
+        """Whether the fork may still await its template's imports, which time limits exclude."""
         self._subjob: SubjobSpec | None = None
         """The last subjob that was sent to the child."""
         self.spent = False
         """True if the process can't run further attempts."""
         self.has_failed = False
-        """True if an attempt has raised an error in it."""
+        """Whether an attempt has raised an error in this process."""
         self.run_id = ""
-        """The run to which it belongs; "" until its slot has chosen it for one."""
+        """The run that this process serves, or "" until its slot assigns it to a run."""
         self.has_results = False
-        """True if it has results of `per_process`."""
+        """Whether the process holds results of `per_process` functions."""
         self.rested = Rested()
-        """Its answer to the last `rest`."""
+        """The process's answer to the last `Rest` message."""
         self._fail_reason = ""
         """The reason passed to `fail`, if that has killed the process."""
-        with contextlib.suppress(OSError):  # it has died already; the first attempt reports it
+        with contextlib.suppress(OSError):  # if the child has died, its first attempt reports that
             self._connection.send_bytes(msgspec.msgpack.encode(config))
 
     @property
@@ -151,7 +154,7 @@ class TaskProcess:
 
     @property
     def has_folders(self) -> bool:
-        """False if something has deleted one of its folders while it was idle."""
+        """Whether the scratch and socket folders still exist. They may be deleted while idle."""
         gate = [self._endpoint.folder] if self._endpoint else []
         return all(map(os.path.isdir, [self.scratch, *gate]))
 
@@ -181,8 +184,11 @@ class TaskProcess:
         self.kill()
 
     def kill_and_wait(self) -> None:
-        """Kill a sandbox, and wait until it has closed its socket. It outlives bubblewrap by a
-        moment, in which `end` would make it delete its scratch folder."""
+        """Kill a sandboxed process, and wait until its socket has closed.
+
+        The process outlives bubblewrap by a moment. Calling `end` in that moment would make
+        the process delete its scratch folder.
+        """
         self.kill()
         self._connection.poll(_KILL_WAIT_S)
 
@@ -196,7 +202,7 @@ class TaskProcess:
         self._close()
 
     def disown(self) -> None:
-        """In a fork of the parent: leave a resting process to the parent."""
+        """Close this handle without killing the idle process. Call this in a fork of the parent."""
         self._process.disown()
         self._close()
 
@@ -214,11 +220,14 @@ class TaskProcess:
 
     def rest(self, rest: Rest) -> None:
         """Tell the process that its run has ended. Call `has_rested` next."""
-        with contextlib.suppress(OSError):  # it has exited, and won't answer
+        with contextlib.suppress(OSError):  # the child has exited, which `has_rested` detects
             self._channel.send([rest])
 
     def has_rested(self) -> bool:
-        """True if it has kept results, and waits for the next run without a scratch folder."""
+        """Wait for the answer to `rest`, and return True if the process keeps results.
+
+        Such a process waits for the next run, and its scratch folder is removed meanwhile.
+        """
         self.rested = self._answer()
         if self.rested.kept:
             self._remove_folders()
@@ -228,7 +237,7 @@ class TaskProcess:
         return self._is_resting
 
     def resume(self, config: ChildConfig) -> bool:
-        """Let a resting process begin another run. Returns False if it can't."""
+        """Wake an idle process for another run. Return False if that fails."""
         try:
             Path(self.scratch).mkdir(0o700)
             self._scratch_lock = scratch.locked(self.scratch)
@@ -240,7 +249,7 @@ class TaskProcess:
         return bool(self._answer().kept)
 
     def _answer(self) -> Rested:
-        """Without kept results if the process has ended or hangs."""
+        """Wait for the child's `Rested` message. Return an empty one if it has died or hangs."""
         with contextlib.suppress(OSError, EOFError, *UNDECODABLE):
             if self._connection.poll(_REST_WAIT_S):
                 answer = msgspec.msgpack.decode(self._connection.recv_bytes(), type=Rested)
@@ -277,9 +286,10 @@ class TaskProcess:
         finally:
             self._channel.clear()
         self._watch.end(message)
-        # The files that a failed attempt has left would count towards the limit of the next one.
+        # Replace the process after a failure under a disk limit, because leftover files would
+        # count against the next attempt.
         self.spent |= message.spent or bool(message.error and self.allowance.disk_mb)
-        # What an earlier run has left may be the cause of an error.
+        # Also replace a reused process, because an earlier run's state may have caused the error.
         self.spent |= bool(message.error and self._is_resumed)
         self.has_failed |= bool(message.error)
         self.has_results = message.keeps_results or self._is_resumed
@@ -296,7 +306,7 @@ class TaskProcess:
     def _outcome(
         self, attempt: AttemptId, on_progress: Callable[[AttemptProgress], None]
     ) -> Outcome:
-        """Wait for the end of an attempt, and pass on its progress with what it has used."""
+        """Wait for an attempt's outcome, and meanwhile report its progress and resource usage."""
         self._watch.begin()
         progress = AttemptProgress(attempt=attempt)
         while not isinstance(message := self._receive(), Outcome):
@@ -313,13 +323,16 @@ class TaskProcess:
         self._channel.enqueue(update)
 
     def limit_time(self, limit_s: float) -> None:
-        """Start the time limit of an attempt; 0 is none."""
-        self._limited_since = time.monotonic()  # first, as the slot's thread may read both
+        """Restart the time limit of the current attempt. 0 means no limit."""
+        # Set the start first, so the slot's thread never applies a new limit to an old start.
+        self._limited_since = time.monotonic()
         self._limit_s = limit_s
 
     def _receive(self) -> Outcome | AttemptProgress | None:
-        """The next message of the child, or None when it is time to measure it. Raises EOFError if
-        it has died, and TimeoutError at the deadline."""
+        """Return the child's next message, or None when its usage is due to be measured.
+
+        Raises EOFError if the child has died, and TimeoutError at the attempt's time limit.
+        """
         while (wait_s := self._watch.due_at - time.monotonic()) > 0:
             self._channel.flush()
             if self._channel.has_queued:
@@ -337,13 +350,15 @@ class TaskProcess:
                 message = _messages.decode(self._connection.recv_bytes(_MESSAGE_BYTES))
                 self._tail.read()
                 return message
-            if not ready and not self.alive:  # its own children may hold the socket open
+            if not ready and not self.alive:  # a dead child's descendants may hold the socket open
                 raise EOFError
         return None
 
     def _check(self, subjob: SubjobSpec, task_spec: Task, outcome: Outcome) -> None:
-        """Raise `msgspec.ValidationError` for an outcome that affects other attempts or runs.
-        Sandboxed code could reach their data with one."""
+        """Raise `msgspec.ValidationError` for an outcome that refers to other attempts or runs.
+
+        Sandboxed code could otherwise forge an outcome to reach their data.
+        """
         if outcome.attempt != task_spec.attempt:
             raise msgspec.ValidationError(f"an outcome of {outcome.attempt}")
         if others := [str(task) for task in outcome.lost if task.job != subjob.name]:
@@ -421,7 +436,8 @@ _messages: msgspec.msgpack.Decoder[Outcome | AttemptProgress] = msgspec.msgpack.
 
 
 def shortened(error: str, most: int = _ERROR_LENGTH) -> str:
-    """
+    """Cut out the middle of an error message that is longer than `most` characters.
+
     >>> print(shortened("ValueError: " + 500 * "x", most=30))
     ValueError: xxx
     [482 characters omitted]
@@ -435,7 +451,7 @@ def shortened(error: str, most: int = _ERROR_LENGTH) -> str:
 
 
 def _input_of(task_spec: Task) -> str:
-    """A short description of a map task's input, for an error."""
+    """Return a short description of a map task's input, for an error."""
     if not (slices := slices_of(task_spec)):
         return ""
     first, *others = slices

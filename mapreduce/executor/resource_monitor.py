@@ -1,8 +1,8 @@
 """Enforces the limits that the kernel does not enforce for a whole process tree.
 
-A thread of the worker measures the resources that its tasks use. It stops and resumes them to limit
-their processor time, and kills those that exceed another limit. The limit on processor time is for
-all tasks of the worker together; those on memory, disk and processes are for each task.
+A worker thread measures the resources that tasks use. It stops and resumes tasks to limit
+their CPU time, and kills tasks that exceed another limit. The CPU limit applies to all of the
+worker's tasks together. The limits on memory, disk and processes apply to each task.
 """
 
 import os
@@ -23,14 +23,14 @@ _DISK_INTERVALS = 20
 
 
 class ResourceMonitor:
-    """Monitors processes from `add` to `remove`."""
+    """A thread that enforces the worker limits on each process registered with `add`."""
 
     def __init__(self, allowance: WorkerLimits) -> None:
         self._allowance = allowance
         self._lock = Lock()
-        """Held while processes get signals, so that a removed process gets none."""
+        """Held while sending signals, so that a process is never signalled after `remove`."""
         self._cpu_s: dict[TaskProcess, float] = {}
-        """The processor time of each process at the last measurement."""
+        """The total CPU time of each process tree at the last measurement."""
         self._throttle = self._new_throttle()
         self._measured_at = time.monotonic()
         self._next_sizes = self._next_disk = self._measured_at
@@ -77,7 +77,7 @@ class ResourceMonitor:
             self._next_disk = now + max(DISK_POLL_S, took_s * _DISK_INTERVALS)
         return min(POLL_S, self._throttle.pause_s) if self._allowance.cpu_share else POLL_S
 
-    # Processor time ------------------------------------------------------------------------------
+    # CPU time ------------------------------------------------------------------------------------
 
     def _check_cpu(self, trees: dict[TaskProcess, list[int]], now: float) -> None:
         used = {process: self._used_s(process, trees[process]) for process in trees}
@@ -93,7 +93,8 @@ class ResourceMonitor:
         if throttle.evaded and used:
             worst = max(used, key=used.__getitem__)
             worst.fail(self._allowance.exceeded("cpu_share", throttle.owed_s))
-            self._throttle = self._new_throttle()  # the other tasks must not pay for it
+            # Don't pause the other tasks for the killed task's excess CPU time.
+            self._throttle = self._new_throttle()
             self._resume(process for process in trees if process is not worst)
 
     @staticmethod
@@ -102,8 +103,11 @@ class ResourceMonitor:
             process_tree.resume(process.pid)
 
     def _used_s(self, process: TaskProcess, tree: list[int]) -> float:
-        """The processor time that a process tree has used since the last measurement. The total can
-        shrink, as the time of a child that is never waited for is lost when it exits."""
+        """Return the CPU time that a process tree has used since the last measurement.
+
+        The total can shrink, because the time of a child that is never waited for is lost
+        when it exits.
+        """
         total_s = process_tree.cpu_s(tree)
         before_s = self._cpu_s[process]
         self._cpu_s[process] = total_s

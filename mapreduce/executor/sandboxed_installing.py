@@ -1,8 +1,8 @@
-"""Gives the sandboxes of a slot the libraries that their job requires.
+"""Installs a job's requirements for sandboxed tasks.
 
-Installing runs the code of packages. So it gets a sandbox of its own, with all limits of a task and
-without a way to the cache: it writes to its scratch folder. When it has ended, the worker renames
-that folder into the cache, and mounts it read-only for tasks.
+Installing runs the packages' code. So the installer has its own sandbox, with the limits of a
+task and no access to the cache, and writes to its scratch folder. Afterwards the worker
+renames that folder into the cache, and mounts it read-only for tasks.
 """
 
 import contextlib
@@ -39,14 +39,16 @@ def provide(
 
 
 def _build(slot: Slot, installation: Installation, install: Callable[[], str]) -> str:
-    slot.renew(scratch_root=str(installation.folder.parent))  # a rename stays in its file system
+    # Build inside the cache folder, because a rename can't cross file systems.
+    slot.renew(scratch_root=str(installation.folder.parent))
     try:
         if error := install():
             return error
         assert slot.process is not None
         slot.process.kill_and_wait()
         limits = slot.process.allowance
-        # It may have written faster than the worker measures, and these files stay.
+        # Check the size again, because the installer may have finished between two periodic
+        # measurements, and its files are about to become permanent.
         size = process_tree.disk_bytes(slot.process.scratch, []) if limits.disk_mb else 0
         if size > limits.task_disk_bytes:
             return limits.exceeded("disk_mb", size)

@@ -1,11 +1,12 @@
 """The slots of a worker: which one runs the next attempt, and how its process is started.
 
-A process belongs to one run, and is killed when that has ended. If a slot serves several runs in
-turn, it parks their processes, so that these need not import and load everything again.
+A process belongs to one run, and is killed when that run ends. If a slot alternates between
+runs, it *parks* their processes (keeps them idle), so they need not import and load
+everything again.
 
-Libraries read their threads and devices once, so the processes of a slot all have the same `Setup`.
-An idle one still has its model in memory and on its GPUs; it is killed when another task needs
-these.
+Libraries read their thread and GPU settings only once, so all processes of a slot have the
+same `Setup`. An idle process may still hold a model in memory or on its GPUs, so it is killed
+when another task needs those resources.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -29,18 +30,18 @@ from mapreduce.executor.warm.spares import Spares
 from mapreduce.features.environments.installations import Installation
 
 PARKED = 2
-"""How many processes a slot keeps for other runs than that of its task."""
+"""The maximum number of idle processes that a slot keeps for runs other than its current one."""
 
 
 @dataclass(frozen=True, slots=True)
 class Setup:
-    """What a task needs of its process."""
+    """The resources, variables and libraries that a task's process must be started with."""
 
     request: Resources = field(default_factory=Resources)
     env: Mapping[str, str] = field(default_factory=dict, repr=False)
     requirements: str = ""
     owner: str = ""
-    """Of the requirements: sandboxes don't share those of different people."""
+    """The job's owner if it has requirements, because users don't share sandbox installations."""
 
     @classmethod
     def of(cls, subjob: SubjobSpec) -> "Setup":
@@ -53,7 +54,7 @@ PLAIN = Setup()
 
 
 class Slot:
-    """A slot with its current process, and what that has of the worker."""
+    """A slot's processes, and the worker resources that are assigned to them."""
 
     def __init__(
         self,
@@ -67,19 +68,21 @@ class Slot:
         self._monitor = monitor
         self._open_gate = open_gate
         self._processes: list[TaskProcess] = []
-        """The one that was used last comes first; the others are parked. Other threads read this
-        list, so it is replaced and never changed."""
+        """The current process, followed by idle processes for other runs.
+
+        Other threads read this list, so it is replaced instead of being mutated.
+        """
         self._must_spawn = False
         """True after a template has failed to fork."""
         self.setup = PLAIN
         self.claim = ONE_SLOT
         self.devices: tuple[str, ...] = ()
         self.libraries: Installation | None = None
-        """What its sandboxes have of the setup's requirements."""
+        """The installed requirements that are mounted in this slot's sandboxes."""
         self._scratch_root = ""
 
     def change(self, setup: Setup, claim: Claim = ONE_SLOT, devices: tuple[str, ...] = ()) -> None:
-        """Kill the process. The next one is started for `setup`."""
+        """Kill the slot's processes, and use `setup` for the processes that start later."""
         for process in self._processes:
             process.kill()
         self._release_libraries()
@@ -88,8 +91,7 @@ class Slot:
         self.devices = devices
 
     def renew(self, *, scratch_root: str = "", libraries: Installation | None = None) -> None:
-        """End the processes. The next ones have their scratch folders in `scratch_root`, if it is
-        given, and can read `libraries`."""
+        """End the slot's processes, and set the scratch root and libraries for later ones."""
         self.end()
         self._scratch_root = scratch_root
         self.libraries = libraries
@@ -101,7 +103,7 @@ class Slot:
 
     @property
     def process(self) -> TaskProcess | None:
-        """The one that was used last."""
+        """The most recently used process, if any."""
         return next(iter(self._processes), None)
 
     @property
@@ -116,15 +118,18 @@ class Slot:
                 process.kill()
 
     def prepare(self) -> None:
-        """If it has no process, start one for the next run, whichever that is. A local run would
-        gain nothing from an early fork. Raises OSError."""
-        if any(process.spent for process in self._processes):  # `process_for` finds the dead ones
+        """Start a process ahead of the next run if the slot has none. Raises OSError.
+
+        Local runs skip this if they fork, because they would gain nothing.
+        """
+        # Processes that died on their own are detected later, by `process_for`.
+        if any(process.spent for process in self._processes):
             self._end_spent()
         if not self._processes and (self._config.files == "store" or not self._forks()):
             self._processes = [self._started(self._origin(None))]
 
     def process_for(self, subjob: SubjobSpec) -> TaskProcess:
-        """The live process of a run; a new one if needed. Raises OSError if none can be started."""
+        """Return a live process for the subjob's run, starting one if needed. Raises OSError."""
         self._end_spent()
         if len(self._processes) == 1 and self._processes[0].run_id == subjob.run:
             return self._processes[0]
@@ -137,7 +142,8 @@ class Slot:
             process.run_id = subjob.run
         parked = [one for one in self._processes if one is not process]
         self._processes = [process, *parked]
-        # A parked process would take memory or GPUs that the scheduler has given to this task.
+        # Keep no idle processes if resources are limited or reserved, because they would use
+        # memory or GPUs that the scheduler has given to this task.
         is_counted = self._monitor is not None or self.claim.memory_bytes or self.claim.gpus
         parked.sort(key=lambda one: not one.has_results)
         self._end(parked[0 if is_counted else PARKED :])
@@ -179,7 +185,7 @@ class Slot:
         env = self.setup.env
         threads = self.setup.request.cpus or max(1, limits.cpus // limits.slots)
         counts = thread_counts(threads, {**inherited, **env})
-        # Jobs that were written before requests existed use GPUs without asking for them.
+        # Don't hide GPUs from a task that requested none, because older jobs use them that way.
         devices = {VISIBLE_DEVICES: ",".join(self.devices)} if self.devices else {}
         return {**env, **counts, **devices}
 
@@ -205,15 +211,15 @@ class Slot:
 
 
 class Slots:
-    """Gives out the slots of a worker, within its capacity. The caller holds a lock."""
+    """Assigns a worker's slots to tasks, within its capacity. The caller must hold a lock."""
 
     def __init__(self, limits: WorkerLimits) -> None:
         self._limits = limits
         self._capacity = limits.capacity
         self._free = self._capacity.whole(limits.slots)
-        """What the busy slots leave."""
+        """The capacity that no busy slot has claimed."""
         self._idle: list[Slot] = []
-        """The one that has waited longest comes first."""
+        """The idle slots, with the longest idle first."""
         self._busy: set[Slot] = set()
 
     @property
@@ -226,12 +232,15 @@ class Slots:
         return bool(self._idle)
 
     def has_room(self, setup: Setup) -> bool:
-        """True if the tasks that run leave enough for one more. A task that is larger than the
-        worker runs alone: it was assigned before the worker started again with less."""
+        """Return True if there is enough free capacity for a task with this setup.
+
+        A task that exceeds the whole worker may run alone. This happens if the worker
+        restarted with fewer resources after the task was assigned.
+        """
         return not self._busy or self._claim(setup).fits(self._free)
 
     def take(self, setup: Setup, run: str) -> Slot | None:
-        """A slot that is set up for a task of `run`; None if the task has to wait."""
+        """Claim and set up a slot for a task of `run`. Return None if the task has to wait."""
         if not self._idle or not self.has_room(setup):
             return None
         with_process = [slot for slot in self._idle if run in slot.runs]
@@ -247,15 +256,17 @@ class Slots:
         return slot
 
     def release(self, slot: Slot) -> None:
-        """The slot waits for a task."""
+        """Mark a slot as idle, and free the capacity that it had claimed."""
         if slot in self._busy:
             self._busy.remove(slot)
             self._free = self._free.plus(slot.claim)
         self._idle.append(slot)
 
     def forget(self, runs: Collection[str]) -> list[Slot]:
-        """Kill the processes of these runs. Returns the idle slots that had one:
-        they get no task until they have a new process and are released."""
+        """Kill the processes of these runs, and return the idle slots that were affected.
+
+        Those slots receive no task until they have prepared a new process and call `release`.
+        """
         idle = [slot for slot in self._idle if not slot.runs.isdisjoint(runs)]
         for slot in (*self._idle, *self._busy):
             slot.forget(runs)
@@ -263,7 +274,7 @@ class Slots:
         return idle
 
     def withdraw(self, slot: Slot) -> None:
-        """An idle slot gives up what it has for a job, and gets no task until it is released."""
+        """Free an idle slot's job-specific resources. It receives no task until `release`."""
         self._idle.remove(slot)
         if slot.setup != PLAIN:
             slot.change(PLAIN)
@@ -272,7 +283,7 @@ class Slots:
         return self._capacity.claim(setup.request, self._limits.slots)
 
     def _evict_for(self, claim: Claim) -> None:
-        """Kill idle processes until their memory and GPUs leave room for `claim`."""
+        """Kill idle processes until enough memory and GPUs are free for `claim`."""
         for slot in self._idle:
             lack = claim.lacks(_without(self._free, (idle.claim for idle in self._idle)))
             if (lack.gpus and slot.claim.gpus) or (lack.memory_bytes and slot.claim.memory_bytes):

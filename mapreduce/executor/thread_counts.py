@@ -19,8 +19,10 @@ THREAD_COUNTS = (
 
 
 def thread_counts(threads: int, users: Mapping[str, str]) -> dict[str, str]:
-    """The variables that limit the threads of libraries; those in `users` stay. Libraries follow
-    OMP_NUM_THREADS only if their own variable is not set, so the user's value holds for all.
+    """Return environment variables that limit each library to `threads` threads.
+
+    Values in the user's environment `users` take precedence. A user's OMP_NUM_THREADS becomes
+    the default for all libraries, because they ignore it once their own variable is set.
 
     >>> counts = thread_counts(2, {"OMP_NUM_THREADS": "8", "MKL_NUM_THREADS": "1"})
     >>> counts["OPENBLAS_NUM_THREADS"], counts["MKL_NUM_THREADS"]

@@ -1,5 +1,8 @@
-"""The executor's side of a fork. That is a child of the template, so only the template can wait for
-it, and reports on a socket."""
+"""The executor's handle to a task process that was forked from a template process.
+
+The fork is the template's child, so only the template can wait for it. The template reports
+the exit status on a socket.
+"""
 
 import contextlib
 import os
@@ -23,21 +26,24 @@ _POLL_S = 0.5
 
 
 class Parent(Protocol):
-    """What a fork needs of its template."""
+    """The operations that a `Fork` needs from its template process."""
 
     def resume(self) -> None:
         """Continue the template if it was stopped."""
 
     def clean_up(self) -> Ending:
-        """The template has died: kill its forks, and return how it has ended."""
+        """Kill the forks of a template that has died, and return the template's exit status."""
 
     def release(self, fork: "Fork") -> None:
-        """The fork is closed."""
+        """Forget a fork whose handle has been closed."""
 
 
 class Fork:
-    """A `Launched` process that was requested, and begins when the template has done its imports.
-    Nothing but `wait` waits for the template: a worker must go on reporting meanwhile."""
+    """A `Launched` process that starts once its template process has finished importing.
+
+    Only `wait` blocks indefinitely on the template, because a worker must keep reporting to
+    the master meanwhile.
+    """
 
     def __init__(self, parent: Parent, status: "_socket.socket", output: int) -> None:
         self.output = output
@@ -59,7 +65,7 @@ class Fork:
             return self._ending
 
     def _receive(self) -> bytes | None:
-        """None if nothing has arrived, b"" if nothing will."""
+        """Return the next status packet, None if none has arrived, or b"" if the socket closed."""
         try:
             return self._status.recv(PACKET_BYTES)
         except BlockingIOError:
@@ -79,12 +85,13 @@ class Fork:
             self.has_failed_to_start = True
 
     def kill(self) -> None:
-        """The template kills the descendants that have left its process group."""
+        """Kill the fork's process group. The template kills descendants that left the group."""
         with self._lock:
             if self.poll() is not None:
                 return
             if not self._pid:
-                # From now on it can't send its id, and exits instead. It may have just done so.
+                # After this shutdown the fork can't send its process ID, and exits instead.
+                # Read once more, in case it has just sent the ID.
                 self._status.shutdown(socket.SHUT_RD)
                 self._handle(self._receive() or b"")
                 self._ending = _KILLED

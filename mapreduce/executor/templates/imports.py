@@ -1,10 +1,10 @@
-"""What a template imports for a job, besides the program of a child."""
+"""Chooses the modules that a template process imports for a job before it forks."""
 
 from mapreduce.data.inputs import Files
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.usercode import preloading
 
-# The engine imports these when a task needs them, and nearly every job has such a task.
+# The engine imports these modules lazily, but nearly every job needs them.
 _FOR_ALL = frozenset(
     {
         "mapreduce.engine.shuffle.pairs.byte_buffer",
@@ -30,7 +30,7 @@ _FOR_WORKERS = (_FOR_ALL | _FOR_PROGRAMS) | {
 
 
 def of_engine(files: Files, spec: JobSpec | None) -> frozenset[str]:
-    """`files` is as for `Executor`; `spec` is None if the job is not known yet."""
+    """Return the engine modules to preload. `spec` is None if the job is not known yet."""
     modules = _FOR_WORKERS if files == "store" else _FOR_LOCAL_RUNS
     if spec and spec.code.kind == "pickle":
         modules |= _FOR_PROGRAMS
@@ -42,8 +42,12 @@ def of_engine(files: Files, spec: JobSpec | None) -> frozenset[str]:
 
 
 def of_libraries(spec: JobSpec | None) -> frozenset[str]:
-    """None for a job that may bring its own version of a library, or a module that configures it.
-    The names come from a user, so a worker takes only those that it knows to be harmless."""
+    """Return the third-party modules to preload for a job.
+
+    Nothing is preloaded for a job that may bring its own version of a library, or a module
+    that configures one. The names come from a user, so only known harmless modules are
+    accepted.
+    """
     if spec is None or spec.code.kind != "pickle" or spec.requirements or spec.modules:
         return frozenset()
     return frozenset(filter(preloading.is_allowed, spec.code.libraries))

@@ -10,12 +10,12 @@ import msgspec
 
 DESCRIPTORS = 4
 PACKET_BYTES = 128 << 10
-"""No message is larger."""
+"""The maximum size of a message."""
 
 
 class Request(msgspec.Struct, frozen=True):
-    """Import these modules, then fork."""
+    """Asks a template process to import these modules, and then fork."""
 
     imports: frozenset[str]
     scratch: str
-    """The fork's own folder."""
+    """The fork's scratch folder."""

@@ -1,7 +1,7 @@
-"""The templates of this program or worker.
+"""The pool of template processes that this program or worker has started.
 
-No thread looks after them, so a program can fork as before. A template ends by itself when it has
-been idle for long, or when the program has ended.
+The pool has no background thread, so the user's program can still fork safely. A template
+exits by itself after a long idle time, or when the program has ended.
 """
 
 import _socket  # gevent can't patch it: its sockets belong to one thread
@@ -27,12 +27,12 @@ from mapreduce.executor.templates.fork import Fork
 from mapreduce.executor.templates.messages import Request
 
 MOST = 4
-"""More templates end, the one that was unused for longest first."""
+"""The maximum number of template processes. The least recently used is ended first."""
 _BUSY_WAIT_MS = 50
 
 
 class TemplateBusy(OSError):
-    """The template's socket has no room for a request now: it reads none while it imports."""
+    """The template's request socket is full, because it reads no requests while it imports."""
 
 
 class _Template:
@@ -40,11 +40,11 @@ class _Template:
 
     def __init__(self, origin: Origin) -> None:
         self.origin = origin
-        """Its `libraries` grow."""
+        """The starting state of the forks. Its `libraries` grow as the template imports more."""
         self._forks: set[Fork] = set()
         self._is_retired = False
         self._mark = secrets.token_hex(8)
-        """Its forks have it too."""
+        """The value of `killing.MARK` that identifies the template and all its forks."""
         self._requests, theirs = _socket_pair()
         with contextlib.ExitStack() as unless_started, contextlib.closing(theirs):
             unless_started.callback(self._requests.close)
@@ -56,7 +56,7 @@ class _Template:
         return self._process.poll() is None
 
     def can_serve(self, origin: Origin) -> bool:
-        """True if its forks would be the same as those of a new template."""
+        """Return True if this template's forks would match those of a new one for `origin`."""
         is_alike = dataclasses.replace(self.origin, libraries=origin.libraries) == origin
         return is_alike and self.origin.libraries <= origin.libraries
 
@@ -96,7 +96,7 @@ class _Template:
                 self.retire()
 
     def retire(self) -> None:
-        """End it now, or after its last fork."""
+        """End the template process now, or else when its last fork has been closed."""
         self._is_retired = True
         if not self._forks:
             self._process.kill()
@@ -104,7 +104,7 @@ class _Template:
             self._close()
 
     def disown(self) -> None:
-        """In a fork of the program: leave the template to the program."""
+        """Close this handle without killing the template. Call this in a fork of the program."""
         self._process.returncode = 0
         self._close()
 
@@ -115,7 +115,7 @@ class _Template:
 
 
 def _socket_pair() -> tuple[_socket.socket, _socket.socket]:
-    """Our end never blocks, the other does."""
+    """Return a non-blocking socket for the executor, and a blocking one for its peer."""
     ours, theirs = _socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     ours.setblocking(False)
     theirs.setblocking(True)
@@ -124,7 +124,7 @@ def _socket_pair() -> tuple[_socket.socket, _socket.socket]:
 
 _lock = threading.RLock()
 _templates: list[_Template] = []
-"""The one that was used last comes first."""
+"""The template processes, with the most recently used first."""
 
 
 def fork(origin: Origin, fds: Sequence[int], scratch: str) -> Fork:
@@ -153,7 +153,7 @@ def _retire(template: _Template) -> None:
 
 @atexit.register
 def end_templates() -> None:
-    """One that has forks ends after the last of them."""
+    """End all template processes. A template with live forks ends after its last fork."""
     with _lock:
         while _templates:
             _retire(_templates[0])

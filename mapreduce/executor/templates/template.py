@@ -1,7 +1,7 @@
 """The program of a template: it imports, forks, and reports how its forks have ended.
 
-It starts no thread and opens no connection, so a fork inherits neither. It exits when the executor
-has, or after `IDLE_S` without a fork.
+It starts no thread and opens no connection, so a fork inherits neither. It exits when the
+executor exits, or after `IDLE_S` without a fork.
 """
 
 import contextlib
@@ -30,7 +30,7 @@ IDLE_S = 300.0
 
 
 class _Inherited(NamedTuple):
-    """What a fork gets of its request."""
+    """The scratch folder and file descriptors that the executor sent for a new fork."""
 
     scratch: str
     connection: int
@@ -42,11 +42,11 @@ class _Inherited(NamedTuple):
 def main(fd: int, user_path: list[str]) -> None:
     """Serve the requests on the socket `fd`. Forks get `user_path` as their `sys.path`."""
     inherited = _Template(fd).serve()
-    # Only forks come here.
+    # Only forks reach this point, because `serve` never returns in the template.
     os.setsid()
     try:
         os.write(inherited.status, msgspec.msgpack.encode(os.getpid()))
-    except OSError:  # the executor has given it up, or was killed
+    except OSError:  # the executor has cancelled this fork, or was killed
         scratch.remove(inherited.scratch)
         os._exit(1)
     for stream in (1, 2):
@@ -66,7 +66,7 @@ class _Template:
         """The status sockets of the living forks, by their process ids."""
         self._used_at = time.monotonic()
         self._signals = socket.socketpair()
-        """The first becomes readable when a child has ended."""
+        """A wakeup socket pair whose first socket becomes readable on SIGCHLD."""
         self._signals[1].setblocking(False)
         signal.set_wakeup_fd(self._signals[1].fileno(), warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
@@ -74,7 +74,7 @@ class _Template:
         killing.resume_on_parent_death()
 
     def serve(self) -> _Inherited:
-        """Returns in each fork, and never in the template."""
+        """Handle fork requests. This returns in each new fork, but never in the template."""
         events = select.poll()
         for source in (self._requests, self._signals[0]):
             events.register(source, select.POLLIN)
@@ -90,7 +90,7 @@ class _Template:
                 return inherited
 
     def _fork(self) -> _Inherited | None:
-        """Carry out a request. Returns None in the template."""
+        """Read a request and fork. Return the fork's resources in the fork, and None here."""
         data, fds, _, _ = socket.recv_fds(self._requests, PACKET_BYTES, DESCRIPTORS)
         if not data:
             _exit()
@@ -99,9 +99,10 @@ class _Template:
         self._import(request.imports - self._imported)
         importlib.invalidate_caches()  # the user may have written a module since
         self._used_at = time.monotonic()
-        # If this fails, the executor finds the status socket closed, and spawns a process.
+        # If the fork fails, the executor sees the status socket close, and spawns a process.
         with contextlib.suppress(OSError):
-            # Python warns of the threads of OpenBLAS and jemalloc, which are prepared for forks.
+            # Python warns about forking with the threads of OpenBLAS and jemalloc, but both
+            # libraries are fork-safe.
             with warnings.catch_warnings(action="ignore"):
                 pid = os.fork()
             if not pid:
@@ -121,10 +122,11 @@ class _Template:
                 importlib.import_module(name)
         child.flush_streams()  # else each fork would print again what an import has printed
         installed.note_for_forks()
-        gc.freeze()  # a collection would write to each object, and so copy all pages
+        # Garbage collection in a fork would write to every object, defeating copy-on-write.
+        gc.freeze()
 
     def _leave(self) -> None:
-        """In a fork: keep nothing of the template's role."""
+        """Close the template's sockets and reset its signal handling, in a new fork."""
         signal.set_wakeup_fd(-1)
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         for own in (self._requests, *self._signals):
@@ -133,7 +135,10 @@ class _Template:
             os.close(status)
 
     def _report_endings(self) -> None:
-        """Forks adopt their own orphans. So any other child was left by a fork that has ended."""
+        """Reap finished forks, kill their leftover processes, and report their exit statuses.
+
+        Live forks adopt their own orphans, so any other child was left by a fork that has ended.
+        """
         ended: dict[int, Ending] = {}
         with contextlib.suppress(ChildProcessError):
             while (result := os.wait4(-1, os.WNOHANG))[0]:
@@ -141,7 +146,7 @@ class _Template:
                     ended[self._statuses.pop(result[0])] = Ending.of(*result[1:])
         killing.kill_children(spared=self._statuses)
         for status, ending in ended.items():
-            with contextlib.suppress(OSError):  # the executor no longer asks
+            with contextlib.suppress(OSError):  # the executor has closed the status socket
                 os.write(status, msgspec.msgpack.encode(ending))
             os.close(status)
             if ending.code != IDLE_EXIT:
@@ -149,5 +154,5 @@ class _Template:
 
 
 def _exit() -> NoReturn:
-    """Forks notice the end of their executor themselves."""
+    """Exit without killing the forks, which detect the executor's exit themselves."""
     os._exit(0)

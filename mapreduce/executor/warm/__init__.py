@@ -1,12 +1,14 @@
-"""Keeps a local process with a result of `per_process(keep=True)` for the program's later runs.
+"""Keeps local task processes alive so later runs can reuse `per_process(keep=True)` results.
 
-spares        the program's side: the processes that wait, and which may serve a run
-uses          whether a run uses the function that has made a result
-resting       the child's side: what it drops after a run
+Read `spares` first, then `resting`.
+
+spares        the program's side: the pool of idle processes, and which one may serve a run
+uses          finds the kept functions that a run uses
+resting       the child's side: unloads the job after a run
 kept_results  the results, and whether a later run may use them
-own_objects   what a result holds of the user's code
-sources       whether the files that a result was made from have changed
-path_calls    hears of the paths that code tests or builds
-reloads       tells the user what each run loads again
-slow_imports  finds the imports among that
+own_objects   finds references to the user's code in a result
+sources       checks whether the files behind a result have changed
+path_calls    intercepts the paths that code tests or builds
+reloads       tells the user about slow loads that each run repeats
+slow_imports  measures the time of library imports
 """

@@ -1,12 +1,12 @@
 """Keeps the results of `per_process(keep=True)` in a process for its later runs.
 
-A result is used again while the function and its arguments have the same fingerprint as for reuse,
-and its files are unchanged. Only the user can tell whether that is enough: any library may ask the
-clock, a server or `os.urandom`. Each run loads the user's classes anew, so the objects in a result
-then become instances of the new classes.
+A result is reused while the fingerprint of the function and its arguments is the same, and
+the files that it read are unchanged. Only the user can tell whether that is enough, because
+any library may consult the clock, a server or `os.urandom`. Each run loads the user's classes
+anew, so the objects in a reused result are converted to instances of the new classes.
 
-A function may also change a library, as `jieba.load_userdict` does, and nothing can undo that. So
-an outdated result is made again in a new process.
+A function may also change a library's state, as `jieba.load_userdict` does, and that can't be
+undone. So an outdated result is recomputed in a new process.
 """
 
 import contextlib
@@ -49,28 +49,30 @@ _HAS_SOURCES = "files that it has used change while it runs, or are too many to 
 
 @dataclass(eq=False)
 class _Kept:
+    """A kept result, with everything needed to check that it is still valid."""
+
     function: KeptFunction
     load: Load
     value: Any
     bases: list["_Kept"]
-    """The results that its function has used. It is dropped with any of them."""
+    """The other kept results that the function used. Dropping any of them drops this result."""
     classes: list[type]
-    """The user's classes that its function reaches."""
+    """The user's classes that the function refers to, directly or indirectly."""
     markers: list[object]
-    """The objects that its function reaches, and that the code may compare with `is`."""
+    """Objects that the function refers to and that may be sentinels, compared with `is`."""
     sources: Sources
     named: dict[str, str]
-    """The versions of the files and variables that its function names, and may have read."""
+    """The versions of the files and environment variables whose names occur in the function."""
     declared: tuple[Dependency, ...]
-    """The `depends_on` of the run that has made it."""
+    """The `depends_on` option of the run that computed this result."""
     seeds: dict[str, bytes]
-    """The states of the random generators, if it has drawn numbers."""
+    """The random generators' states before the call, if the function drew random numbers."""
     settings: Changes
-    """What its function has changed in the process, such as a variable or the level of logs."""
+    """The process settings that the function changed, such as the environment or log levels."""
     instances: list[Any] | None = None
-    """Its objects of `classes`. None until they are known."""
+    """The instances of `classes` inside the result, or None until they have been found."""
     is_in_use: bool = True
-    """True if the current run has got it."""
+    """Whether the current run has used this result."""
 
 
 class _Call(NamedTuple):
@@ -88,18 +90,21 @@ class _New(NamedTuple):
     value: Any
     load: Load
     used: set[int]
-    """The ids of the results that its function has asked for."""
+    """The `id`s of the other `per_process` results that the function used."""
 
 
 class KeptResults:
-    """`is_large` says whether this process has too much memory to keep unused results."""
+    """A process's cache of `per_process(keep=True)` results, which outlives a run.
+
+    `is_large` returns whether the process uses too much memory to keep unused results.
+    """
 
     def __init__(self, is_large: Callable[[], bool]) -> None:
         self.reloads = Reloads()
         self.is_outdated = False
-        """True if the run needs a new process, as a result here has turned out to be outdated."""
+        """Whether a kept result has turned out to be outdated, so the run needs a new process."""
         self.were_asked_for = False
-        """True once code has called a function whose result it wants kept, or wants no note on."""
+        """Whether a `per_process` function with an explicit `keep` argument has been called."""
         self._is_large = is_large
         self._kept: dict[object, _Kept] = {}
         self._lock = threading.Lock()
@@ -107,9 +112,9 @@ class KeptResults:
         self._passing: set[int] = set()
         """The ids of this run's results that are not kept."""
         self._making_s = 0.0
-        """The time for making all results so far. That of an inner result counts only once."""
+        """The total time spent computing results. Nested calls are counted only once."""
         self._sources = Sources()
-        """Of the results of this run. One may have been made from another."""
+        """The files behind all results of this run, since one result may depend on another."""
 
     def begin_run(self) -> None:
         for kept in self._kept.values():
@@ -123,7 +128,10 @@ class KeptResults:
         make: Callable[[], Any],
         keep: bool | None,
     ) -> Any:
-        """The result of an earlier run, or else that of `make`. `keep` is as for `per_process`."""
+        """Return a valid result kept from an earlier run, or else call `make`.
+
+        `keep` is the argument of `per_process`. Raises `LoadedOnce` if a kept result is outdated.
+        """
         self._has_loop |= getattr(function, "__module__", "") == awaiting.__name__
         self.were_asked_for |= keep is not None
         call = _Call(function, arguments, make, keep)
@@ -147,7 +155,7 @@ class KeptResults:
         return self._make_and_keep(spec, call, reach, named)
 
     def _refuse(self) -> NoReturn:
-        self.is_outdated = True  # the user's code may catch the error
+        self.is_outdated = True  # set a flag too, because user code may catch the exception
         raise LoadedOnce("this process has an outdated result of per_process")
 
     def _make_and_keep(
@@ -190,10 +198,13 @@ class KeptResults:
         return kept.value
 
     def _make_room(self, call: _Call) -> None:
-        """In a large process, drop the results that this run has not used."""
+        """Drop the results that this run has not used, if the process uses much memory.
+
+        Raises `LoadedOnce` if an outdated result of the same call exists.
+        """
         earlier = (one for one in list(self._kept.values()) if not one.is_in_use)
         if (_described(call), call.name) in ((one.function, one.load.call) for one in earlier):
-            self._refuse()  # the function or one of its values has changed
+            self._refuse()  # the same call has a new fingerprint, so its code or data changed
         if self._is_large() and self._drop(lambda one: not one.is_in_use):
             gc.collect()
 
@@ -208,7 +219,7 @@ class KeptResults:
         return _New(value, Load(call.name, title, call.keep, took_s), used)
 
     def _pass(self, new: _New, reason: str) -> Any:
-        """Leave a result to this run alone. `reason` is for the user, who may not need one."""
+        """Return a result without keeping it. A non-empty `reason` may be shown to the user."""
         self._passing.add(id(new.value))
         self.reloads.lost(new.load, reason)
         return new.value
@@ -216,14 +227,17 @@ class KeptResults:
     def _drop(self, wanted: Callable[[_Kept], bool]) -> bool:
         with self._lock:
             dropped: set[_Kept] = set()
-            for key, kept in list(self._kept.items()):  # bases come first, as they are older
+            # One pass is enough, because a result's `bases` were inserted before it.
+            for key, kept in list(self._kept.items()):
                 if wanted(kept) or dropped.intersection(kept.bases):
                     dropped.add(self._kept.pop(key))
         return bool(dropped)
 
     def end_run(self) -> frozenset[KeptFunction]:
-        """Drop what no later run can use, and return the functions of the rest. Call it while the
-        run's code is loaded."""
+        """Drop the results that no later run can use, and return the functions of the rest.
+
+        The run's code must still be loaded.
+        """
         unfit = set()
         for kept in [one for one in self._kept.values() if one.is_in_use]:
             if reason := self._unfitness(kept):
@@ -235,6 +249,7 @@ class KeptResults:
         return frozenset(kept.function for kept in self._kept.values())
 
     def _unfitness(self, kept: _Kept) -> str:
+        """Return why a result can't be kept for later runs, or "" if it can."""
         if self._has_loop:
             return _HAS_LOOP
         if not kept.sources.is_current():
@@ -246,7 +261,7 @@ class KeptResults:
 
 @contextlib.contextmanager
 def _noting_results() -> Iterator[set[int]]:
-    """Collects the ids of the results that any thread asks for during the block."""
+    """Collect the `id`s of the `per_process` results that any thread uses during the block."""
     used: set[int] = set()
     listeners = current_scope().listeners
     listeners.append(note := lambda value: used.add(id(value)))
@@ -257,6 +272,7 @@ def _noting_results() -> Iterator[set[int]]:
 
 
 def _reach(call: _Call) -> "Reach":
+    """Find the code and values that a call depends on, which make up its fingerprint."""
     from mapreduce.features.reuse.code.origins import Modules  # slow to import
     from mapreduce.features.reuse.code.reach import Reach
 
@@ -285,7 +301,10 @@ def _markers(reach: "Reach") -> list[object]:
 
 
 def _named(spec: JobSpec, reach: "Reach") -> dict[str, str]:
-    """Sets `reach.never` if a file can't be read."""
+    """Return the versions of the files and environment variables that the code mentions.
+
+    If a file can't be read, sets `reach.never` so that the result is not kept.
+    """
     from mapreduce.features.reuse.code.named import Files, completions, variables
 
     code = [*reach.paths, *reach.code_files]
@@ -299,7 +318,7 @@ def _named(spec: JobSpec, reach: "Reach") -> dict[str, str]:
 
 
 def _adopt(kept: _Kept, spec: JobSpec, classes: list[type], named: dict[str, str]) -> str:
-    """Make a result one of this run. Returns the reason if it has to be made again."""
+    """Prepare a kept result for use in this run. Return "", or why it must be recomputed."""
     if new := [one.name for one in spec.depends_on if one not in kept.declared]:
         return f"{new[0]} of depends_on has changed"
     changed = {path for path, _ in named.items() ^ kept.named.items()}
@@ -312,7 +331,7 @@ def _adopt(kept: _Kept, spec: JobSpec, classes: list[type], named: dict[str, str
     try:
         for instance in kept.instances or ():
             object.__setattr__(instance, "__class__", twins[type(instance)])
-    except TypeError:  # a class in C is among its bases
+    except TypeError:  # the class has a base class that is implemented in C
         return f"its result holds a {type(instance).__name__}; use a dataclass or a plain type"
     kept.classes = classes
     kept.is_in_use = True

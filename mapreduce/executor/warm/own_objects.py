@@ -1,4 +1,4 @@
-"""Finds what a result of `per_process` holds of the user's code, which each run loads anew."""
+"""Finds references to the user's code in a `per_process` result. Each run reloads that code."""
 
 import gc
 import itertools
@@ -12,12 +12,16 @@ from mapreduce.engine.usercode.shipping.ownership import is_own
 
 _CODE = (type, FunctionType, ModuleType)
 _HAS_REFERENCES = 1 << 14
-"""The flag of a type whose objects the garbage collector can look into."""
+"""Py_TPFLAGS_HAVE_GC: the garbage collector can list what such a type's objects refer to."""
 
 
 def instances(value: Any, classes: list[type], constants: list[object]) -> list[Any] | None:
-    """The objects of the user's classes in a result. None if it has more of this run's code, which
-    a later run would not recognise: a class itself, a function, or one of `constants`."""
+    """Return the instances of the user's `classes` that a result contains.
+
+    Returns None if the result refers to anything else from this run's code, which a later run
+    would not recognise: a class itself, a function, an enum member, an instance of an
+    unlisted user class, or one of `constants`.
+    """
     found: list[Any] = []
     references = Counter[type]()
     markers = set(map(id, constants))
@@ -30,7 +34,7 @@ def instances(value: Any, classes: list[type], constants: list[object]) -> list[
         references.update(_of_kinds(level, {kind for kind in kinds if issubclass(kind, _CODE)}))
         found += _of_kinds(level, own)
     instances = list({id(one): one for one in found}.values())
-    references.subtract(map(type, instances))  # each refers to its class
+    references.subtract(map(type, instances))  # ignore each instance's reference to its class
     return None if any(is_users(code) for code in +references) else instances
 
 
@@ -38,14 +42,17 @@ def is_users(code: Any) -> bool:
     from mapreduce.features.reuse.code import origins
 
     if isinstance(code, type):
-        module = str(code.__module__)  # pybind11 names one that does not exist
+        module = str(code.__module__)  # pybind11 classes name a module that does not exist
         return module != "pybind11_builtins" and not origins.is_of_library(code) and is_own(module)
     return origins.is_users(vars(code) if isinstance(code, ModuleType) else code.__globals__)
 
 
 def _levels(value: Any) -> Iterator[tuple[list[Any], set[type]]]:
-    """An object, those that it refers to, and so on, each level with its types. Code is not
-    entered, but its closure is. A table may have millions of objects, so C loops over them."""
+    """Walk an object graph breadth-first, and yield each level's objects and their types.
+
+    Classes, modules and functions are not entered, except for closures. A result may contain
+    millions of objects, so the loops over them use built-ins that run in C.
+    """
     seen: set[int] = set()
     level = [value]
     while level:
@@ -61,7 +68,7 @@ def _levels(value: Any) -> Iterator[tuple[list[Any], set[type]]]:
             level += function.__closure__ or ()
         for array in _of_kinds(new, arrays):
             if array.dtype.hasobject:
-                level += array.ravel().tolist()  # numpy hides them from the collector
+                level += array.ravel().tolist()  # the garbage collector can't see array elements
 
 
 def _of_kinds(objects: list[Any], kinds: Set[type]) -> list[Any]:

@@ -1,8 +1,9 @@
-"""Hears of the paths that code tests or builds.
+"""Intercepts the file paths that code tests or builds, to find the files it depends on.
 
-Python has no audit event for `os.path.exists`, or for a file that a library opens in C. But such a
-path nearly always passes one of a few functions of Python's library, so these are wrapped while a
-`per_process` function or an import runs. A profile function would slow down the whole load.
+Python has no audit event for `os.path.exists`, or for a file that a library opens in C. But
+such a path nearly always passes through one of a few standard library functions, so these are
+wrapped while a `per_process` function or an import runs. `sys.setprofile` would slow down all
+code.
 """
 
 import contextlib
@@ -18,7 +19,7 @@ from typing import Any, Literal
 
 Use = Literal["tested", "built", "loaded"]
 Listener = Callable[[FrameType, str, Use], None]
-"""Gets the frame of the caller first."""
+"""A callback that receives the calling frame, the path, and how the path was used."""
 
 _FUNCTIONS: dict[str, Use] = {
     "os.access": "tested",
@@ -28,22 +29,22 @@ _FUNCTIONS: dict[str, Use] = {
     "os.path.abspath": "built",
     "os.path.join": "built",
     "pathlib.PurePath.__str__": "built",
-    # pyarrow and Polars call it on the file, folder or pattern that they will read.
+    # pyarrow and Polars call `expanduser` on the file, folder or pattern that they will read.
     "os.path.expanduser": "loaded",
 }
-"""A tested path is the function's argument; any other is its result."""
+"""The wrapped functions. The path is the argument of "tested" functions, otherwise the result."""
 _OWNERS = {"os": os, "os.path": os.path, "pathlib.PurePath": PurePath}
-"""Looking these up by name would be an import, which calls `heard_by` too."""
+"""The objects whose attributes are wrapped. Importing them by name would re-enter `heard_by`."""
 
 _listeners: dict[str, list[Listener]] = {name: [] for name in _FUNCTIONS}
 _lock = threading.Lock()
 _telling: set[int] = set()
-"""The threads that are in a listener, which uses these functions too."""
+"""The threads that are inside a listener. Their path calls are ignored to avoid recursion."""
 
 
 @contextlib.contextmanager
 def heard_by(listener: Listener, functions: Collection[str] = _FUNCTIONS) -> Iterator[None]:
-    """Tell `listener` of the calls that any thread makes during the block."""
+    """Report every thread's calls of these path functions to `listener` during the block."""
     with _lock:
         for name in functions:
             if not _listeners[name]:
@@ -66,15 +67,18 @@ def _wrap(name: str) -> None:
 
 
 def _unwrap(name: str) -> None:
-    """A function that a library has put there meanwhile stays."""
+    """Restore the original function, unless a library has replaced the wrapper meanwhile."""
     place, _, attribute = name.rpartition(".")
     if type(wrapper := getattr(_OWNERS[place], attribute)) is _Wrapper:
         setattr(_OWNERS[place], attribute, wrapper.__wrapped__)
 
 
 class _Wrapper:
-    """A module that is imported meanwhile may keep it for ever. So it passes for its function:
-    `shutil` looks for it in `os.supports_fd`, and torch checks the classes of its globals."""
+    """A wrapper that reports the calls of a path function, and otherwise imitates it exactly.
+
+    A module that is imported meanwhile may keep the wrapper for ever. `shutil` looks it up in
+    `os.supports_fd`, and torch checks the classes of its globals.
+    """
 
     def __init__(self, name: str, function: Callable[..., Any]) -> None:
         functools.update_wrapper(self, function)
@@ -117,6 +121,6 @@ def _tell(path: Any, function: str) -> None:
         for listener in _listeners[function].copy():
             listener(sys._getframe(2), os.fsdecode(path), _FUNCTIONS[function])
     except (OSError, TypeError, ValueError):
-        pass  # it is a descriptor or no path at all, on which the function has its own view
+        pass  # the argument is a descriptor or invalid, which the wrapped function handles
     finally:
         _telling.remove(thread)

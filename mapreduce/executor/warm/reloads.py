@@ -6,7 +6,7 @@ from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.usercode.preloading import LIBRARIES
 
 SLOW_S = 0.5
-"""Nothing is said about faster ones."""
+"""The minimum duration of a load or import that the user is told about."""
 
 
 class Load(NamedTuple):
@@ -15,10 +15,10 @@ class Load(NamedTuple):
     call: str
     """The name of the function with its arguments."""
     title: str
-    """Its name for the user."""
+    """The name that is shown to the user."""
     keep: bool | None
     took_s: float
-    """Without the time for inner results."""
+    """The duration of the call, excluding nested `per_process` calls."""
 
 
 class Reloads:
@@ -26,6 +26,7 @@ class Reloads:
         self._notes: list[Note] = []
 
     def lost(self, load: Load, reason: str) -> None:
+        """Add a note that a result is not kept, if it was slow to load and there is a reason."""
         if reason and load.took_s >= SLOW_S:
             text = (
                 f"{load.title}() took {load.took_s:.1f} s, and is called again by later actions: "
@@ -35,7 +36,10 @@ class Reloads:
             self._notes.append(Note(topic="reload", subject=subject, text=text))
 
     def imported(self, library: str, took_s: float, is_preloadable: bool) -> None:
-        """`is_preloadable` is False for a job whose template has no libraries."""
+        """Add a note about a library import if it was slow.
+
+        `is_preloadable` is False if the job's template process can't preload libraries.
+        """
         if took_s < SLOW_S:
             return
         remedy = "let the tasks call a function with @mapreduce.per_process(keep=True)"
@@ -48,7 +52,7 @@ class Reloads:
         self._notes.append(Note(topic="reload", subject=f"import {library}", text=text))
 
     def take_notes(self) -> tuple[Note, ...]:
-        """The notes since the last call."""
+        """Return and clear the collected notes."""
         notes = self._notes
         self._notes = []
         return tuple(notes)

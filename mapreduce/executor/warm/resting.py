@@ -1,6 +1,6 @@
-"""What a child does during a run of a program, and between two of them.
+"""Prepares a child process to stay alive between a program's local runs.
 
-It drops the user's code, and leaves the libraries as they are.
+After each run the child unloads the user's code, but keeps libraries and kept results.
 """
 
 import contextlib
@@ -27,15 +27,15 @@ from mapreduce.executor.warm.slow_imports import SlowImports
 from mapreduce.features.outcomes import Outcome
 
 LARGE_BYTES = 512 << 20
-"""A larger process drops the results that a run has not used before it keeps another."""
+"""The process size above which unused results are dropped before a new result is kept."""
 GROWTH_BYTES = 32 << 20
-"""A process that has grown by this much looks at all its objects for garbage, which is slow."""
+"""The memory growth after which a slow, full garbage collection is done between runs."""
 _REMOTE = "mapreduce.data.remote"
-"""This module remembers logins and listings, which must not outlast their run."""
+"""A module that caches logins and listings, so a process that imported it can't be reused."""
 
 
 class Resting:
-    """Create it before any code of the user runs."""
+    """The state that a child keeps between runs. Create it before any user code runs."""
 
     def __init__(self) -> None:
         self.results = KeptResults(lambda: _memory_bytes() > LARGE_BYTES)
@@ -45,21 +45,25 @@ class Resting:
         self._collected_bytes = 0
 
     def watch(self, attempt: Callable[[], Outcome], spec: JobSpec) -> Outcome:
-        """Run an attempt, and add to its outcome what the program has to know."""
+        """Run an attempt, and add advice about slow loads to its outcome.
+
+        If a kept result was outdated, the outcome instead hands the task back for a new process.
+        """
         with self._imports.measuring():
             outcome = attempt()
         if self.results.is_outdated:
             outcome = Outcome(attempt=outcome.attempt, spent=True, is_returned=True)
         imports = self._imports.cpu_s
         self._imports.cpu_s = {}
-        if not self.results.were_asked_for:  # else the note about the result has the advice
+        # A user who already passes `keep` is advised by the note about that result instead.
+        if not self.results.were_asked_for:
             for library, cpu_s in imports.items():
                 self.results.reloads.imported(library, cpu_s, not spec.modules)
         advice = self.results.reloads.take_notes()
         return replace(outcome, advice=advice) if advice else outcome
 
     def end_run(self, code: CodeLoader) -> Rested:
-        """Drop all of the run that has ended, except its kept results."""
+        """Unload the finished run, and return which of its results this process keeps."""
         kept = self.results.end_run() if code.is_harmless else frozenset()
         advice = self.results.reloads.take_notes()
         if not (kept and self._unload(code)):
@@ -67,7 +71,7 @@ class Resting:
         return Rested(kept, _memory_bytes(), advice)
 
     def _unload(self, code: CodeLoader) -> bool:
-        """Returns False if something of the run is left."""
+        """Unload the run's code. Return False if the process could not be fully cleaned."""
         code.end_run()
         _forget_code()
         self._free_memory()
@@ -88,7 +92,7 @@ class Resting:
             gc.collect()
             if arrow := sys.modules.get("pyarrow"):
                 arrow.default_memory_pool().release_unused()
-            with contextlib.suppress(OSError, AttributeError):  # only glibc has it
+            with contextlib.suppress(OSError, AttributeError):  # only glibc has `malloc_trim`
                 ctypes.CDLL(None).malloc_trim(0)
             self._collected_bytes = _memory_bytes()
 
@@ -98,18 +102,18 @@ def _forget_code() -> None:
     linecache.clearcache()
     tempfile.tempdir = None
     with warnings.catch_warnings():
-        pass  # each warning is shown once again
+        pass  # this resets the record of shown warnings, so the next run shows them again
     # The first lock or pool fixes the default start method, and then no task could choose another.
     pools = sys.modules.get("multiprocessing")
     if pools and pools.get_start_method(allow_none=True) == pools.get_all_start_methods()[0]:
         pools.set_start_method(None, force=True)
-    # It would fill the old object of a class again, which keeps what the new class lacks.
+    # Otherwise cloudpickle would update the old class object, which keeps removed attributes.
     if pickler := sys.modules.get("cloudpickle.cloudpickle"):
         pickler._DYNAMIC_CLASS_TRACKER_BY_ID.clear()
 
 
 def _memory_bytes() -> int:
-    """The resident memory of this process, on Linux without the files of libraries."""
+    """Return this process's resident memory. On Linux, mapped library files are excluded."""
     try:
         _, resident, of_files, *_ = map(int, Path("/proc/self/statm").read_bytes().split())
     except OSError:

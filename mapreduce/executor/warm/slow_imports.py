@@ -20,7 +20,7 @@ _NO_LIBRARIES = ("__main__", "dynamo", "mapreduce")
 class SlowImports:
     def __init__(self) -> None:
         self.cpu_s: dict[str, float] = {}
-        """The processor time for each library, with all that it imports."""
+        """The CPU time spent importing each library, including its own imports."""
         self._is_measuring = threading.Event()
         self._last_cpu_s = 0.0
         self._thread = threading.get_ident()
@@ -49,7 +49,7 @@ class SlowImports:
                 self.cpu_s[library] = self.cpu_s.get(library, 0.0) + self._last_cpu_s - before_s
 
     def _being_imported(self) -> str:
-        """The outermost library whose top level is running, or ""."""
+        """Return the outermost library that the main thread is importing, or ""."""
         top_levels = [
             (frame.f_code.co_filename, str(frame.f_globals.get("__name__")).partition(".")[0])
             for frame, _ in traceback.walk_stack(sys._current_frames()[self._thread])

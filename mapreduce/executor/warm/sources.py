@@ -1,4 +1,4 @@
-"""Notes what results of `per_process` are made from, and tells later whether that has changed."""
+"""Records the files that `per_process` results depend on, and detects changes to them."""
 
 import contextlib
 import glob
@@ -17,22 +17,22 @@ from mapreduce.executor.warm.path_calls import Use
 from mapreduce.features.reuse.code import files, watching
 
 MOST_PATHS = 20_000
-"""A result that depends on more is not kept."""
+"""The maximum number of tracked paths. A result that depends on more is not kept."""
 
 
 @dataclass(eq=False)
 class Sources:
     read: dict[str, str] = field(default_factory=dict)
-    """The files that Python has opened: a path as the code has given it -> its version."""
+    """The version of each file that Python code has read, by the path as the code spelled it."""
     written: set[str] = field(default_factory=set)
-    """Absolute paths."""
+    """The absolute paths of the files that were written."""
     used: dict[tuple[str, Use], object] = field(default_factory=dict)
-    """The states of the paths that `path_calls` has heard of, made absolute."""
+    """The state of each path that `path_calls` reported, by absolute path and kind of use."""
     has_too_many: bool = False
 
     @contextlib.contextmanager
     def noted(self) -> Iterator[None]:
-        """Add what any thread uses during the block."""
+        """Record the files and paths that any thread uses during the block."""
         watching.listen("sqlite3.connect", _hear_of_database)
         _noting.append(self)
         try:
@@ -63,7 +63,10 @@ class Sources:
             self.used[whole, use] = _state(whole, use)
 
     def is_current(self) -> bool:
-        """A path that was only built to be written, such as that of a log, may have changed."""
+        """Return True if none of the recorded files and paths has changed.
+
+        Paths that were only built in order to write to them, such as a log's, are ignored.
+        """
         if self.has_too_many:
             return False
         return all(files.version(path) == version for path, version in self.read.items()) and all(
@@ -92,14 +95,17 @@ def _hear_of_database(_caller: object, database: Any) -> None:
 
 
 def _state(path: str, use: Use) -> object:
-    """Differs after a change that matters for this use. A folder that is not loaded is only on the
-    way to other paths, and so is the home folder."""
+    """Return a value that changes when the path changes in a way that matters for this use.
+
+    A folder's content matters only if the folder is "loaded". Other folders, and the home
+    folder, are just prefixes of other paths.
+    """
     is_folder = os.path.isdir(path)  # noqa: PTH112 - it raises nothing
     if use == "loaded" and path != os.path.expanduser("~"):  # noqa: PTH111
         pattern = f"{glob.escape(path)}/**" if is_folder else path
         found = list(itertools.islice(glob.iglob(pattern, recursive=True), MOST_PATHS))  # noqa: PTH207
         if len(found) == MOST_PATHS:
-            return object()  # which equals nothing
+            return object()  # too many files to track, so the state always appears changed
         return {one: files.stamp(one) for one in (path, *found)}
     if is_folder:
         return os.path.realpath(path)
@@ -107,7 +113,10 @@ def _state(path: str, use: Use) -> object:
 
 
 def _log_state(path: str) -> object:
-    """For the log of an SQLite database, which each reader creates or sets the owner of."""
+    """Return the size and mtime of an SQLite write-ahead log, treating an empty log as missing.
+
+    Other metadata is ignored, because even a reader creates the log or changes its owner.
+    """
     with contextlib.suppress(OSError):
         if (status := Path(path).stat()).st_size:
             return status.st_size, status.st_mtime_ns

@@ -1,7 +1,7 @@
-"""The processes with kept results that wait for this program's next local run.
+"""The pool of idle processes that keep `per_process` results for the next local run.
 
-No thread of the program looks after them, so it can fork as before. Each ends by itself when it has
-waited too long, or when the program has ended.
+The pool has no background thread, so the user's program can still fork safely. Each process
+exits by itself after `IDLE_S`, or when the program has ended.
 """
 
 import atexit
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 IDLE_S = 300.0
 """A process waits this long for the next run."""
 MEMORY_SHARE = 0.5
-"""Kept results may fill this share of the machine's memory, with the copies in new processes."""
+"""The fraction of usable memory for kept results, including their copies in new processes."""
 _GPU_FILES = ("/dev/nvidia", "/dev/kfd", "/dev/dri/", "/dev/dxg")
 
 
@@ -35,9 +35,9 @@ class _Stock:
     def __init__(self) -> None:
         self.lock = threading.RLock()
         self.processes: list[TaskProcess] = []
-        """The one that has waited longest comes first."""
+        """The idle processes, with the longest idle first."""
         self.endings = 0
-        """How often `end_processes` was called."""
+        """A generation number that `end_processes` raises, so earlier runs add no processes."""
 
     def remove(self, wanted: Callable[[TaskProcess], bool]) -> list[TaskProcess]:
         with self.lock:
@@ -48,12 +48,12 @@ class _Stock:
     def end(self, wanted: Callable[[TaskProcess], bool]) -> None:
         removed = self.remove(wanted)
         for process in removed:
-            process.kill()  # all exit at the same time
+            process.kill()  # kill all before waiting for any, so that they exit in parallel
         for process in removed:
             process.end()
 
     def disown(self) -> None:
-        """After a fork they are the parent's."""
+        """Forget all processes after a fork, because they belong to the parent."""
         self.lock = threading.RLock()
         self.endings += 1
         for process in self.remove(lambda _: True):
@@ -66,8 +66,10 @@ os.register_at_fork(after_in_child=_stock.disown)
 
 @atexit.register
 def end_processes() -> None:
-    """End the idle processes that this program keeps for its next local run, and so free the
-    results of `per_process(keep=True)`. The processes of a run in another thread end with that run.
+    """End the idle processes that this program keeps for its next local run.
+
+    This frees the results of `per_process(keep=True)`. If a run is in progress in another
+    thread, its processes end with that run.
 
     >>> end_processes()
     """
@@ -78,12 +80,15 @@ def end_processes() -> None:
 
 
 class Spares:
-    """Where the slots of one run of `program` find waiting processes, and leave their own. These
-    end with the `with` block, except those that `keep` has added to the stock."""
+    """One run's access to the pool of idle processes with kept results.
+
+    Slots `take` processes and `put_back` their own. Returned processes end with the `with`
+    block, unless `keep` has moved them to the pool.
+    """
 
     def __init__(self, program: Program) -> None:
         self.notes: list[Note] = []
-        """What the processes have said of the things that later runs will load again."""
+        """The processes' advice about slow loads that later runs will repeat."""
         self._program = program
         self._started = 0
         self._has_ended = False
@@ -98,7 +103,7 @@ class Spares:
         return Uses(self._program)
 
     def take(self, config: ChildConfig, origin: Origin) -> TaskProcess | None:
-        """A process with a result that the run uses. After None the caller starts a new one."""
+        """Resume an idle process with a result that this run uses, or return None if none has."""
         _stock.end(lambda one: one.origin.surroundings != origin.surroundings)
         while process := self._remove_fitting(origin):
             if process.resume(config):
@@ -117,8 +122,11 @@ class Spares:
         return None
 
     def _make_room(self) -> None:
-        """End the waiting processes whose GPUs or memory a new one may need. If the run keeps
-        results itself, each of its new processes may become as large as the largest."""
+        """End idle processes whose GPUs or memory a new process may need.
+
+        If this run keeps results too, each of its new processes is assumed to grow as large
+        as the largest idle process.
+        """
         self._started += 1
         _stock.end(lambda one: VISIBLE_DEVICES in one.origin.variables or _has_gpu(one.pid))
         with _stock.lock:
@@ -128,13 +136,13 @@ class Spares:
             _stock.end(lambda _: True)
 
     def put_back(self, process: TaskProcess) -> None:
-        if self._has_ended:  # Ctrl-C has cut short the wait for its slot
+        if self._has_ended:  # Ctrl-C ended the run before this slot had shut down
             process.end()
         else:
             self._returned.append(process)
 
     def keep(self, most: int) -> None:
-        """Let the processes with kept results wait for the next run; at most `most` in all."""
+        """Move the returned processes with kept results to the pool, and trim it to `most`."""
         for process in self._returned:
             process.rest(Rest(IDLE_S))
         rested = [process for process in self._returned if process.has_rested()]
@@ -156,5 +164,5 @@ class Spares:
 
 
 def _has_gpu(pid: int) -> bool:
-    """A task may use one that it has not asked for."""
+    """Return True if a process has a GPU open, which a task can do without requesting one."""
     return any(path.startswith(_GPU_FILES) for path in process_tree.open_files(pid))

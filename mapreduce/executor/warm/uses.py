@@ -1,8 +1,8 @@
-"""Finds the functions with `per_process(keep=True)` that a run uses, before it has a process.
+"""Finds the `per_process(keep=True)` functions that a run uses, before its processes start.
 
-The search is that of reuse. If it misses a function, the run only loads that result again. For a
-function of an installed package, or of a module that only tasks import, any use of that package
-counts.
+The code is searched in the same way as for reuse fingerprints. If the search misses a
+function, the run merely computes that result again. A function in an installed package, or in
+a module that only tasks import, is considered used whenever its package is used.
 """
 
 import sys
@@ -18,7 +18,7 @@ from mapreduce.features.reuse.code.steps import reach_of
 
 
 def described(function: Callable[..., Any]) -> KeptFunction:
-    """The same for a function in the program and in a task, also after an edit."""
+    """Return a function's identifier, which is the same in every process and survives edits."""
     named = function if hasattr(function, "__qualname__") else type(function)
     module = str(getattr(named, "__module__", ""))
     name = named.__qualname__
@@ -30,7 +30,7 @@ def described(function: Callable[..., Any]) -> KeptFunction:
 
 
 class Uses:
-    """What the code of a program reaches."""
+    """The set of `per_process(keep=True)` functions that a job's code may call."""
 
     def __init__(self, program: Program) -> None:
         reach = reach_of(program)
@@ -38,7 +38,7 @@ class Uses:
         self.names = {described(function).name for function in functions}
         only_in_tasks = (name for name in reach.imports if name not in sys.modules)
         self._unseen = reach.libraries.union(name.partition(".")[0] for name in only_in_tasks)
-        """The packages that the search can't look into. To use one is to use all its functions."""
+        """The used packages that can't be searched. All their functions are assumed to be used."""
 
     def __contains__(self, function: KeptFunction) -> bool:
         return function.name in self.names or function.package in self._unseen
