@@ -62,9 +62,9 @@ class ChildChannel:
         """Drop the queued messages, as their attempt has ended."""
         self._waiting.clear()
 
-    def _send(self, most_bytes: int | None) -> None:
+    def _send(self, max_bytes: int | None) -> None:
         with contextlib.suppress(OSError, IndexError):  # the child has died, or the queue is empty
             while self._writable.poll(0):
-                if most_bytes is not None and len(self._waiting[0]) > most_bytes:
+                if max_bytes is not None and len(self._waiting[0]) > max_bytes:
                     return
                 self._connection.send_bytes(self._waiting.popleft())

@@ -64,8 +64,8 @@ class _Attempt:
     def limit_time(self) -> None:
         """Restart the attempt's time limit, or suspend it while installing or awaiting maps."""
         if self.process:
-            is_free = self.is_installing or self.has_installer or is_early(self.task_spec)
-            self.process.limit_time(0.0 if is_free else self.subjob.spec.time_limit_s)
+            is_exempt = self.is_installing or self.has_installer or is_early(self.task_spec)
+            self.process.limit_time(0.0 if is_exempt else self.subjob.spec.time_limit_s)
 
     def kill(self) -> None:
         if self.process:
@@ -321,7 +321,8 @@ class Executor:
             if (slot := self._slots.take(Setup.of(attempt.subjob), attempt.subjob.run)) is None:
                 return
             self._running[id] = self._waiting.pop(id)
-            attempt.slot, attempt.began = slot, time.monotonic()
+            attempt.slot = slot
+            attempt.began = time.monotonic()
             self._inboxes[slot].put(attempt)
 
     def _outcome(self, slot: Slot, task: _Attempt) -> Outcome:
@@ -337,8 +338,10 @@ class Executor:
         except _Killed:
             return Outcome(attempt=task_spec.attempt)
         except OSError as error:
-            room = task_limits.room(self._config.place, Path(os.environ.get("TMPDIR") or "/tmp"))
-            message = f"no process could be started for it: {error}\n{room}"
+            disk_note = task_limits.room(
+                self._config.place, Path(os.environ.get("TMPDIR") or "/tmp")
+            )
+            message = f"no process could be started for it: {error}\n{disk_note}"
             return Outcome(attempt=task_spec.attempt, error=message)
         except Exception:  # if this thread ended, the job would wait for ever
             task.kill()

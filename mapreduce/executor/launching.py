@@ -89,8 +89,8 @@ def forks(allowance: WorkerLimits, variables: Mapping[str, str]) -> bool:
     method = variables.get(START_METHOD) or os.environ.get(START_METHOD) or "fork"
     if method not in ("fork", "spawn"):
         raise OSError(errno.EINVAL, f"{START_METHOD} must be fork or spawn, not {method!r}")
-    is_free = allowance.sandbox == "none" and not allowance.limited
-    return method == "fork" and is_free and sys.platform == "linux"
+    is_unrestricted = allowance.sandbox == "none" and not allowance.limited
+    return method == "fork" and is_unrestricted and sys.platform == "linux"
 
 
 def spawned(fds: list[int], scratch: str, allowance: WorkerLimits, origin: Origin) -> Spawned:

@@ -338,7 +338,8 @@ class TaskProcess:
             if self._channel.has_queued:
                 wait_s = min(wait_s, _FLUSH_POLL_S)
             if self._is_starting:
-                self._is_starting, self._limited_since = not self.pid, time.monotonic()
+                self._is_starting = not self.pid
+                self._limited_since = time.monotonic()
             if limit_s := self._limit_s:
                 wait_s = min(wait_s, self._limited_since + limit_s - time.monotonic())
                 if wait_s <= 0 and not self._is_starting:

@@ -116,14 +116,14 @@ class ResourceMonitor:
     # Sizes ---------------------------------------------------------------------------------------
 
     def _check_sizes(self, trees: dict[TaskProcess, list[int]]) -> None:
-        own = sandbox.OWN_PROCESSES if self._allowance.is_sandboxed else 0
+        overhead = sandbox.OWN_PROCESSES if self._allowance.is_sandboxed else 0
         for process, tree in trees.items():
             allowance = process.allowance
-            if allowance.processes and len(tree) - own > allowance.processes:
-                process.fail(allowance.exceeded("processes", len(tree) - own))
-            elif most := allowance.task_memory_bytes:
-                size = process_tree.memory_bytes(tree, enough=most)
-                if size > most:
+            if allowance.processes and len(tree) - overhead > allowance.processes:
+                process.fail(allowance.exceeded("processes", len(tree) - overhead))
+            elif limit := allowance.task_memory_bytes:
+                size = process_tree.memory_bytes(tree, enough=limit)
+                if size > limit:
                     process.fail(allowance.exceeded("memory_mb", size))
 
     def _check_disk(self, trees: dict[TaskProcess, list[int]]) -> None:

@@ -109,7 +109,7 @@ class Slot:
     @property
     def runs(self) -> set[str]:
         """The runs that have a process here."""
-        return {one.run_id for one in self._processes if one.run_id and not one.spent}
+        return {p.run_id for p in self._processes if p.run_id and not p.spent}
 
     def forget(self, runs: Collection[str]) -> None:
         """Kill the processes of these runs."""
@@ -133,19 +133,19 @@ class Slot:
         self._end_spent()
         if len(self._processes) == 1 and self._processes[0].run_id == subjob.run:
             return self._processes[0]
-        process = next((one for one in self._processes if one.run_id == subjob.run), None)
+        process = next((p for p in self._processes if p.run_id == subjob.run), None)
         if process is None:
             origin = self._origin(subjob.spec)
-            self._end(one for one in self._processes if not one.run_id and one.origin != origin)
-            unused = next((one for one in self._processes if not one.run_id), None)
+            self._end(p for p in self._processes if not p.run_id and p.origin != origin)
+            unused = next((p for p in self._processes if not p.run_id), None)
             process = unused or self._started(origin)
             process.run_id = subjob.run
-        parked = [one for one in self._processes if one is not process]
+        parked = [p for p in self._processes if p is not process]
         self._processes = [process, *parked]
         # Keep no idle processes if resources are limited or reserved, because they would use
         # memory or GPUs that the scheduler has given to this task.
         is_counted = self._monitor is not None or self.claim.memory_bytes or self.claim.gpus
-        parked.sort(key=lambda one: not one.has_results)
+        parked.sort(key=lambda p: not p.has_results)
         self._end(parked[0 if is_counted else PARKED :])
         return process
 
@@ -198,13 +198,13 @@ class Slot:
         self._release_libraries()
 
     def _end_spent(self) -> None:
-        spent = [one for one in self._processes if one.spent or not (one.alive and one.has_folders)]
+        spent = [p for p in self._processes if p.spent or not (p.alive and p.has_folders)]
         self._must_spawn |= any(process.has_failed_to_start for process in spent)
         self._end(spent)
 
     def _end(self, processes: Iterable[TaskProcess]) -> None:
         for process in list(processes):
-            self._processes = [one for one in self._processes if one is not process]
+            self._processes = [p for p in self._processes if p is not process]
             if self._monitor is not None:
                 self._monitor.remove(process)
             process.end()

@@ -62,9 +62,9 @@ class _Template:
 
     def fork(self, origin: Origin, fds: Sequence[int], scratch: str) -> Fork:
         self.resume()
-        room = select.poll()
-        room.register(self._requests.fileno(), select.POLLOUT)
-        if not room.poll(_BUSY_WAIT_MS):
+        writable = select.poll()
+        writable.register(self._requests.fileno(), select.POLLOUT)
+        if not writable.poll(_BUSY_WAIT_MS):
             raise TemplateBusy
         self.origin = origin
         with contextlib.ExitStack() as unless_sent, contextlib.ExitStack() as sent:
@@ -133,8 +133,8 @@ def fork(origin: Origin, fds: Sequence[int], scratch: str) -> Fork:
         for template in _templates.copy():
             if not template.is_alive or template.origin.surroundings != origin.surroundings:
                 _retire(template)
-        able = (template for template in _templates if template.can_serve(origin))
-        best = max(able, key=lambda one: len(one.origin.libraries), default=None)
+        suitable = (template for template in _templates if template.can_serve(origin))
+        best = max(suitable, key=lambda template: len(template.origin.libraries), default=None)
         best = best or _Template(origin)
         _templates[:] = [best, *(template for template in _templates if template is not best)]
         for template in _templates[MOST:]:

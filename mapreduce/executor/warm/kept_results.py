@@ -175,7 +175,7 @@ class KeptResults:
         if new.used & self._passing:
             return self._pass(new, "it calls a per_process function whose result is not kept")
 
-        bases = [one for one in list(self._kept.values()) if id(one.value) in new.used]
+        bases = [kept for kept in list(self._kept.values()) if id(kept.value) in new.used]
         has_drawn = seeds != randomness.states() or any(base.seeds for base in bases)
         self._kept[_key(reach)] = _Kept(
             function=_described(call),
@@ -202,10 +202,10 @@ class KeptResults:
 
         Raises `LoadedOnce` if an outdated result of the same call exists.
         """
-        earlier = (one for one in list(self._kept.values()) if not one.is_in_use)
-        if (_described(call), call.name) in ((one.function, one.load.call) for one in earlier):
+        earlier = (kept for kept in list(self._kept.values()) if not kept.is_in_use)
+        if (_described(call), call.name) in ((kept.function, kept.load.call) for kept in earlier):
             self._refuse()  # the same call has a new fingerprint, so its code or data changed
-        if self._is_large() and self._drop(lambda one: not one.is_in_use):
+        if self._is_large() and self._drop(lambda kept: not kept.is_in_use):
             gc.collect()
 
     def _new(self, call: _Call) -> _New:
@@ -239,13 +239,15 @@ class KeptResults:
         The run's code must still be loaded.
         """
         unfit = set()
-        for kept in [one for one in self._kept.values() if one.is_in_use]:
+        for kept in [entry for entry in self._kept.values() if entry.is_in_use]:
             if reason := self._unfitness(kept):
                 self.reloads.lost(kept.load, reason)
                 unfit.add(kept)
             kept.markers = []
         self._drop(unfit.__contains__)
-        self._has_loop, self._sources, self._passing = False, Sources(), set()
+        self._has_loop = False
+        self._sources = Sources()
+        self._passing = set()
         return frozenset(kept.function for kept in self._kept.values())
 
     def _unfitness(self, kept: _Kept) -> str:
@@ -297,7 +299,7 @@ def _described(call: _Call) -> KeptFunction:
 
 def _markers(reach: "Reach") -> list[object]:
     kinds = {object, dict, list, set, *reach.classes}
-    return [one for one in reach.objects if type(one) in kinds]
+    return [obj for obj in reach.objects if type(obj) in kinds]
 
 
 def _named(spec: JobSpec, reach: "Reach") -> dict[str, str]:
@@ -309,17 +311,19 @@ def _named(spec: JobSpec, reach: "Reach") -> dict[str, str]:
 
     code = [*reach.paths, *reach.code_files]
     try:
-        found = Files(spec).versions([*reach.texts, *completions(reach.texts, code)], code)
+        versions = Files(spec).versions([*reach.texts, *completions(reach.texts, code)], code)
     except OSError as error:
         reach.never = str(error)
         return {}
-    sent = {one.path: files.stamp(one.path) for one in spec.files if one.path in reach.texts}
-    return found | sent | variables(reach.texts, "")
+    sent = {file.path: files.stamp(file.path) for file in spec.files if file.path in reach.texts}
+    return versions | sent | variables(reach.texts, "")
 
 
 def _adopt(kept: _Kept, spec: JobSpec, classes: list[type], named: dict[str, str]) -> str:
     """Prepare a kept result for use in this run. Return "", or why it must be recomputed."""
-    if new := [one.name for one in spec.depends_on if one not in kept.declared]:
+    if new := [
+        dependency.name for dependency in spec.depends_on if dependency not in kept.declared
+    ]:
         return f"{new[0]} of depends_on has changed"
     changed = {path for path, _ in named.items() ^ kept.named.items()}
     changed = {path for path in changed if files.absolute(path) not in kept.sources.written}
@@ -327,10 +331,10 @@ def _adopt(kept: _Kept, spec: JobSpec, classes: list[type], named: dict[str, str
         return f"{min(changed, default='a file')}, which it names or has read, has changed"
     if not kept.seeds.items() <= randomness.states().items():
         return "it draws random numbers, and the job has other seeds"
-    twins = dict(zip(kept.classes, classes, strict=True))
+    new_classes = dict(zip(kept.classes, classes, strict=True))
     try:
         for instance in kept.instances or ():
-            object.__setattr__(instance, "__class__", twins[type(instance)])
+            object.__setattr__(instance, "__class__", new_classes[type(instance)])
     except TypeError:  # the class has a base class that is implemented in C
         return f"its result holds a {type(instance).__name__}; use a dataclass or a plain type"
     kept.classes = classes

@@ -22,7 +22,7 @@ def instances(value: Any, classes: list[type], constants: list[object]) -> list[
     would not recognise: a class itself, a function, an enum member, an instance of an
     unlisted user class, or one of `constants`.
     """
-    found: list[Any] = []
+    candidates: list[Any] = []
     references = Counter[type]()
     markers = set(map(id, constants))
     for level, kinds in _levels(value):
@@ -32,8 +32,8 @@ def instances(value: Any, classes: list[type], constants: list[object]) -> list[
         if markers and not markers.isdisjoint(map(id, level)):
             return None
         references.update(_of_kinds(level, {kind for kind in kinds if issubclass(kind, _CODE)}))
-        found += _of_kinds(level, own)
-    instances = list({id(one): one for one in found}.values())
+        candidates += _of_kinds(level, own)
+    instances = list({id(obj): obj for obj in candidates}.values())
     references.subtract(map(type, instances))  # ignore each instance's reference to its class
     return None if any(is_users(code) for code in +references) else instances
 

@@ -103,10 +103,10 @@ def _state(path: str, use: Use) -> object:
     is_folder = os.path.isdir(path)  # noqa: PTH112 - it raises nothing
     if use == "loaded" and path != os.path.expanduser("~"):  # noqa: PTH111
         pattern = f"{glob.escape(path)}/**" if is_folder else path
-        found = list(itertools.islice(glob.iglob(pattern, recursive=True), MOST_PATHS))  # noqa: PTH207
-        if len(found) == MOST_PATHS:
+        paths = list(itertools.islice(glob.iglob(pattern, recursive=True), MOST_PATHS))  # noqa: PTH207
+        if len(paths) == MOST_PATHS:
             return object()  # too many files to track, so the state always appears changed
-        return {one: files.stamp(one) for one in (path, *found)}
+        return {entry: files.stamp(entry) for entry in (path, *paths)}
     if is_folder:
         return os.path.realpath(path)
     return _log_state(path) if path.endswith("-wal") else files.stamp(path)

@@ -94,7 +94,7 @@ class Spares:
         self._has_ended = False
         self._endings = _stock.endings
         self._returned: list[TaskProcess] = []
-        _stock.end(lambda one: not one.alive)
+        _stock.end(lambda idle: not idle.alive)
 
     @functools.cached_property
     def _uses(self) -> "Uses":
@@ -104,7 +104,7 @@ class Spares:
 
     def take(self, config: ChildConfig, origin: Origin) -> TaskProcess | None:
         """Resume an idle process with a result that this run uses, or return None if none has."""
-        _stock.end(lambda one: one.origin.surroundings != origin.surroundings)
+        _stock.end(lambda idle: idle.origin.surroundings != origin.surroundings)
         while process := self._remove_fitting(origin):
             if process.resume(config):
                 return process
@@ -128,7 +128,7 @@ class Spares:
         as the largest idle process.
         """
         self._started += 1
-        _stock.end(lambda one: VISIBLE_DEVICES in one.origin.variables or _has_gpu(one.pid))
+        _stock.end(lambda idle: VISIBLE_DEVICES in idle.origin.variables or _has_gpu(idle.pid))
         with _stock.lock:
             sizes = [process.rested.memory_bytes for process in _stock.processes]
             copies = self._started if sizes and self._uses.names else 0
