@@ -1,1 +1,1 @@
-"""One attempt at a task, from input to output."""
+"""Runs one attempt at a map or reduce task, from input to output. Read `attempts` first."""

@@ -24,9 +24,9 @@ from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 class AttemptEnvironment(NamedTuple):
     """The stores and local files of a task.
 
-    `store` has the inputs and outputs, if these are in a store. `pieces` has pieces and split
-    points. `files` says whether plain paths are local or in the store. `scratch` is a folder for
-    temporary files.
+    `store` contains the inputs and outputs, if they are in a store. `pieces` is the store for
+    pieces and split points. `files` says whether plain paths are local or in the store.
+    `scratch` is a folder for temporary files.
     """
 
     store: Store
@@ -35,22 +35,27 @@ class AttemptEnvironment(NamedTuple):
     scratch: Path
     side_files: SideFiles
     next_update: Callable[[], MapOutputUpdate] | None = None
-    """Blocks until the next map output update for an early reduce arrives, and returns it."""
+    """Waits for and returns the next map output update, in a reduce that started early."""
     folder: str = ""
     """Local inputs and outputs are relative to this folder, as user code may call `chdir`."""
     keeps_pieces: bool = False
-    """True if the pieces outlive the run. They then expire later, and are always compressed."""
+    """Whether pieces are kept for reuse. They then expire later, and are always compressed."""
 
 
 class Selection:
-    """The records that an attempt processes: all of them. `mapreduce.features.skipping` selects
-    fewer."""
+    """Chooses the records that an attempt processes. This base class selects all of them.
+
+    Subclasses in `mapreduce.features.skipping` select fewer, to find and skip bad records.
+    """
 
     is_whole = True
     keeps_output = True
     may_leave_out = False
-    """True if any attempt of the task may get fewer records. Then all read the same whole records,
-    so that an index means the same record in each."""
+    """Whether any attempt of this task may skip records.
+
+    If so, every attempt must read whole, unfiltered records, so that a record has the same
+    index in all attempts.
+    """
     gate_at: Callable[[int], Callable[[Any], bool]] | None = None
     """See `Context.gate_at`."""
 
@@ -88,7 +93,7 @@ class AttemptContext:
     selection: Selection
     counters: Counter[str] = field(default_factory=Counter)
     waited_s: float = 0.0
-    """How long an early reduce has waited for maps."""
+    """The time that a reduce task has spent waiting for map tasks to finish."""
     progress: ReduceProgress = field(default_factory=ReduceProgress)
     heavy_keys: Iterable[tuple[Any, float]] = ()
     """Keys of a total order that are too large for one partition, with their share of all pairs."""
@@ -100,7 +105,7 @@ class AttemptContext:
         return self.task_spec
 
     def wait_for_update(self) -> MapOutputUpdate:
-        """Wait for further pieces of an early reduce."""
+        """Wait for news of further finished maps, in a reduce task that started early."""
         assert self.environment.next_update is not None
         began = time.perf_counter()
         update = self.environment.next_update()
@@ -118,17 +123,17 @@ class AttemptContext:
 
     @property
     def input_step(self) -> int | None:
-        """The step that has written `input`; None for the user's files."""
+        """The index of the step that wrote `input`, or None for the user's own input."""
         return self.subjob.input_steps[self._input_index]
 
     @property
     def _input_index(self) -> int:
-        """An empty split counts as one of the first input."""
+        """The index of the input that the split belongs to, or 0 for an empty split."""
         slices = slices_of(self.task_spec)
         return slices[0].input if slices else 0
 
     def input_records(self) -> int:
-        """The records that a map task has read so far, or the pairs that a reduce task has got."""
+        """Return the records that a map task has read so far, or a reduce task's input pairs."""
         return self.counters["map_input_records"] + self.counters["reduce_input_records"]
 
     @property

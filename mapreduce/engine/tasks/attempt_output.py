@@ -30,16 +30,16 @@ from mapreduce.errors import BadPair, BadRecord, JobError
 from mapreduce.values.snapshots import snapshot, taken
 
 TABLE_SHARE = 64
-"""Small tables are gathered to 1/64 of the task's memory before they are encoded."""
+"""Small tables are concatenated up to 1/64 of the task's memory before they are encoded."""
 
 _MakeEncoder = Callable[[], formats.Encoder]
 
 
 class AttemptOutput:
-    """The parts of one attempt. As a context manager it deletes them after an error.
+    """Writes the output parts of one attempt. As a context manager, it deletes them on error.
 
-    `folder` is the output of the attempt's step, `named` that of the job, which takes the named
-    outputs. In the last step they are the same. `split` is the task's `Context.split`.
+    `folder` is the step's output. `named` is the job's final output, which receives the named
+    outputs. They are the same in the last step. `split` is the task's `Context.split`.
     """
 
     def __init__(
@@ -62,8 +62,10 @@ class AttemptOutput:
         """The finished parts of the main output, if the attempt writes several."""
 
     def write(self, pairs: Iterable[Pair], make_encoder: _MakeEncoder | None = None) -> None:
-        """Store all of `pairs` as this task's part of the main output. `make_encoder` replaces the
-        format's own."""
+        """Write the pairs as this task's part of the main output.
+
+        `make_encoder`, if given, replaces the output format's encoder.
+        """
         written = formats.writing(self._subjob.output_format)
         name = outputs.part_name(self._attempt.task.index, written.extension)
         if not self._subjob.is_last_step:
@@ -75,7 +77,7 @@ class AttemptOutput:
         elif self._subjob.output.startswith(KEYS):
             from mapreduce.data.outputs import keys
 
-            # As plain pairs, because lines would bypass the encoder.
+            # Wrap the pairs in a plain iterator, because `LinePairs` would bypass the encoder.
             pairs = itertools.chain(pairs)
             make_encoder = functools.partial(keys.encoder, self._subjob.output)
         elif self._subjob.output_format == formats.FILES:
@@ -92,7 +94,7 @@ class AttemptOutput:
         self._write_part(name, pairs, make_encoder)
 
     def _write_each(self, pairs: Iterable[Pair]) -> None:
-        """Write a file for each pair. It is read at once, as user code may go on to delete it."""
+        """Write each (name, content) pair as a file, before user code can delete its source."""
         for key, content in map(calling.check_pair, pairs):
             blocks = returned_files.blocks_of(name := listed.checked(key), content)
             self._closed.append(self._folder.write(USER_NAMED + name, str(self._attempt), blocks))
@@ -108,11 +110,16 @@ class AttemptOutput:
             self._write_part(outputs.part_name(index, extension), (), make_encoder)
 
     def _write_portions(self, pairs: Iterable[Pair], make_encoder: _MakeEncoder) -> None:
-        """The results for a portion are one portion again, so that they too keep their name."""
+        """Write the input or the results of a `per_task` operation, one part per portion.
+
+        The results of a portion form one portion again, so that their name is stable too.
+        """
         records = self._subjob.step_spec.portion_records
         try:
             for number, portion in enumerate(_cut(pairs, records) if records else [pairs]):
-                if number:  # only now: the last portion gets the types of empty files after it
+                # Close a part only when the next begins, so that the last part still receives
+                # the column types of empty files that are read after it.
+                if number:
                     self._close_part()
                 name = portion_name(self._attempt.task.index, self._split, number)
                 self._write_part(name, portion, make_encoder)
@@ -162,7 +169,8 @@ class AttemptOutput:
         if error is not None:
             for stream in self._streams.values():
                 stream.abort()
-            with contextlib.suppress(DynamoError, OSError):  # the run's cleanup finds the rest
+            # The run's cleanup deletes any parts that can't be discarded now.
+            with contextlib.suppress(DynamoError, OSError):
                 for part in self._closed:
                     self._folder.discard(part)
 
@@ -203,8 +211,11 @@ class AttemptOutput:
 
 
 def _cut(pairs: Iterable[Pair], records: int) -> Iterator[Iterable[Pair]]:
-    """Portions of so many records; at least one, for the column types. Beyond the limit, one has
-    all the rest: the run then fails, and can say how many records there are.
+    """Cut the pairs into portions of `records` pairs each.
+
+    There is always at least one portion, to carry the column types. After `SPLITS_LIMIT`
+    portions, one more takes all remaining pairs. The run then fails, and can report the
+    total.
 
     >>> [len(list(portion)) for portion in _cut(enumerate("abcde"), 2)]
     [2, 2, 1]
@@ -217,15 +228,17 @@ def _cut(pairs: Iterable[Pair], records: int) -> Iterator[Iterable[Pair]]:
 
 
 def _check_first(pairs: Iterator[Pair]) -> Iterator[Pair]:
-    """Check the first pair alone. Most errors affect all pairs, and for the first one the record
-    that it came from is still known."""
+    """Validate the first pair at once, and return an iterator over all pairs.
+
+    Most mistakes affect every pair, and at this point the error can still name the input record.
+    """
     for pair in pairs:
         return itertools.chain((calling.check_pair(pair),), pairs)
     return pairs
 
 
 class _HashingWriter:
-    """A `PartWriter` whose part has digests."""
+    """A `PartWriter` wrapper that records digests of the data, so readers can verify the part."""
 
     def __init__(self, writer: PartWriter) -> None:
         self._writer = writer
@@ -243,7 +256,7 @@ class _HashingWriter:
 
 
 class _PartStream:
-    """Encodes pairs and writes them to one part. `output` is its named output, or ""."""
+    """Encodes pairs and writes them to one part. `output` is "" or the named output's name."""
 
     def __init__(
         self,
@@ -274,7 +287,7 @@ class _PartStream:
         except BadPair as error:
             error.output = self._output
             raise
-        except BadRecord as error:  # what the format can't write
+        except BadRecord as error:  # the format can't represent one of the pairs
             bad_pair = BadPair(str(error)).late(self._make_refusal_test())
             bad_pair.output = self._output
             raise bad_pair from error
@@ -290,10 +303,10 @@ class _PartStream:
             self.add(batch)
 
     def add_tables(self, pairs: TableStream) -> None:
-        """Add the records of a `Dataset`. Pickled files, Parquet, CSV and TSV take its tables."""
+        """Add the records of a `Dataset`. Pickle, Parquet, CSV and TSV encode whole tables."""
         tables = pairs.gather(TABLE_SHARE)
         if hasattr(self._encoder, "add_columns"):
-            # As text, values may be far larger than in their columns.
+            # Use small slices, because values may be far larger as text than in their columns.
             tables = tables.flat_map(
                 lambda one: one.slices(fitting(one.size, one.object_bytes)), lambda rest: rest
             )
@@ -318,8 +331,10 @@ class _PartStream:
         return ()
 
     def add_results(self, results: Results) -> None:
-        """Add what `map_table` returns. A later step, and a format with columns, get tables with
-        their types."""
+        """Add the results of `map_table`.
+
+        Tables keep their types if they are written for a later step or in a columnar format.
+        """
         from mapreduce.data.formats.arrow.tables import TablePairs  # it needs pyarrow
 
         add_batch = getattr(self._encoder, "add_batch", None)
@@ -351,14 +366,18 @@ class _PartStream:
         assert isinstance(self._encoder, formats.BlockEncoder)
         try:
             text = "\n".join([*lines, ""]).encode()
-        except UnicodeEncodeError:  # the format knows its option `errors`, and names the line
+        # Let the format apply its `errors` option, or report the offending line.
+        except UnicodeEncodeError:
             self.add([(None, line) for line in lines])
         else:
             self._write(self._encoder.add_lines(text), len(lines))
 
     def _make_refusal_test(self) -> Callable[[Any], bool]:
-        """Make a function that is True for a pair that the format refuses. It uses the current
-        encoder if that has encoded pairs: some formats take column types from the first pairs."""
+        """Return a function that tests whether the output format rejects a pair.
+
+        The test uses the current encoder if that has already encoded pairs, because some
+        formats infer column types from the first pairs.
+        """
         encoder = self._encoder if self._added else None
 
         def refuses(pair: Any) -> bool:
@@ -392,12 +411,13 @@ class _PartStream:
         return msgspec.structs.replace(part, schema=self._encoder.schema)
 
     def _rewrite_part(self, encoder: Any, part: Part) -> Part:
-        """Write a part again whose schema has widened after its first rows were stored."""
+        """Rewrite a part whose schema was widened after its first rows had been stored."""
         try:
             content = encoder.rewritten(self._folder.read_part(part))
             return self._folder.write(part.name, self._attempt, content)
         finally:
-            with contextlib.suppress(DynamoError, OSError):  # the run's cleanup finds it
+            # If this fails, the run's cleanup deletes the old part.
+            with contextlib.suppress(DynamoError, OSError):
                 self._folder.discard(part)
 
     def abort(self) -> None:

@@ -64,7 +64,7 @@ def open_attempt(
     if files == "local":
         paths = anchored(paths[0], environment.folder), anchored(paths[1], environment.folder)
     with contextlib.ExitStack() as stack:
-        if not selection.keeps_output:  # it goes to a temporary folder
+        if not selection.keeps_output:  # write unwanted output to a temporary folder
             unused = tempfile.TemporaryDirectory(prefix="probe-", dir=environment.scratch)
             files = "local"
             paths = (stack.enter_context(unused),) * 2
@@ -103,7 +103,8 @@ def run_attempt(
             pieces = ()
         parts = task.output.close()
     counters = +task.counters
-    for name, count in task.context.counters.items():  # they are kept even if 0 or negative
+    # Unlike built-in counters, user counters are kept even if they are 0 or negative.
+    for name, count in task.context.counters.items():
         counters[rename(name)] += count
     _count_output(task.task_spec, counters, parts)
     task.context.warnings += other_programs.warnings(task.task_spec, parts)
@@ -152,8 +153,11 @@ def make_context(
 
 @contextlib.contextmanager
 def enter_user_code(task: AttemptContext) -> Iterator[None]:
-    """Let user code run in the block. Adds the user's method and record to errors, for which it
-    may map the split again. Closes the task's resources at the end."""
+    """Set up the task's context for running user code, and close its resources afterwards.
+
+    Errors are annotated with the user's method and the input record. Finding the record may
+    require mapping the split again.
+    """
     with (
         current.running(task.context, task.subjob.spec.outputs),
         task.context.ending,
@@ -163,10 +167,12 @@ def enter_user_code(task: AttemptContext) -> Iterator[None]:
 
 
 def _locate_record(task: AttemptContext, error: BadPair) -> str:
-    """Describe the method, input and record behind an error that was detected late: when a sorted
-    run or a block was written. The split is mapped again, up to the first pair that the error is
-    about, so error-free tasks have no extra cost. Returns "" for reduce tasks, and if the pair does
-    not occur again or can't be recognised."""
+    """Describe the method, input and record that produced a bad pair.
+
+    Some bad pairs are detected only later, when they are sorted or encoded. Instead of
+    slowing every task by tracking origins, the split is mapped again up to the first matching
+    pair. Returns "" for reduce tasks, and if the pair does not recur or can't be recognised.
+    """
     is_about = error.is_about
     found = list[str]()
     if is_about is None or task.task_spec.attempt.task.kind != "map":
@@ -185,7 +191,7 @@ def _locate_record(task: AttemptContext, error: BadPair) -> str:
             found.append(again.context.where(True))
 
     again.context.write_named = lambda name, key, value: check((key, value), name)
-    # User code may behave differently the second time.
+    # Ignore errors, because user code may behave differently the second time.
     with again.context.ending, contextlib.suppress(Exception):
         for pair in mapping.map_split(again):
             check(pair)
@@ -195,7 +201,7 @@ def _locate_record(task: AttemptContext, error: BadPair) -> str:
 
 
 def _sample(task: AttemptContext) -> tuple[Piece, ...]:
-    """Run a task of the sampling before a total order."""
+    """Run a map or reduce task of the sampling subjob that precedes a total order."""
     if isinstance(task.task_spec, MapTask):
         return totalorder.sample_keys(task)
     totalorder.store_split_points(task)
@@ -217,7 +223,7 @@ def _count_output(
 
 
 def store_pairs(task: AttemptContext, pairs: Iterable[Pair]) -> tuple[Piece, ...]:
-    """Store the pairs of a map task, as pieces or as output. Taking them runs the mapper."""
+    """Store a map task's pairs as pieces or as output. Consuming `pairs` runs the mapper."""
     step = task.step
     reducers = task.subjob.reducers
     if step.reducer is None:
@@ -234,7 +240,7 @@ def store_pairs(task: AttemptContext, pairs: Iterable[Pair]) -> tuple[Piece, ...
 
 
 def reduce_partition(task: AttemptContext) -> Iterator[Pair]:
-    """Fetch the partition and call the reducer. It runs while the returned pairs are read."""
+    """Return the reducer's output for the task's partition. The reducer runs lazily."""
     assert task.step.reducer is not None and not isinstance(task.step.reducer, str)
     reducer = calling.instantiate(functions.factory(task.step.reducer, Reducer), task.context)
     gather: shuffle_io.Gather = group_by_key
@@ -252,14 +258,15 @@ def reduce_partition(task: AttemptContext) -> Iterator[Pair]:
     if calling.reduces_tables(reducer) and not task.selection.may_leave_out:
         gather = functools.partial(group_in_ranges, task.context)
         return calling.reduce_pairs(reducer, shuffle_io.fetch_groups(task, gather), task.counters)
-    # While pieces are on their way, `setup` can run, unless the reducer does nothing.
+    # Fetch lazily, so that the reducer's `setup` runs before the task waits for pieces. An
+    # identity reducer has nothing to set up.
     waits_now = calling.takes_pairs(reducer)
     fetch = shuffle_io.fetch_groups if waits_now else shuffle_io.fetch_groups_lazily
     return calling.reduce_pairs(reducer, fetch(task, gather), task.counters)
 
 
 def _keep_table(pairs: Iterable[Pair], subjob: SubjobSpec) -> Iterator[Pair]:
-    """Pass pairs that are a table on to later steps as a table."""
+    """Return the pairs, preserving their Arrow table if they have one and a later step follows."""
     if subjob.is_last_step or not hasattr(pairs, "table"):
         return iter(pairs)
     from mapreduce.data.formats.arrow import table_frames  # it needs pyarrow

@@ -30,20 +30,20 @@ from mapreduce.errors import JobError, OutputChanged
 from mapreduce.values.canonical import CANONICAL, canonical
 
 SPILLED_VALUE_BYTES = 256
-"""A smaller value takes hardly more memory than its place in a file."""
+"""The minimum size of a value that is spilled. A file reference takes nearly this much memory."""
 CONVERTED_PAIRS = 20_000
-"""Up to so many pairs are put into columns for a join with tables, as those of a small CSV file."""
+"""The maximum number of broadcast pairs that are converted to columns for a join with tables."""
 
 
 class Table(dict[Any, tuple[Any, ...]]):
-    """Key -> its values."""
+    """A step's broadcast output, as a dict from each key to a tuple of its values."""
 
     def __init__(self) -> None:
         self.column_types = KnownTypes()
 
     @functools.cached_property
     def in_columns(self) -> ItemTable | None:
-        """Its pairs, if they are few, and have rows that columns can hold."""
+        """The pairs as columns, or None if they are empty, too many, or don't fit columns."""
         if not 0 < sum(map(len, self.values())) <= CONVERTED_PAIRS:
             return None
         pairs = [(key, value) for key, values in self.items() for value in values]
@@ -53,19 +53,19 @@ class Table(dict[Any, tuple[Any, ...]]):
             return None
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """Copies and pickles are plain dicts, so that reading a job's output needs no class."""
+        """Pickle as a plain dict, so that reading a job's output does not need this class."""
         return dict, (dict(self),)
 
 
 class _OnDisk(NamedTuple):
-    """Stands for a value in the file of a `SpilledTable`."""
+    """The location of a pickled value in the file of a `SpilledTable`."""
 
     position: int
     size_bytes: int
 
 
 class SpilledTable:
-    """A table that has some of its values in a temporary file."""
+    """A broadcast table that keeps some of its values in a temporary file."""
 
     def __init__(self, table: Table, file: IO[bytes]) -> None:
         self.column_types = table.column_types
@@ -78,7 +78,7 @@ class SpilledTable:
         return iter(self._table)
 
     def get(self, key: Any, default: tuple[Any, ...]) -> Iterator[Any]:
-        """The values of a key, one at a time."""
+        """Yield the values of a key, loading spilled values one at a time."""
         for value in self._table.get(key, default):
             if type(value) is _OnDisk:
                 yield pickle.loads(os.pread(self._descriptor, value.size_bytes, value.position))
@@ -87,7 +87,7 @@ class SpilledTable:
 
 
 class ColumnTable:
-    """A table whose `pairs` are in columns. They become objects only if a key is looked up."""
+    """A broadcast table stored as columns, and converted to a dict at the first lookup."""
 
     def __init__(self, pairs: ItemTable, column_types: Iterable[str]) -> None:
         self.pairs = pairs
@@ -132,9 +132,12 @@ class _Spill:
 def table(
     subjob: SubjobSpec, environment: AttemptEnvironment, index: int, budget_bytes: float = math.inf
 ) -> Any:
-    """See `Context.broadcast`. The process keeps the tables of the step that has asked last. One
-    that exceeds `budget_bytes` is a `SpilledTable`, and the tables of a `Dataset` are a
-    `ColumnTable`."""
+    """Return the output of the step at `index` in `broadcast`, for `Context.broadcast`.
+
+    The process caches the tables of the most recent step. The result is a `SpilledTable` if
+    values beyond `budget_bytes` were moved to disk, a `ColumnTable` for the columnar output
+    of a `Dataset`, and otherwise a `Table`.
+    """
     steps = subjob.step_spec.broadcast
     if not 0 <= index < len(steps):
         raise JobError(
@@ -166,8 +169,8 @@ def _load(batches: Iterator[Batch], spill: _Spill) -> Table | SpilledTable | Col
 
 
 def _by_key(frames: Iterable[tuple[Iterable[Pair], str]]) -> Table:
-    """`frames` have pairs and their column types. Most keys have one value, so only the others get
-    a list meanwhile."""
+    """Build a `Table` from batches of (pairs, column types)."""
+    # Most keys have a single value, so temporary lists are created only for repeated keys.
     values = Table()
     further = defaultdict(list)
     for pairs, column_types in frames:
@@ -186,7 +189,10 @@ def _by_key(frames: Iterable[tuple[Iterable[Pair], str]]) -> Table:
 def _batches(
     subjob: SubjobSpec, environment: AttemptEnvironment, index: int, spill: _Spill
 ) -> Iterator[Batch]:
-    """Files that other people can reach are verified, as a pickle can run any code."""
+    """Yield the output of a broadcast step in batches.
+
+    Files that other users could modify are verified, because a pickle can run arbitrary code.
+    """
     folder, digests = subjob.broadcast[index]
     if environment.files == "store":
         prefix = store_keys.step_digests(subjob.run, subjob.step_spec.broadcast[index])

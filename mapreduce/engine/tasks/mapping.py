@@ -24,12 +24,13 @@ from mapreduce.engine.usercode.executables.running import ExecutableTask
 
 
 def map_split(task: AttemptContext) -> Iterator[Pair]:
-    """Read the split and call the mapper. Both happen while the returned pairs are read."""
+    """Return the mapper's output for the task's split. Reading and mapping happen lazily."""
     mapper = make_mapper(task)
     own = calling.own_method(mapper)
     if own is not None:
         task.context.warnings += partition_values.warnings(task.map_task.split.slices, own)
-    # These two count single records, and show them.
+    # Skipping bad records and `limit` both count and display whole records, so the reader
+    # must not drop fields or rows.
     needs_rows = task.selection.may_leave_out or task.map_task.limit is not None
     wanted = None if own is None or needs_rows else own.wanted
     records = _read_selected(task, wanted, as_tables=calling.maps_tables(mapper))
@@ -41,7 +42,7 @@ def map_split(task: AttemptContext) -> Iterator[Pair]:
 
 
 def make_mapper(task: AttemptContext) -> Any:
-    """Make the mapper for the split's input. The default returns the records unchanged."""
+    """Create the mapper for the split's input. The default mapper passes records unchanged."""
     own = task.input.mapper
     make = task.program.mappers[own] if own else task.step.mapper
     if task.map_task.split.is_scan and isinstance(make, calling.OwnFactory):
@@ -66,8 +67,10 @@ def call_mapper(
 def read_batches(
     task: AttemptContext, split: Split, wanted: Wanted | None = None, *, as_tables: bool
 ) -> Iterator[Batch]:
-    """Read `split`, which is the task's split or a sample of it. Sets `context.input` to
-    the file of the current records. With `as_tables` each batch is a `TableBatch`."""
+    """Yield the records of `split`, which is the task's split or a sample of it, in batches.
+
+    Sets `context.input` to the current file. With `as_tables` each batch is a `TableBatch`.
+    """
     input_format = task.input.format
     wanted = wanted and wanted._replace(note=task.context.reasons_for_rows.update)
     whole = task.map_task.split
@@ -78,7 +81,7 @@ def read_batches(
     fetched = [] if split is whole else sampling.to_fetch(whole, split)
     read_split = Split(tuple(fetched)) if fetched else split
     sources = Sources(task.environment.store, task.environment.folder)
-    # With the option `trust` the format has another name, and the user has decided.
+    # A format with an explicit `trust` option does not match here, so the user's choice applies.
     is_pickle = input_format == INTERMEDIATE_FORMAT
     untrusted = pickled_input.protect(task, split.slices, sources) if is_pickle else ()
     progress = ProgressReader(AnyReader(sources), read_split.size_bytes)
@@ -88,12 +91,13 @@ def read_batches(
     last_name = ""
     folder = task.environment.folder
 
-    def warn(text: str) -> None:  # a run shows one note of a subject, and may read many archives
+    def warn(text: str) -> None:
+        # The shared subject makes a run show this warning once, however many archives it reads.
         task.notes.append(Note(topic="warning", text=text, subject="hidden members"))
 
     for part in split.slices:
         name = pickled_input.UNTRUSTED_FORMAT if part.path in untrusted else input_format
-        if name != last_name:  # a split may have thousands of small files
+        if name != last_name:  # reuse the reader, as a split may have thousands of small files
             read_format = _choose_format(task, part, name)
             last_name = name
             read_file = (

@@ -1,4 +1,4 @@
-"""Warnings of a task about the tables that it shares with other programs."""
+"""Warnings about tables that a task shares with other programs, such as Spark."""
 
 from collections.abc import Iterable, Iterator
 
@@ -10,7 +10,7 @@ from mapreduce.engine.plan.specs import MapTask, TaskSpec
 
 
 def warnings(task_spec: TaskSpec, parts: Iterable[Part]) -> Iterator[str]:
-    """For a task that has written `parts`."""
+    """Yield warnings about lakehouse table inputs, and output folders that Spark would reject."""
     slices = task_spec.split.slices if isinstance(task_spec, MapTask) else ()
     yield from map(lake_tables.warning, sorted({one.table_format for one in slices} - {""}))
     columns = (hive.values(Slice(part.name, 0, 0)) for part in parts)

@@ -1,8 +1,8 @@
-"""The column types of a task's results (`mapreduce.api.known_types`).
+"""Determines the column types of a task's output (see `mapreduce.api.known_types`).
 
-The operations of a dataset keep track of them. Other code does not, so for a Parquet output they
-follow from the tables that `map_table` has returned, or else from the job's first input file.
-docs/reference/formats.md has these rules.
+Dataset operations track the types. A plain `Job` does not, so the types of its Parquet output
+are taken from the tables that `map_table` returned, or else from the job's first input file.
+docs/reference/formats.md describes these rules.
 """
 
 import contextlib
@@ -28,7 +28,7 @@ from mapreduce.engine.shuffle.columns import Results
 from mapreduce.engine.tasks.attempt_context import AttemptContext
 
 _NARROW_FLOAT = re.compile(r"\b(half)?float\b(?!:)")
-"""In the text of a type. pyarrow calls float32 "float"."""
+"""Matches float16 and float32 in a pyarrow type string, which calls float32 "float"."""
 _AS_STRINGS = (
     "has times that Python can't represent, so in such files and batches they are strings, which "
     'don\'t compare as times: to group or sort by it, give the action times="pandas"'
@@ -36,7 +36,7 @@ _AS_STRINGS = (
 
 
 def encoder_factory(task: AttemptContext) -> Callable[[], formats.Encoder] | None:
-    """Creates encoders for the main output that keep the known types; None if it keeps none."""
+    """Return a factory for output encoders that preserve the known column types, or None."""
     known = task.context.output_types
     if known is None and (form := _open_parquet(task)):
         is_map = isinstance(task.task_spec, MapTask)
@@ -48,7 +48,7 @@ def encoder_factory(task: AttemptContext) -> Callable[[], formats.Encoder] | Non
 
 
 def for_reducers(task: AttemptContext) -> KnownTypes | None:
-    """What a map task sends with its pairs."""
+    """Return the column types that a map task sends to the reducers with its pairs."""
     context = task.context
     if context.output_types is not None or not _open_parquet(task):
         return context.output_types
@@ -72,7 +72,7 @@ def record_types(task: AttemptContext, pairs: Iterable[Pair]) -> Iterable[Pair]:
 
 
 def warnings(task: AttemptContext, parts: Iterable[Part]) -> Iterator[Note]:
-    """Of the columns of a dataset that have lost some of their meaning, or that nothing tells."""
+    """Yield warnings about dataset columns that lost type information or have unknown types."""
     context = task.context
     if context.output_types is None:
         return
@@ -80,14 +80,14 @@ def warnings(task: AttemptContext, parts: Iterable[Part]) -> Iterator[Note]:
         for name, loss in sorted(_types().merged(seen).losses.items()):
             yield Note(topic="warning", text=f"the column {name!r} {loss}")
     empty = [part for part in parts if is_main(part.name) and not part.records]
-    is_published = not task.subjob.spec.updates_table  # a table gets no files without rows
+    is_published = not task.subjob.spec.updates_table  # empty files are not added to a table
     if empty and is_published and (form := _open_parquet(task)):
         has_names = form.columns or exact_columns.complete_in(context.output_types.text)
         yield from _unknown_types(empty[0].schema, has_names=bool(has_names))
 
 
 def _unknown_types(description: str, *, has_names: bool) -> Iterator[Note]:
-    """For a Parquet file without rows."""
+    """Yield a warning if an empty Parquet file has unknown column names or types."""
     from mapreduce.data.formats.arrow.column_types import type_name  # these need pyarrow
     from mapreduce.data.formats.parquet.schemas import described
 
@@ -113,8 +113,10 @@ def _unknown_types(description: str, *, has_names: bool) -> Iterator[Note]:
 
 @contextlib.contextmanager
 def with_hints(task: AttemptContext) -> Iterator[None]:
-    """A failed task has no warnings. So a TypeError, as from the comparison of a time with a
-    string, gets the one of such strings as a note."""
+    """Add a note to a TypeError about any time columns that were read as strings.
+
+    Comparing such a string with a time is a likely cause, and a failed task reports no warnings.
+    """
     try:
         yield
     except TypeError as error:
@@ -127,8 +129,10 @@ def with_hints(task: AttemptContext) -> Iterator[None]:
 
 
 def time_strings_in(text: str) -> dict[str, str]:
-    """By name, a warning for each column whose times have become strings, unless the user has
-    chosen times=text."""
+    """Return a warning for each column whose times were read as strings, by column name.
+
+    `text` contains encoded column types. There is no warning if the user chose `times=text`.
+    """
     texts = _types().merged(text).texts if hints_in(text) else {}
     names = sorted(name for name, kind in texts.items() if str(kind) != NO_TYPE)
     return {name: f"the column {name!r} {_AS_STRINGS}" for name in names}
@@ -140,11 +144,11 @@ def _types() -> Any:
     return travelling_types
 
 
-# Jobs whose code keeps no track ------------------------------------------------------------------
+# Jobs that don't track column types --------------------------------------------------------------
 
 
 def _open_parquet(task: AttemptContext) -> Any:
-    """The step's output format, if that is Parquet and does not declare its types; else None."""
+    """Return the step's output format if it is Parquet without declared types, or else None."""
     name = task.subjob.output_format
     form: Any = formats.writing(name) if name.startswith("parquet") else None
     return None if form is None or form.declares_types else form
@@ -156,7 +160,11 @@ def _only_times(text: str) -> str:
 
 
 def _of_job(form: Any, reducer: Any, of_file: Any, text: str) -> str:
-    """The line for the columns of the output, from the one `of_file` and the task's input."""
+    """Return the encoded column types for the output of a plain `Job`.
+
+    `of_file` contains the types from the job's first input file, and `text` the encoded types
+    of this task's input.
+    """
     read = _types().merged(text)
     tables = read.schema if reducer is not None and read.schema.keys() == {"key", "value"} else {}
     if tables and (schema := _after(reducer, form, tables["key"], tables["value"])):
@@ -167,7 +175,7 @@ def _of_job(form: Any, reducer: Any, of_file: Any, text: str) -> str:
 
 
 def _after(reducer: Any, form: Any, key: Any, value: Any) -> dict[str, Any]:
-    """Column -> its type, if a reducer gets the rows of tables with the types `key` and `value`."""
+    """Return the output column types that a reducer preserves from its key and value types."""
     from mapreduce.data.formats.arrow.column_types import parse_types, type_name
 
     if reducer is Listed:
@@ -176,7 +184,9 @@ def _after(reducer: Any, form: Any, key: Any, value: Any) -> dict[str, Any]:
         return _by_column(form, key, value)
     if reducer in REDUCERS.values():  # sums, counts and means inherit no type
         return _by_column(form, key, None)
-    # The user's reducer may compute. New integers often fit by chance, new floats rarely do.
+    # A user's reducer may compute new values, so keep only narrow float types. Computed
+    # floats rarely fit those by chance, whereas computed integers often fit a narrow integer
+    # type.
     columns = _by_column(form, key, value)
     return {name: kind for name, kind in columns.items() if _NARROW_FLOAT.search(str(kind))}
 
@@ -193,7 +203,7 @@ def _by_column(form: Any, key: Any, value: Any) -> dict[str, Any]:
 
 
 def _first_file(task: AttemptContext, form: Any) -> Any:
-    """The line for the columns of the output that have the types of the job's first input file."""
+    """Return the output column types that are inherited from the job's first input file."""
     from mapreduce.data.formats.parquet.reading import ReadParquet
 
     subjob = task.subjob
@@ -216,13 +226,13 @@ def _first_file(task: AttemptContext, form: Any) -> Any:
 
 
 def _only_copies(task: AttemptContext) -> bool:
-    """True if no user code can change a pair."""
+    """Return True if no user code can change a pair."""
     classes = (*task.program.mappers, task.step.combiner, task.step.reducer)
     return all(one in (None, Mapper, Reducer) for one in classes)
 
 
 def _in_ranges(part: Slice) -> Slice:
-    """The slice with the size of its file, if the footer can certainly be read alone."""
+    """Set a slice's `file_bytes` if its file is seekable, so only the Parquet footer is read."""
     name = file_name(part.path)
     is_stream = codec_of(name) or archive_of(name) or name.startswith("http") or name != part.path
     if part.file_bytes or is_stream:

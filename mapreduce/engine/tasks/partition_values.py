@@ -1,4 +1,4 @@
-"""Warns of partition columns that look like booleans or integers, and are strings."""
+"""Warns of partition columns that look like booleans or integers, but are read as strings."""
 
 from collections.abc import Iterator, Sequence
 
@@ -8,7 +8,7 @@ from mapreduce.engine.usercode.calling import OwnMethod
 
 
 def warnings(slices: Sequence[Slice], mapper: OwnMethod) -> Iterator[str]:
-    """One for each such column that reaches a dataset's functions unconverted."""
+    """Yield a warning for each boolean or integer partition column left as strings."""
 
     def is_seen(name: str) -> bool:
         is_read = mapper.wanted.includes(name)

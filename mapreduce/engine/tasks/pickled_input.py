@@ -1,7 +1,7 @@
 """Decides how far a map task trusts the pickled files of its split.
 
-Files that a job of the same owner wrote are verified, and may contain any objects. Other files in
-a store may contain only plain data, if other people can write there.
+Files that a job of the same owner wrote are verified, and may contain any objects. Other
+files in a store may contain only plain data, if other users can write there.
 """
 
 import functools
@@ -21,15 +21,18 @@ UNTRUSTED_FORMAT = "pickle:trust=no"
 
 
 def protect(task: AttemptContext, slices: Sequence[Slice], sources: Sources) -> set[str]:
-    """Make `sources` verify the files that have digests. Returns the paths of the files that have
-    to be read in `UNTRUSTED_FORMAT`. All slices are of one input."""
+    """Make `sources` verify the files that have digests, and return the untrusted paths.
+
+    The returned paths must be read with `UNTRUSTED_FORMAT`. All slices must be from one input.
+    """
     if not slices:
         return set()
     paths = {part.path for part in slices}
     source = slices[0].source
     shared = _shared_store(task, slices[0])
     digests = task.map_task.digests
-    # The owner may edit an input that nobody else can write, but never the data between steps.
+    # Always verify data between steps. Verify an input only if other users can write to it,
+    # because the owner is allowed to edit a private input.
     if task.input_step is not None and source == "store":
         digests = _digests(task, paths, task.environment.store, task.subjob.spec.owner)
     elif shared and source != "key":
@@ -40,7 +43,7 @@ def protect(task: AttemptContext, slices: Sequence[Slice], sources: Sources) -> 
 
 def _shared_store(task: AttemptContext, part: Slice) -> tuple[Store, str] | None:
     if part.source == "url" and task.input_step is not None:
-        return None  # the task has got their digests
+        return None  # the task's spec already contains the digests of these files
     store = task.environment.store
     owner = task.subjob.spec.owner
     return provenance.shared_store(store, owner, task.input.path, part.source)
@@ -49,7 +52,7 @@ def _shared_store(task: AttemptContext, part: Slice) -> tuple[Store, str] | None
 def _digests(
     task: AttemptContext, paths: Iterable[str], store: Store, person: str
 ) -> dict[str, bytes]:
-    """The digests of those files that an earlier step, or another job of `person`, wrote."""
+    """Return the digests of the files that an earlier step, or this user's job, wrote."""
     folders = defaultdict(list)
     for path in paths:
         folder, _, name = path.rpartition("/")

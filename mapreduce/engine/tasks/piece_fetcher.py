@@ -1,4 +1,4 @@
-"""Fetches the pieces of an early reduce while maps still run.
+"""Prefetches the pieces of a reduce task while maps are still running (slow start).
 
 Fetched blocks are stored unchanged on the local disk and read from there when all maps are done.
 They can't be merged earlier, because values come in the order of the map tasks. If a map runs
@@ -33,8 +33,11 @@ def fetched_pieces(
     fetch: Fetch,
     scratch: Path,
 ) -> Iterator[FetchedPieces]:
-    """Wait until all maps are done, and fetch pieces meanwhile. `next_update` blocks until there is
-    an update. The local copies are deleted at the end of the `with` block."""
+    """Prefetch pieces until all maps are done, then yield the complete list of pieces.
+
+    `next_update` blocks until more maps have finished. The local copies are deleted at the
+    end of the `with` block.
+    """
     if not task_spec.maps_left:
         yield FetchedPieces(task_spec.pieces, fetch)
         return
@@ -53,18 +56,18 @@ def fetched_pieces(
 
 
 class _LocalBlocks:
-    """Blocks in a local file."""
+    """A cache of prefetched shuffle blocks in a local file."""
 
     def __init__(self, file: BinaryIO, fetch: Fetch) -> None:
         self._file = file
         self._fetch = fetch
         self._extents: dict[BlockId, tuple[int, int]] = {}
-        """Block -> its length and offset in the file."""
+        """The length and file offset of each cached block."""
         self._end = 0
         self._full = False
 
     def fetch_pieces(self, pieces: Iterable[Piece]) -> None:
-        """Fetch and store the blocks of some pieces while there is room on the disk."""
+        """Fetch the blocks of these pieces into the file, unless the disk is full."""
         for window in windows(pieces):
             new = [block for block in window if block not in self._extents]
             if new and not self._full:
@@ -80,7 +83,7 @@ class _LocalBlocks:
                 self._end += len(data)
 
     def read(self, wanted: Sequence[BlockId]) -> list[bytes | None]:
-        """Return blocks like `Fetch`. Blocks that are not in the file are fetched again."""
+        """Read blocks from the file, fetching any that it lacks. A lost block is None."""
         missing = [block for block in wanted if block not in self._extents]
         fetched = dict(zip(missing, self._fetch(missing) if missing else ()))
         return [
@@ -92,7 +95,7 @@ class _LocalBlocks:
 
 
 def _written(file: BinaryIO, data: bytes, start: int) -> bool:
-    """Write a block. Returns False if the disk has no room for it."""
+    """Write a block at an offset. Return False if that fails, as on a full disk."""
     try:
         return os.pwrite(file.fileno(), data, start) == len(data)
     except OSError:

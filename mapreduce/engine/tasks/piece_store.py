@@ -55,8 +55,11 @@ class PieceSink:
             self.flush()
 
     def finish(self, pieces: tuple[Piece, ...], attached_bytes: int) -> tuple[Piece, ...]:
-        """Store the last blocks of the attempt's `pieces`. If there are at most `attached_bytes` in
-        all, attach them instead. Returns the pieces with their salts."""
+        """Store the remaining blocks, and return the pieces with their salts set.
+
+        If the attempt's blocks total at most `attached_bytes`, they are embedded in the
+        returned pieces instead of being stored.
+        """
         if self._salts:
             pieces = tuple(
                 msgspec.structs.replace(piece, salt=self._salts[piece.partition])
@@ -85,9 +88,12 @@ class PieceSink:
 
 
 def make_fetch(store: Store, job: str) -> Fetch:
-    """Make a function that reads blocks: first from one replica, then missing and corrupt ones
-    from a quorum, then from all replicas. Those that are corrupt everywhere are returned, too, or
-    count as missing if the store withholds them."""
+    """Return a function that reads shuffle blocks from the store.
+
+    It reads from one replica first. Missing and corrupt blocks are retried with a quorum, and
+    then with all replicas. A block that is corrupt everywhere is returned as it is, or as
+    None if the store itself detects the corruption.
+    """
 
     def fetch(wanted: Sequence[BlockId]) -> list[bytes | None]:
         keys = [store_keys.block_key(job, piece, index) for piece, index in wanted]
@@ -108,7 +114,7 @@ def make_fetch(store: Store, job: str) -> Fetch:
 def _read_blocks(
     store: Store, keys: Sequence[str], r: int | None = None
 ) -> dict[str, bytes | None]:
-    """Keys whose copies are corrupt are left out. Raises if nodes can't be reached."""
+    """Read blocks by key, omitting those the store reports as corrupt. Other errors are raised."""
     try:
         readings = store.multi_get(keys, r=r)
     except BatchFailed as error:
@@ -119,7 +125,11 @@ def _read_blocks(
 
 
 def _is_corruption(error: DynamoError) -> bool:
-    """With several replicas a get waits for a repair, and only its reason tells why it failed."""
+    """Return True if a get failed because the stored copies are corrupt.
+
+    With several replicas a get waits for a repair, and then fails with a `QuorumFailed` in
+    which only `reason` shows the cause.
+    """
     if isinstance(error, QuorumFailed):
         return not error.silent and error.reason.startswith("corrupt on ")
     return isinstance(error, CorruptData)
@@ -130,8 +140,10 @@ def _readings_in(error: BatchFailed) -> dict[str, Reading]:
 
 
 def _read_from_all_replicas(store: Store, keys: Sequence[str]) -> dict[str, bytes | None]:
-    """Read an intact value from any replica. Keys with a replica that does not answer are left
-    out: their map task can run again."""
+    """Read each key from all its replicas, and return an intact block where there is one.
+
+    A key is omitted if one of its replicas does not answer, because its map task can run again.
+    """
     try:
         readings = store.multi_get(keys, r=len(store.locate(keys[0])) or 1)
     except DynamoError as error:
@@ -141,8 +153,10 @@ def _read_from_all_replicas(store: Store, keys: Sequence[str]) -> dict[str, byte
 
 @contextlib.contextmanager
 def reporting_all_losses(pieces: Iterable[Piece], fetch: Fetch) -> Iterator[None]:
-    """If a piece is lost in the block, check all others. A power failure takes many, and the reduce
-    task would start again for each."""
+    """Check all pieces when `PieceLost` is raised, and add every lost map to that error.
+
+    A power failure loses many pieces, and the reduce task would otherwise restart for each.
+    """
     try:
         yield
     except PieceLost as error:

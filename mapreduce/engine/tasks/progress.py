@@ -20,7 +20,7 @@ from mapreduce.engine.scheduling.usage import Usage
 
 POLL_S = 0.5
 STATUS_CHARACTERS = 200
-"""Longer statuses are cut."""
+"""The maximum length of an attempt's status. Longer statuses are truncated."""
 
 
 class AttemptProgress(msgspec.Struct, frozen=True, kw_only=True, tag=True):
@@ -30,11 +30,11 @@ class AttemptProgress(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     status: Annotated[str, msgspec.Meta(max_length=STATUS_CHARACTERS)] = ""
     progress: float | None = None
     is_installing: bool = False
-    """True while it waits for the job's requirements, which its time limit does not cover."""
+    """Whether the attempt is waiting for the job's requirements, which pauses its time limit."""
     usage: Usage | None = None
-    """So far. The task's process reports the records, and its parent adds the rest."""
+    """The usage so far. The task process reports the record count, and its parent the rest."""
     has_one_key: bool = False
-    """See `ReduceProgress.has_one_key`."""
+    """Whether all input records of a reduce task are known to belong to a single key."""
 
 
 class ProgressReporter:
@@ -103,17 +103,19 @@ class ProgressReader:
         self._reader = reader
         self._total_bytes = max(total_bytes, 1)
         self._at: tuple[int, int, Batch | None] = 0, 0, None
-        """Bytes read before the current batch, bytes read including it, and the batch. It is one
-        tuple, so that another thread reads a consistent state."""
+        """The bytes read before the current batch, the bytes read including it, and the batch.
+
+        They form one tuple so that another thread always reads a consistent state.
+        """
 
     def progress(self) -> float:
-        """The fraction of the input before the current record, by bytes."""
+        """Return the fraction of the input before the current record, by bytes."""
         before, up_to, batch = self._at
         part = batch.done / max(1, batch.size) if batch else 0.0
         return min(1.0, (before + part * (up_to - before)) / self._total_bytes)
 
     def begin(self, batch: Batch) -> None:
-        """Processing of `batch` begins; all earlier batches are done."""
+        """Record that processing of `batch` begins, and that all earlier batches are done."""
         self._at = self._at[1], self._reader.read_bytes, batch
 
     def prepare(self, slices: Sequence[Slice]) -> None:

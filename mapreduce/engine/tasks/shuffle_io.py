@@ -63,7 +63,7 @@ def store_map_output(
 def _add_types(
     pieces: tuple[Piece, ...], known: KnownTypes | None, writer: PieceWriter
 ) -> tuple[Piece, ...]:
-    """Add the known column types to the pieces. If there is none, write one without pairs."""
+    """Add the known column types to the pieces, writing an empty piece if there are none."""
     if known is None or not (text := known.text):
         return pieces
     if not pieces:
@@ -97,7 +97,7 @@ def _make_collector(
         )
         task.context.ending.callback(sorting.close)
         return sorting
-    # The values of a sample are weights, which the step's reducer never gets.
+    # Don't pre-aggregate when sampling, because those values are weights, not reducer input.
     if combiner is None and not ordering.sort_values and not task.subjob.sampling:
         combine = partial_aggregation(task.step.reducer)
     collector = Collector(writer, partitioning, combine, ordering, bound)
@@ -115,13 +115,15 @@ def _make_collector(
 
 
 def _preserves_form(combiner: Any, form: LineForm) -> bool:
-    """True if the combiner writes lines of the same form as it reads."""
+    """Return True if there is no combiner, or it writes lines in the same format as it reads."""
     return combiner is None or (isinstance(combiner, Executable) and combiner.form == form)
 
 
 def named_reducer(task: AttemptContext) -> str | None:
-    """The name of Arrow's function that reduces the task's groups, or None. It gets all groups, in
-    the plain order."""
+    """Return the name of the step's built-in reducer if it may run on tables, or else None.
+
+    That requires that the attempt processes all groups, in the default order.
+    """
     is_plain = task.selection.is_whole and task.ordering == PLAIN
     return aggregate_of(task.step.reducer) if is_plain else None
 
@@ -163,7 +165,7 @@ def fetch_groups(task: AttemptContext, gather: Gather) -> Iterator[Group]:
 
 
 def make_partitioner(step: Step, reducers: int) -> Callable[[Any, int], int] | None:
-    """Make a function of the user's partitioner, which may be a class or a `do_hash`."""
+    """Return the step's custom partitioner or `do_hash` as a function, or None if it has none."""
     if step.do_hash is not None:
         return HashPartitioner(step.do_hash, reducers)
     partitioner: Any = step.partitioner
@@ -178,12 +180,13 @@ def _make_combiner(combiner: Any, context: Context) -> Combiner | None:
     """Make the user's combiner from a class, an executable, or a function of two values."""
     if combiner is None:
         return None
-    kind = getattr(combiner, "func", combiner)  # of a partial
+    kind = getattr(combiner, "func", combiner)  # unwrap a `functools.partial`
     if not isinstance(kind, type | Executable):
         return Fold(combiner)
     instance = calling.instantiate(combiner, context)
     if isinstance(instance, ExecutableTask):
-        instance.context = dataclasses.replace(context, where=None)  # the mapper has its own
+        # Copy the context, so the combiner does not overwrite the mapper's error location.
+        instance.context = dataclasses.replace(context, where=None)
         return CombineAll(instance.run_combiner)
     if not hasattr(instance, "reduce_all"):
         return calling.set_up_combiner(instance)

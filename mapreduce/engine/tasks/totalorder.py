@@ -1,4 +1,4 @@
-"""Total order: sampling before a step computes the split points between its partitions.
+"""The sampling subjob that computes the split points for a step with a total order.
 
 A map task of this subjob maps a sample of its split and stores the resulting keys for the one
 reduce task. Each key has a weight: the estimated number of pairs in the whole job that it stands
@@ -31,13 +31,13 @@ from mapreduce.engine.usercode.executables.running import ExecutableTask
 from mapreduce.errors import JobError
 
 FILTERED = 16
-"""So many records are sampled for each wanted key, as a mapper may drop most of them."""
+"""The number of records sampled per wanted key, because a mapper may drop most records."""
 LARGER_PLACES = (1, 8)
-"""Factors for the size of the sampled places. The next one is tried if too few keys result."""
+"""Size multipliers for the sampled byte ranges. The next is tried if a sample is inadequate."""
 FEWER = 5
-"""A sample with 1/5 of the wanted keys is enough; with fewer, more is read."""
+"""A sample needs at least 1/5 of the wanted keys. With fewer, a larger sample is read."""
 LARGEST = 4
-"""One place may have at most 1/4 as many records as a partition."""
+"""One sampled byte range may supply at most 1/4 of a partition's share of the sample."""
 
 
 def sample_keys(task: AttemptContext) -> tuple[Piece, ...]:
@@ -60,7 +60,7 @@ def sample_keys(task: AttemptContext) -> tuple[Piece, ...]:
 
 
 def _places_to_try(task: AttemptContext) -> Iterator[Split]:
-    """Ever larger parts of the task's split."""
+    """Yield increasingly large samples of the task's split, as splits of byte ranges."""
     split = task.map_task.split
     partitions = task.subjob.reducers
     number = task.task_spec.attempt.task.index
@@ -90,15 +90,18 @@ class _Sample:
             self._records.add(task.context.input, batch)
 
     def is_even(self, places: int) -> bool:
-        """False if the sample has too few records, because they are long or compressed in frames,
-        or if some places have far more records than others."""
+        """Return True if the sample has enough records, spread evenly over `places` ranges.
+
+        A range can contain too few records if they are long, or compressed in large frames.
+        """
         most = self._records.seen / (LARGEST * self._task.subjob.reducers * self._share)
         is_everywhere = self._records.batches >= places and self._records.largest <= most
         return is_everywhere and self._records.seen >= self._wanted
 
     def map(self) -> bool:
         """Map the sample. Returns False if it has too few keys, and a larger one may have more."""
-        # A program may buffer its output, so its keys can't be counted meanwhile: it gets all.
+        # An executable receives the whole sample at once. It may buffer its output, so its
+        # keys can't be counted between rounds.
         is_program = isinstance(self._mapper, ExecutableTask)
         least = FILTERED * self._wanted if is_program else max(1, self._wanted // FILTERED)
         batches = self._batches(self._records.rounds(least))
@@ -108,7 +111,7 @@ class _Sample:
         return is_full or len(self.keys) >= self._wanted // FEWER
 
     def _batches(self, rounds: Iterator[list[Record]]) -> Iterator[Batch]:
-        """Batches of sampled records, each from one file, until there are enough keys."""
+        """Yield batches of sampled records, each from one file, until there are enough keys."""
         for sampled in rounds:
             if self._is_enough:
                 return
@@ -147,7 +150,8 @@ def store_split_points(task: AttemptContext) -> None:
     partitions = task.subjob.reducers
     split_points = borders.borders(keys, weights, partitions)
     at = store_keys.split_points(task.subjob.run, task.subjob.step)
-    # Samples of a scan differ, so a late attempt must not replace points that maps already use.
+    # Attempts can sample different keys from a scan of live data, so a late attempt must not
+    # replace split points that map tasks already use.
     has_scan = any(one.path.startswith(SCAN) for one in task.subjob.inputs)
     keeps_first = has_scan and task.environment.files == "store"
     with contextlib.suppress(Conflict):
