@@ -308,7 +308,8 @@ class _PartStream:
         if hasattr(self._encoder, "add_columns"):
             # Use small slices, because values may be far larger as text than in their columns.
             tables = tables.flat_map(
-                lambda one: one.slices(fitting(one.size, one.object_bytes)), lambda rest: rest
+                lambda table: table.slices(fitting(table.size, table.object_bytes)),
+                lambda rest: rest,
             )
         for rows in tables.flat_map(self._add_table, lambda rest: rest).parts:
             if isinstance(rows, Copies):

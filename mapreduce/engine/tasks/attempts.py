@@ -174,7 +174,7 @@ def _locate_record(task: AttemptContext, error: BadPair) -> str:
     pair. Returns "" for reduce tasks, and if the pair does not recur or can't be recognised.
     """
     is_about = error.is_about
-    found = list[str]()
+    locations = list[str]()
     if is_about is None or task.task_spec.attempt.task.kind != "map":
         return ""
     again = make_context(
@@ -187,17 +187,17 @@ def _locate_record(task: AttemptContext, error: BadPair) -> str:
     )
 
     def check(pair: Any, output: str = "") -> None:
-        if output == error.output and not found and is_about(pair) and again.context.where:
-            found.append(again.context.where(True))
+        if output == error.output and not locations and is_about(pair) and again.context.where:
+            locations.append(again.context.where(True))
 
     again.context.write_named = lambda name, key, value: check((key, value), name)
     # Ignore errors, because user code may behave differently the second time.
     with again.context.ending, contextlib.suppress(Exception):
         for pair in mapping.map_split(again):
             check(pair)
-            if found:
+            if locations:
                 break
-    return found[0] if found else ""
+    return locations[0] if locations else ""
 
 
 def _sample(task: AttemptContext) -> tuple[Piece, ...]:

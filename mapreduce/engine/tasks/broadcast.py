@@ -175,8 +175,8 @@ def _by_key(frames: Iterable[tuple[Iterable[Pair], str]]) -> Table:
     further = defaultdict(list)
     for pairs, column_types in frames:
         values.column_types.add(column_types)
-        for given, value in pairs:
-            key = given if type(given) in CANONICAL else canonical(given)
+        for emitted, value in pairs:
+            key = emitted if type(emitted) in CANONICAL else canonical(emitted)
             if key in values:
                 further[key].append(value)
             else:

@@ -103,9 +103,9 @@ def read_batches(
             read_file = (
                 table_reader(read_format) if as_tables else _choose_reader(read_format, wanted)
             )
-        for file, its_reader in inputs.files_of(part, reader, read_format, folder, warn):
+        for file, file_reader in inputs.files_of(part, reader, read_format, folder, warn):
             task.context.input = file.path
-            for batch in read_file(file, its_reader):
+            for batch in read_file(file, file_reader):
                 if batch.column_types:
                     task.context.input_types.add(batch.column_types)
                     if not batch.size:
@@ -119,16 +119,16 @@ def find_sections(task: AttemptContext) -> list[Slice]:
     reader = AnyReader(Sources(task.environment.store, task.environment.folder))
     reader.prepare(task.map_task.split.slices)
     input_format = formats.reading(task.input.format)
-    found: list[Slice] = []
+    sections: list[Slice] = []
     for part in task.map_task.split.slices:
         if not part.file_bytes:
-            found.append(part)
+            sections.append(part)
             continue
         ranges = input_format.of_file(part.path).sections(part, reader)
-        found += (
+        sections += (
             replace(part, start=start, stop=stop, starts_record=not start) for start, stop in ranges
         )
-    return found
+    return sections
 
 
 def _choose_reader(

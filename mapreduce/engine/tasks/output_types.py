@@ -220,15 +220,15 @@ def _first_file(task: AttemptContext, form: Any) -> Any:
     folder = task.environment.folder
     reader = inputs.open_reader(task.environment.store, folder)
     reader.prepare([first])
-    for file, its_reader in inputs.files_of(_in_ranges(first), reader, read, folder):
-        return form.line_like(read.row_type(file, its_reader), by_position=read.pairs)
+    for file, file_reader in inputs.files_of(_in_ranges(first), reader, read, folder):
+        return form.line_like(read.row_type(file, file_reader), by_position=read.pairs)
     return nothing
 
 
 def _only_copies(task: AttemptContext) -> bool:
     """Return True if no user code can change a pair."""
     classes = (*task.program.mappers, task.step.combiner, task.step.reducer)
-    return all(one in (None, Mapper, Reducer) for one in classes)
+    return all(cls in (None, Mapper, Reducer) for cls in classes)
 
 
 def _in_ranges(part: Slice) -> Slice:

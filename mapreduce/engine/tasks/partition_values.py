@@ -14,19 +14,19 @@ def warnings(slices: Sequence[Slice], mapper: OwnMethod) -> Iterator[str]:
         is_read = mapper.wanted.includes(name)
         return is_read and name not in mapper.converted
 
-    found = {
+    false_strings = {
         name: value
         for part in slices
         if part.hive_columns
         for name, (value, _) in hive.values(part).items()
         if value in ("false", "False") and is_seen(name)
     }
-    for name, value in found.items():
+    for name, value in false_strings.items():
         yield (
             f"the partition column {name!r} is read as strings, and the string {value!r} is true "
             f"in a condition: give read types={{{name!r}: bool}}, or str to keep the strings"
         )
-    for name in filter(is_seen, sorted({one for part in slices for one in part.widened_columns})):
+    for name in filter(is_seen, sorted({col for part in slices for col in part.widened_columns})):
         yield (
             f"the partition column {name!r} has integers in one input and strings in another, so "
             f"all are read as strings here: give each read types={{{name!r}: str}}, or int"

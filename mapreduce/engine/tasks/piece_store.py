@@ -136,7 +136,7 @@ def _is_corruption(error: DynamoError) -> bool:
 
 
 def _readings_in(error: BatchFailed) -> dict[str, Reading]:
-    return {key: one for key, one in error.done.items() if isinstance(one, Reading)}
+    return {key: result for key, result in error.done.items() if isinstance(result, Reading)}
 
 
 def _read_from_all_replicas(store: Store, keys: Sequence[str]) -> dict[str, bytes | None]:
@@ -148,7 +148,9 @@ def _read_from_all_replicas(store: Store, keys: Sequence[str]) -> dict[str, byte
         readings = store.multi_get(keys, r=len(store.locate(keys[0])) or 1)
     except DynamoError as error:
         readings = _readings_in(error) if isinstance(error, BatchFailed) else {}
-    return {key: data for key, one in readings.items() for data in one.values if is_intact(data)}
+    return {
+        key: data for key, reading in readings.items() for data in reading.values if is_intact(data)
+    }
 
 
 @contextlib.contextmanager

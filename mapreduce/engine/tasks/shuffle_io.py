@@ -82,7 +82,7 @@ def _make_collector(
     combiner: Callable[..., Any] | None,
 ) -> contract.Collector:
     """Make the collector for lines, tables or pairs."""
-    bound = task.subjob.spec.memory_bytes
+    memory_bytes = task.subjob.spec.memory_bytes
     ordering = task.ordering
     combine: Any = _make_combiner(combiner, task.context)
     if can_be_sorted(pairs) and ordering == PLAIN and _preserves_form(combiner, pairs.form):
@@ -93,14 +93,14 @@ def _make_collector(
             form=pairs.form,
             scratch=task.environment.scratch,
             combine=combine,
-            memory_bytes=bound,
+            memory_bytes=memory_bytes,
         )
         task.context.ending.callback(sorting.close)
         return sorting
     # Don't pre-aggregate when sampling, because those values are weights, not reducer input.
     if combiner is None and not ordering.sort_values and not task.subjob.sampling:
         combine = partial_aggregation(task.step.reducer)
-    collector = Collector(writer, partitioning, combine, ordering, bound)
+    collector = Collector(writer, partitioning, combine, ordering, memory_bytes)
     if isinstance(pairs, TableStream):
         return ItemCollector(writer, partitioning, ordering, collector)
     if not (isinstance(pairs, Results) and ordering == PLAIN and has_kernels()):
@@ -111,7 +111,7 @@ def _make_collector(
         return collector
     from mapreduce.engine.shuffle.tables.collector import TableCollector  # it needs pyarrow
 
-    return TableCollector(writer, partitioning, collector, aggregate, has_combiner, bound)
+    return TableCollector(writer, partitioning, collector, aggregate, has_combiner, memory_bytes)
 
 
 def _preserves_form(combiner: Any, form: LineForm) -> bool:

@@ -94,8 +94,8 @@ class _Sample:
 
         A range can contain too few records if they are long, or compressed in large frames.
         """
-        most = self._records.seen / (LARGEST * self._task.subjob.reducers * self._share)
-        is_everywhere = self._records.batches >= places and self._records.largest <= most
+        max_batch = self._records.seen / (LARGEST * self._task.subjob.reducers * self._share)
+        is_everywhere = self._records.batches >= places and self._records.largest <= max_batch
         return is_everywhere and self._records.seen >= self._wanted
 
     def map(self) -> bool:
@@ -103,8 +103,8 @@ class _Sample:
         # An executable receives the whole sample at once. It may buffer its output, so its
         # keys can't be counted between rounds.
         is_program = isinstance(self._mapper, ExecutableTask)
-        least = FILTERED * self._wanted if is_program else max(1, self._wanted // FILTERED)
-        batches = self._batches(self._records.rounds(least))
+        first_round = FILTERED * self._wanted if is_program else max(1, self._wanted // FILTERED)
+        batches = self._batches(self._records.rounds(first_round))
         for pair in mapping.call_mapper(self._task, self._mapper, batches, self._part):
             self.keys.append(calling.check_pair(pair)[0])
         is_full = self._records.seen >= FILTERED * self._wanted // 2
@@ -152,7 +152,7 @@ def store_split_points(task: AttemptContext) -> None:
     at = store_keys.split_points(task.subjob.run, task.subjob.step)
     # Attempts can sample different keys from a scan of live data, so a late attempt must not
     # replace split points that map tasks already use.
-    has_scan = any(one.path.startswith(SCAN) for one in task.subjob.inputs)
+    has_scan = any(source.path.startswith(SCAN) for source in task.subjob.inputs)
     keeps_first = has_scan and task.environment.files == "store"
     with contextlib.suppress(Conflict):
         task.environment.pieces.put(
