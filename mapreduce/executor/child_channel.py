@@ -39,7 +39,7 @@ class ChildChannel:
         return bool(self._waiting)
 
     def send(self, messages: Sequence[SubjobSpec | Task | Rest | Resume]) -> None:
-        """Send messages, blocking until the socket accepts them. Raises OSError if the child died."""
+        """Send messages, blocking if necessary. Raises OSError if the child has died."""
         with self._sending:
             self._connection.send_bytes(msgspec.msgpack.encode(messages))
 

@@ -64,7 +64,7 @@ class WorkerLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     gpu_devices: tuple[str, ...] = ()
     """The GPUs that tasks can request. Like `cpus` and `memory_bytes`, this is not enforced."""
     beyond: Resources = Resources()
-    """See `Capacity.beyond`."""
+    """The machine's resources outside the worker's Slurm job (see `Capacity.beyond`)."""
     task_slots: int = 1
     """The number of slots that a task occupies. It is set in the copy for that task's process."""
 

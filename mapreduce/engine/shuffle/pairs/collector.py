@@ -126,7 +126,7 @@ class Collector:
             self.counters.update(spills=1, spilled_records=self.writer.records - before)
 
     def _combine(self) -> None:
-        """Combine the buffered values of each key, unless the combiner is a `Fold` or `CombineAll`."""
+        """Combine each key's values, unless the combiner is a `Fold` or `CombineAll`."""
         combine = self.combine
         held = self._held
         if isinstance(combine, PartialAggregation):

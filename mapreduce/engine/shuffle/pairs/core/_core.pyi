@@ -11,23 +11,23 @@ from mapreduce.engine.shuffle.ordering import Ordering
 source_checksum: int
 
 class Buffer:
-    """Encoded pairs, grouped by key. Keys have indexes, in order of arrival until `sort`.
+    """Encoded pairs, grouped by key. Keys are indexed in order of arrival until `sort`.
 
-    With several `partitions` it computes the default partition of each key, or of its group. With
-    a `fold`, which `is_sum` if it is the operator +, it takes only numbers and keeps one for a key.
-    If it `is_exact`, `gather` stops at the very pair that exceeds the limit, and else soon after.
+    With several `partitions`, the buffer computes the default partition of each key or its group.
+    With a `fold`, it accepts only numbers and keeps one per key. `is_sum` means that `fold` is `+`.
+    With `is_exact`, `gather` stops exactly at the pair that exceeds the limit, not shortly after.
     """
 
     records: int
-    """The number of pairs that were taken."""
+    """The number of pairs that were added."""
     held_bytes: int
-    """The memory that it uses, including that for the sort."""
+    """The buffer's memory, including what sorting will need."""
     is_uniform: bool
-    """True if all values are one immutable object. They are only counted."""
+    """Whether all values are the same immutable object, which is then only counted."""
     first: Any
-    """That object, if any value was counted."""
+    """The repeated value, if any value was counted instead of stored."""
     has_refused: bool
-    """True once it has met what only the Python path can take. It must get no further pairs."""
+    """Whether the buffer has met a pair that needs plain Python. If so, add no more pairs."""
 
     def __init__(
         self,
@@ -38,22 +38,24 @@ class Buffer:
         is_exact: bool = False,
     ) -> None: ...
     def __len__(self) -> int:
-        """The number of keys."""
+        """Return the number of distinct keys."""
 
     def gather(self, pairs: Iterator[Pair], limit_bytes: int) -> Iterator[Pair] | None:
-        """Take pairs until it exceeds the limit or refuses. Returns the rest; None at their end."""
+        """Add pairs until full or `has_refused`. Return the remaining pairs, or None if done."""
 
     def load(self, block: PackedColumns) -> None:
-        """Take the entries of a block, until it refuses a key. Values are not decoded."""
+        """Add a block's entries without decoding the values. Stops at an unsupported key."""
 
     def key(self, index: int) -> Any: ...
     def values(self, index: int, shares_first: bool = False) -> KeyValues:
-        """The decoded values of a key. With `shares_first`, those that were only counted are the
-        object that was taken, so another buffer can count them too."""
+        """Return the decoded values of a key.
+
+        With `shares_first`, counted values are the object `first` itself, so that another
+        buffer can count them too.
+        """
 
     def stored(self, index: int) -> tuple[int, list[tuple[bytes, int, int]]]:
-        """How many values of a key were counted, and its chunks: the codes, their number, and the
-        capacity in bytes."""
+        """Return a key's repeats of `first`, and its chunks as (encoded values, count, size)."""
 
     def combine(
         self, function: Callable[[Any, KeyValues], KeyValues], least: int
@@ -69,14 +71,16 @@ class Buffer:
     def blocks(
         self, start: int, stop: int, block_bytes: int, has_orders: bool = False
     ) -> Iterator[tuple[PackedColumns, int]]:
-        """A range of keys as blocks, each with its number of values. The buffer must not change
-        while they are read."""
+        """Yield a range of keys as blocks with value counts. The buffer must not change."""
 
     def clear(self) -> None: ...
 
 class Merge:
-    """Merges runs of blocks that have orders. With `joins_groups`, all keys with one `group_key`
-    are one group. A `limit_bytes` is about the encoded size of what a call returns."""
+    """Merges sorted runs of blocks that were written with `has_orders`.
+
+    With `joins_groups`, all keys with the same `group_key` form one group. `limit_bytes` is the
+    approximate encoded size of what a method returns.
+    """
 
     is_in_group: bool
     """True if the last group that was taken has more values."""
@@ -87,16 +91,16 @@ class Merge:
         self, runs: Iterable[Iterable[PackedColumns]], joins_groups: bool = False
     ) -> None: ...
     def take_groups(self, limit_bytes: int) -> tuple[list[Any], list[list[Any]]]:
-        """The first keys and the values of the next groups. The last may have more values."""
+        """Return the keys and values of the next groups. The last group may be incomplete."""
 
     def take_rest(self) -> tuple[bytes, int] | None:
-        """More values of the last group, as arguments for `decoded`. None after its last."""
+        """Return more of the last group's values, as arguments for `decoded`, or None."""
 
     def take_pairs(self, limit_bytes: int) -> list[Pair]:
-        """The next pairs."""
+        """Return the next batch of pairs in sorted order."""
 
     def blocks(self, block_bytes: int) -> Iterator[tuple[PackedColumns, int]]:
-        """All entries as one run."""
+        """Yield all merged entries as blocks, each with its number of values."""
 
 def decoded(data: bytes, count: int) -> list[Any]: ...
 def rank_of(key: Any) -> bytes | None: ...
