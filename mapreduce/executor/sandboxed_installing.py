@@ -34,7 +34,7 @@ def provide(
             slot.renew(libraries=installation)
             unused.pop_all()
     except OSError as error:
-        return installations.no_room(error)
+        return installations.cache_error(error)
     return ""
 
 

@@ -194,10 +194,10 @@ def check(allowance: WorkerLimits) -> None:
             raise SandboxFailed(
                 refused(allowance, "bubblewrap is not installed: apt install bubblewrap")
             )
-        _try(allowance)
+        _check_python_starts(allowance)
 
 
-def _try(allowance: WorkerLimits) -> None:
+def _check_python_starts(allowance: WorkerLimits) -> None:
     """Raise `SandboxFailed` if Python does not start in a sandbox."""
     imports = [sys.executable, "-P", "-c", "import dynamo, mapreduce"]
     own = {"PYTHONPATH": ":".join(module_path(sys.path))}

@@ -11,7 +11,7 @@ SLICE_S = 0.01
 """The minimum time between measurements, because the kernel counts CPU time in such ticks."""
 POLL_S = 0.1
 """The interval at which idle tasks are measured."""
-LONGEST_STOP_S = 1.0
+MAX_STOP_S = 1.0
 """The maximum pause. Tasks then run briefly in any case, so their connections don't time out."""
 EVADED_S = 2.0
 """The excess CPU time per CPU at which tasks are considered to have evaded the throttle.
@@ -53,7 +53,7 @@ class Throttle:
             self._stopped_s = 0.0
         else:
             self._stopped_s += passed_s
-            self.stopped = self._level < self._full and self._stopped_s < LONGEST_STOP_S
+            self.stopped = self._level < self._full and self._stopped_s < MAX_STOP_S
 
     @property
     def owed_s(self) -> float:
@@ -69,5 +69,5 @@ class Throttle:
         """The time until the next measurement, when the bucket could be empty or full again."""
         if self.stopped:
             full_s = (self._full - self._level) / self._rate
-            return max(SLICE_S, min(full_s, LONGEST_STOP_S - self._stopped_s))
+            return max(SLICE_S, min(full_s, MAX_STOP_S - self._stopped_s))
         return POLL_S if self._idle else max(SLICE_S, self._level / self._cpus)

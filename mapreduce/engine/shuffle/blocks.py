@@ -44,7 +44,7 @@ CUT_VALUES = 1024
 _TABLE = b"\xff\xff\xff\xff"
 """The first bytes of a serialized table. Every pickle begins with 0x80."""
 _CHECKSUM = struct.Struct(">I")
-_HURRIED_BYTES = range(128 << 10, MAX_BLOCK_BYTES // 2)
+_FAST_COMPRESSION_BYTES = range(128 << 10, MAX_BLOCK_BYTES // 2)
 """The block sizes that `for_one_machine` compresses with a faster level.
 
 Smaller blocks would save little time. Larger blocks always use the normal level, because
@@ -52,7 +52,7 @@ whether a block fits into the store must not depend on the runner.
 """
 _FIRST_KEYS = 256
 _are_scalars = {type(None), bool, int, float, str, bytes}.issuperset
-_LARGEST = 8
+_MAX_MEMORY_FACTOR = 8
 """The approximate limit on the memory of a block's objects, as a multiple of the block size."""
 
 Values = tuple[list[int] | None, Sequence[Any]]
@@ -172,7 +172,7 @@ def encoded_entries(entries: Iterable[Entry], block_bytes: int) -> Iterator[Bloc
         held.append(entry)
         count += len(entry[1])
         held_bytes += deep_size(entry[0]) + sampled_size(entry[1], 1)
-        if count >= limit or held_bytes > _LARGEST * block_bytes:
+        if count >= limit or held_bytes > _MAX_MEMORY_FACTOR * block_bytes:
             size_bytes = 0
             for block in _joined(held):
                 yield block
@@ -272,7 +272,7 @@ def pairs_of(columns: Columns) -> Iterator[Pair]:
 def _blocks(
     keys: list[Any], counts: list[int] | None, values: Sequence[Any], block_bytes: int
 ) -> Iterable[Block]:
-    is_large = sampled_size(keys) + sampled_size(values) > _LARGEST * block_bytes
+    is_large = sampled_size(keys) + sampled_size(values) > _MAX_MEMORY_FACTOR * block_bytes
     if counts is None:
         if not is_large:
             return _encoded(keys, counts, values)
@@ -284,7 +284,7 @@ def _blocks(
         return ()
     if max(counts) <= CUT_VALUES and not is_large:
         return _encoded(keys, counts, values)
-    return _several(keys, counts, values, block_bytes)
+    return _encode_large(keys, counts, values, block_bytes)
 
 
 def _cut_counts(keys: list[Any], counts: list[int], limit: int) -> tuple[list[Any], list[int]]:
@@ -315,7 +315,7 @@ def flattened(lists: Iterable[list[Any]]) -> Values:
     return (None if len(values) == len(counts) and min(counts, default=1) else counts), values
 
 
-def _several(
+def _encode_large(
     keys: list[Any], counts: list[int], values: Sequence[Any], block_bytes: int
 ) -> Iterator[Block]:
     """Encode large columns as several blocks.
@@ -332,7 +332,7 @@ def _several(
     while start < len(keys):
         stop = min(
             bisect.bisect_right(ends, ends[start] + limit),
-            bisect.bisect_right(held_bytes, held_bytes[start] + _LARGEST * block_bytes),
+            bisect.bisect_right(held_bytes, held_bytes[start] + _MAX_MEMORY_FACTOR * block_bytes),
         )
         stop = max(start + 1, stop - 1)
         part = values[ends[start] : ends[stop]]
@@ -399,7 +399,7 @@ def encoded_content(content: bytes, records: int, key: Any) -> Block | None:
 
 
 def _compressed(content: bytes) -> bytes:
-    if not (_zstd.is_for_one_machine and len(content) in _HURRIED_BYTES):
+    if not (_zstd.is_for_one_machine and len(content) in _FAST_COMPRESSION_BYTES):
         return _zstd.compress(content)
     if len(content) > _zstd.uncompressed_bytes:
         return _zstd.compress_quickly(content)

@@ -19,7 +19,7 @@ _SINGLETON_BYTES = 5
 _COPIED_BYTES = 16 << 10
 """The approximate number of bytes that `copies` decodes at a time."""
 _SMALL_INTS = [pickle.BININT1 + bytes([number]) for number in range(256)]
-_SHORT_TEXTS = [pickle.SHORT_BINUNICODE + bytes([size]) for size in range(256)]
+_SHORT_STRING_HEADERS = [pickle.SHORT_BINUNICODE + bytes([size]) for size in range(256)]
 _CONSTANTS = {None: pickle.NONE, True: pickle.NEWTRUE, False: pickle.NEWFALSE}
 _int32 = struct.Struct("<ci").pack
 _int64 = struct.Struct("<cBq").pack
@@ -37,7 +37,7 @@ def plain_code(value: Any, depth: int = 0) -> bytes:
     if kind is str:
         text: bytes = value.encode("utf-8", "surrogatepass")
         if len(text) < 256:
-            return _SHORT_TEXTS[len(text)] + text
+            return _SHORT_STRING_HEADERS[len(text)] + text
         return _long_size(pickle.BINUNICODE, len(text)) + text
     if kind is int:
         if 0 <= value < 256:

@@ -12,7 +12,7 @@ from mapreduce.api import COMBINERS, PYTHON_COMBINERS, REDUCERS
 from mapreduce.engine.shuffle.combining import KeyValues
 from mapreduce.values.partials import Partial
 
-LEAST_VALUES = 8
+MIN_VALUES = 8
 """The minimum number of a key's values worth folding. Fewer are faster to store unchanged."""
 _COMPARED = {frozenset([kind]) for kind in (int, str, bytes)}
 """The value types for which map tasks may compute "min" and "max".
@@ -31,7 +31,7 @@ class PartialAggregation(NamedTuple):
 
     def folded(self, values: KeyValues) -> KeyValues:
         """Fold a key's values into one, or return them unchanged if they are few or unsuitable."""
-        if len(values) < LEAST_VALUES:
+        if len(values) < MIN_VALUES:
             return values
         try:
             return [self.fold(values)]

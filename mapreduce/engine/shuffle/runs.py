@@ -16,7 +16,7 @@ from mapreduce.errors import ScratchFailed
 
 FAN_IN = 64
 """The maximum number of sorted runs per merge. A merge holds one block of each in memory."""
-_LEAST_BLOCK_BYTES = 16 << 10
+_MIN_BLOCK_BYTES = 16 << 10
 _LENGTH = struct.Struct(">I")
 Content = TypeVar("Content")
 
@@ -84,7 +84,7 @@ class Runs:
 
 def block_bytes_for(memory_bytes: int) -> int:
     """Return the block size at which a merge of `FAN_IN` files needs about `memory_bytes`."""
-    return min(BLOCK_BYTES, max(_LEAST_BLOCK_BYTES, memory_bytes // FAN_IN))
+    return min(BLOCK_BYTES, max(_MIN_BLOCK_BYTES, memory_bytes // FAN_IN))
 
 
 def written(file: Path, texts: Iterable[bytes]) -> Path:

@@ -38,7 +38,7 @@ SPLITS = 64
 PLACES = 12
 KEYS = 500
 MORE_PLACES = 4
-LEAST_APART_BYTES = 64 << 10
+MIN_DISTANCE_BYTES = 64 << 10
 GAP_BYTES = {"store": 1 << 20, "url": 3 << 19}
 """For each source, the gap below which two byte ranges are fetched with one request.
 
@@ -49,7 +49,7 @@ FETCHED_BYTES = 16 << 20
 """The maximum size of a request that joins several sampled byte ranges."""
 _MARGIN_BYTES = 64
 """Extra bytes fetched before a sampled range, so a format can tell if a record starts there."""
-LEAST_PLACES = 4
+MIN_PLACES = 4
 """The minimum number of byte ranges sampled from a split, unless the split is too small."""
 PLACE_BYTES = 32 << 10
 PART = 16
@@ -69,7 +69,7 @@ def chosen(splits: Sequence[Split], partitions: int) -> list[Split]:
     All large splits are included. Small splits are chosen at random, with a probability
     proportional to their size.
     """
-    count = max(SPLITS, PLACES * partitions // LEAST_PLACES)
+    count = max(SPLITS, PLACES * partitions // MIN_PLACES)
     sizes = list(map(size_of, splits))
     ends = list(accumulate(sizes))
     total = ends[-1]
@@ -100,7 +100,7 @@ def places(split: Split, partitions: int, number: int, times: int = 1) -> Split:
     seeds the random choice. `times` multiplies the size of each range.
     """
     needed = math.ceil(PLACES * partitions * split.share)
-    count = min(max(MORE_PLACES * needed, LEAST_PLACES), split.size_bytes // LEAST_APART_BYTES)
+    count = min(max(MORE_PLACES * needed, MIN_PLACES), split.size_bytes // MIN_DISTANCE_BYTES)
     if count < needed or not all(part.splittable for part in split.slices):
         return split
     apart = split.size_bytes // count
@@ -130,7 +130,7 @@ def some_sections(split: Split, sections: Sequence[Slice], partitions: int, numb
     Each section is about equally likely to be chosen. So if there are few sections, or one is
     very large, the sample would be unrepresentative and `split` itself is returned.
     """
-    needed = max(math.ceil(PLACES * partitions * split.share), LEAST_PLACES)
+    needed = max(math.ceil(PLACES * partitions * split.share), MIN_PLACES)
     sizes = [section.size_bytes for section in sections]
     if not any(sizes) or max(sizes) * needed > sum(sizes) or len(sections) < 2 * needed:
         return split

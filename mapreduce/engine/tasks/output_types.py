@@ -38,11 +38,11 @@ _AS_STRINGS = (
 def encoder_factory(task: AttemptContext) -> Callable[[], formats.Encoder] | None:
     """Return a factory for output encoders that preserve the known column types, or None."""
     known = task.context.output_types
-    if known is None and (form := _open_parquet(task)):
+    if known is None and (form := _untyped_parquet(task)):
         is_map = isinstance(task.task_spec, MapTask)
         reducer = None if is_map or form.types else task.step.reducer
         of_file = _first_file(task, form)
-        change = functools.cache(functools.partial(_of_job, form, reducer, of_file))
+        change = functools.cache(functools.partial(_job_output_types, form, reducer, of_file))
         known = KnownTypes(task.context.input_types, change=change)
     return None if known is None else typed_output.encoder_factory(task.subjob.output_format, known)
 
@@ -50,7 +50,7 @@ def encoder_factory(task: AttemptContext) -> Callable[[], formats.Encoder] | Non
 def for_reducers(task: AttemptContext) -> KnownTypes | None:
     """Return the column types that a map task sends to the reducers with its pairs."""
     context = task.context
-    if context.output_types is not None or not _open_parquet(task):
+    if context.output_types is not None or not _untyped_parquet(task):
         return context.output_types
     return KnownTypes(context.returned_types, KnownTypes(context.input_types, change=_only_times))
 
@@ -58,7 +58,7 @@ def for_reducers(task: AttemptContext) -> KnownTypes | None:
 def record_types(task: AttemptContext, pairs: Iterable[Pair]) -> Iterable[Pair]:
     """Pass on the pairs of a map task, and record the types of its tables as they are read."""
     is_job = task.context.output_types is None
-    if not (is_job and isinstance(pairs, Results) and _open_parquet(task)):
+    if not (is_job and isinstance(pairs, Results) and _untyped_parquet(task)):
         return pairs
     from mapreduce.data.formats.arrow.tables import TablePairs  # it needs pyarrow
 
@@ -81,7 +81,7 @@ def warnings(task: AttemptContext, parts: Iterable[Part]) -> Iterator[Note]:
             yield Note(topic="warning", text=f"the column {name!r} {loss}")
     empty = [part for part in parts if is_main(part.name) and not part.records]
     is_published = not task.subjob.spec.updates_table  # empty files are not added to a table
-    if empty and is_published and (form := _open_parquet(task)):
+    if empty and is_published and (form := _untyped_parquet(task)):
         has_names = form.columns or exact_columns.complete_in(context.output_types.text)
         yield from _unknown_types(empty[0].schema, has_names=bool(has_names))
 
@@ -147,7 +147,7 @@ def _types() -> Any:
 # Jobs that don't track column types --------------------------------------------------------------
 
 
-def _open_parquet(task: AttemptContext) -> Any:
+def _untyped_parquet(task: AttemptContext) -> Any:
     """Return the step's output format if it is Parquet without declared types, or else None."""
     name = task.subjob.output_format
     form: Any = formats.writing(name) if name.startswith("parquet") else None
@@ -159,7 +159,7 @@ def _only_times(text: str) -> str:
     return str(_types().Line(texts=read.texts, in_utc=read.in_utc))
 
 
-def _of_job(form: Any, reducer: Any, of_file: Any, text: str) -> str:
+def _job_output_types(form: Any, reducer: Any, of_file: Any, text: str) -> str:
     """Return the encoded column types for the output of a plain `Job`.
 
     `of_file` contains the types from the job's first input file, and `text` the encoded types
@@ -167,14 +167,14 @@ def _of_job(form: Any, reducer: Any, of_file: Any, text: str) -> str:
     """
     read = _types().merged(text)
     tables = read.schema if reducer is not None and read.schema.keys() == {"key", "value"} else {}
-    if tables and (schema := _after(reducer, form, tables["key"], tables["value"])):
+    if tables and (schema := _types_after_reducer(reducer, form, tables["key"], tables["value"])):
         return str(_types().Line(schema, in_utc=read.in_utc))
     texts = {**of_file.texts, **read.texts}
     in_utc = {**of_file.in_utc, **read.in_utc}
     return str(of_file._replace(texts=texts, in_utc=in_utc))
 
 
-def _after(reducer: Any, form: Any, key: Any, value: Any) -> dict[str, Any]:
+def _types_after_reducer(reducer: Any, form: Any, key: Any, value: Any) -> dict[str, Any]:
     """Return the output column types that a reducer preserves from its key and value types."""
     from mapreduce.data.formats.arrow.column_types import parse_types, type_name
 
@@ -220,7 +220,7 @@ def _first_file(task: AttemptContext, form: Any) -> Any:
     folder = task.environment.folder
     reader = inputs.open_reader(task.environment.store, folder)
     reader.prepare([first])
-    for file, file_reader in inputs.files_of(_in_ranges(first), reader, read, folder):
+    for file, file_reader in inputs.files_of(_with_file_size(first), reader, read, folder):
         return form.line_like(read.row_type(file, file_reader), by_position=read.pairs)
     return nothing
 
@@ -231,7 +231,7 @@ def _only_copies(task: AttemptContext) -> bool:
     return all(cls in (None, Mapper, Reducer) for cls in classes)
 
 
-def _in_ranges(part: Slice) -> Slice:
+def _with_file_size(part: Slice) -> Slice:
     """Set a slice's `file_bytes` if its file is seekable, so only the Parquet footer is read."""
     name = file_name(part.path)
     is_stream = codec_of(name) or archive_of(name) or name.startswith("http") or name != part.path

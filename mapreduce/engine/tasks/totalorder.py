@@ -36,7 +36,7 @@ LARGER_PLACES = (1, 8)
 """Size multipliers for the sampled byte ranges. The next is tried if a sample is inadequate."""
 FEWER = 5
 """A sample needs at least 1/5 of the wanted keys. With fewer, a larger sample is read."""
-LARGEST = 4
+PLACE_SHARE = 4
 """One sampled byte range may supply at most 1/4 of a partition's share of the sample."""
 
 
@@ -94,7 +94,7 @@ class _Sample:
 
         A range can contain too few records if they are long, or compressed in large frames.
         """
-        max_batch = self._records.seen / (LARGEST * self._task.subjob.reducers * self._share)
+        max_batch = self._records.seen / (PLACE_SHARE * self._task.subjob.reducers * self._share)
         is_everywhere = self._records.batches >= places and self._records.largest <= max_batch
         return is_everywhere and self._records.seen >= self._wanted
 

@@ -26,7 +26,7 @@ from mapreduce.executor.launching import Origin
 from mapreduce.executor.templates.fork import Fork
 from mapreduce.executor.templates.messages import Request
 
-MOST = 4
+MAX_TEMPLATES = 4
 """The maximum number of template processes. The least recently used is ended first."""
 _BUSY_WAIT_MS = 50
 
@@ -137,7 +137,7 @@ def fork(origin: Origin, fds: Sequence[int], scratch: str) -> Fork:
         best = max(suitable, key=lambda template: len(template.origin.libraries), default=None)
         best = best or _Template(origin)
         _templates[:] = [best, *(template for template in _templates if template is not best)]
-        for template in _templates[MOST:]:
+        for template in _templates[MAX_TEMPLATES:]:
             _retire(template)
         return best.fork(origin, fds, scratch)
 

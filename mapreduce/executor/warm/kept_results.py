@@ -240,7 +240,7 @@ class KeptResults:
         """
         unfit = set()
         for kept in [entry for entry in self._kept.values() if entry.is_in_use]:
-            if reason := self._unfitness(kept):
+            if reason := self._reason_to_drop(kept):
                 self.reloads.lost(kept.load, reason)
                 unfit.add(kept)
             kept.markers = []
@@ -250,7 +250,7 @@ class KeptResults:
         self._passing = set()
         return frozenset(kept.function for kept in self._kept.values())
 
-    def _unfitness(self, kept: _Kept) -> str:
+    def _reason_to_drop(self, kept: _Kept) -> str:
         """Return why a result can't be kept for later runs, or "" if it can."""
         if self._has_loop:
             return _HAS_LOOP

@@ -16,7 +16,7 @@ from mapreduce.executor.warm import path_calls
 from mapreduce.executor.warm.path_calls import Use
 from mapreduce.features.reuse.code import files, watching
 
-MOST_PATHS = 20_000
+MAX_PATHS = 20_000
 """The maximum number of tracked paths. A result that depends on more is not kept."""
 
 
@@ -57,7 +57,7 @@ class Sources:
         path = path.removeprefix("file://")
         if "://" in path:
             return
-        if len(self.used) >= MOST_PATHS:
+        if len(self.used) >= MAX_PATHS:
             self.has_too_many = True
         elif (whole := files.absolute(path), use) not in self.used and files.is_data(whole):
             self.used[whole, use] = _state(whole, use)
@@ -103,8 +103,8 @@ def _state(path: str, use: Use) -> object:
     is_folder = os.path.isdir(path)  # noqa: PTH112 - it raises nothing
     if use == "loaded" and path != os.path.expanduser("~"):  # noqa: PTH111
         pattern = f"{glob.escape(path)}/**" if is_folder else path
-        paths = list(itertools.islice(glob.iglob(pattern, recursive=True), MOST_PATHS))  # noqa: PTH207
-        if len(paths) == MOST_PATHS:
+        paths = list(itertools.islice(glob.iglob(pattern, recursive=True), MAX_PATHS))  # noqa: PTH207
+        if len(paths) == MAX_PATHS:
             return object()  # too many files to track, so the state always appears changed
         return {entry: files.stamp(entry) for entry in (path, *paths)}
     if is_folder:

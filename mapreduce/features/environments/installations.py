@@ -54,7 +54,7 @@ def key_of(spec: JobSpec, *, is_sandboxed: bool = False) -> str:
     return hashlib.sha256(repr((owner, parts)).encode()).hexdigest()[:32]
 
 
-def no_room(error: OSError) -> str:
+def cache_error(error: OSError) -> str:
     return (
         f"the job's requirements can't be installed in {cache_folder()}: {error}; make room there, "
         "or name another folder in XDG_CACHE_HOME"

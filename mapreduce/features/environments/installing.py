@@ -49,7 +49,7 @@ def activated(spec: JobSpec, local_file: LocalFile, tell: Tell | None = None) ->
             if not installation.folder.exists():
                 _complete(installation, spec, local_file, tell or _print)
         except OSError as error:
-            raise JobError(installations.no_room(error)) from error
+            raise JobError(installations.cache_error(error)) from error
         with importable(installation.folder):
             yield
 

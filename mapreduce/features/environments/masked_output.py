@@ -26,7 +26,7 @@ def masked_output(env: Mapping[str, str]) -> Iterator[None]:
     with contextlib.ExitStack() as stack:
         if env:
             _flush()
-            for descriptors in _logs():
+            for descriptors in _log_descriptors():
                 stack.enter_context(_diverted(descriptors, env))
             stack.callback(_flush)
             stack.enter_context(contextlib.redirect_stdout(_MaskedStream(sys.stdout, env)))
@@ -73,7 +73,7 @@ def _flush() -> None:
             stream.flush()
 
 
-def _logs() -> Iterable[list[int]]:
+def _log_descriptors() -> Iterable[list[int]]:
     """Return the stdout and stderr descriptors that are not terminals, grouped by file.
 
     Descriptors for the same file are redirected together, so their lines keep their order.

@@ -33,9 +33,9 @@ S = TypeVar("S", bound=msgspec.Struct)
 Span = tuple[int, int]
 
 MASK = "***"
-SHORTEST = 4
+MIN_LENGTH = 4
 """The minimum length of a value that is masked anywhere. Shorter ones must be whole words."""
-SHORTEST_PART = 12
+MIN_PART_LENGTH = 12
 """The minimum length of a secret's prefix or suffix that is masked too.
 
 Messages and logs truncate long strings, and `reprlib` keeps this many characters.
@@ -152,7 +152,7 @@ def warn_of_short(env: Mapping[str, str]) -> None:
 @functools.cache
 def _warn_once(name: str) -> None:
     print(
-        f"warning: the value of {name} has fewer than {SHORTEST} characters, so logs, errors and "
+        f"warning: the value of {name} has fewer than {MIN_LENGTH} characters, so logs, errors and "
         f"names of counters show {MASK} for every word that equals it, and may give it away by "
         "that; use a longer value for a secret, and --set for a setting",
         file=sys.stderr,
@@ -175,7 +175,7 @@ def _hidden(text: str, spans: Iterable[Span]) -> str:
 
 
 def _is_short(value: str) -> bool:
-    return 0 < len(value.strip()) < SHORTEST
+    return 0 < len(value.strip()) < MIN_LENGTH
 
 
 def _short_spans(text: str, env: Mapping[str, str]) -> Iterator[Span]:
@@ -197,12 +197,12 @@ def _long_spans(text: str, env: Mapping[str, str]) -> Iterator[Span]:
 
 
 def _beginnings(form: str, text: str) -> Iterator[Span]:
-    """Yield the spans that match `form`, or at least its first `SHORTEST_PART` characters.
+    """Yield the spans that match `form`, or at least its first `MIN_PART_LENGTH` characters.
 
     >>> list(_beginnings("0123456789abcdef", "0123456789a, 0123456789abc..."))
     [(13, 26)]
     """
-    head = form[:SHORTEST_PART]
+    head = form[:MIN_PART_LENGTH]
     start = text.find(head)
     while start >= 0:
         common = os.path.commonprefix([form, text[start : start + len(form)]])  # noqa: RUF071
@@ -215,7 +215,7 @@ def _beginnings(form: str, text: str) -> Iterator[Span]:
 def _long_forms(value: str) -> set[str]:
     """Return the plain and escaped forms of a value and its lines, omitting short ones."""
     texts = {value, *map(str.strip, value.splitlines())}
-    return {form for text in texts if len(text) >= SHORTEST for form in _forms(text)}
+    return {form for text in texts if len(text) >= MIN_LENGTH for form in _forms(text)}
 
 
 def _forms(text: str) -> tuple[str, ...]:

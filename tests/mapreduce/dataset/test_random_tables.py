@@ -250,7 +250,7 @@ def make_memory_tiny(patch: pytest.MonkeyPatch) -> None:
     ]:
         patch.setattr(module, name, getattr(module, name) << 18)
     patch.setattr(runs, "FAN_IN", 3)
-    patch.setattr(runs, "_LEAST_BLOCK_BYTES", 1)
+    patch.setattr(runs, "_MIN_BLOCK_BYTES", 1)
 
 
 @pytest.mark.parametrize("seed", lengths.first(range(1000), quick=10, in_ci=70))

@@ -81,7 +81,7 @@ def test_but_not_for_a_new_module_of_the_user(notebook: Notebook) -> None:
 
 @pytest.mark.slow
 def test_only_the_latest_templates_stay(notebook: Notebook) -> None:
-    notebook.patch.setattr(stock, "MOST", 2)
+    notebook.patch.setattr(stock, "MAX_TEMPLATES", 2)
     one, two, again, three = (
         notebook.run(TEMPLATE, env={"TOKEN": f"a long secret {n}"})[1] for n in (1, 2, 1, 3)
     )

@@ -24,7 +24,7 @@ from mapreduce.engine.shuffle.pairs.buffer import PairBuffer, Rest
 from mapreduce.engine.shuffle.pairs.chunk_buffer import ChunkBuffer
 from mapreduce.engine.shuffle.pairs.folding_buffer import FoldingBuffer
 from mapreduce.engine.shuffle.pairs.list_buffer import ListBuffer
-from mapreduce.engine.shuffle.partial_aggregation import LEAST_VALUES, PartialAggregation
+from mapreduce.engine.shuffle.partial_aggregation import MIN_VALUES, PartialAggregation
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pieces import MEMORY_BYTES, Piece
@@ -130,8 +130,8 @@ class Collector:
         combine = self.combine
         held = self._held
         if isinstance(combine, PartialAggregation):
-            if not held.is_uniform or held.records >= LEAST_VALUES * len(held):
-                held.combine(lambda _, values: combine.folded(values), LEAST_VALUES)
+            if not held.is_uniform or held.records >= MIN_VALUES * len(held):
+                held.combine(lambda _, values: combine.folded(values), MIN_VALUES)
         elif callable(combine):
             min_values = 1 if held.is_uniform else 2
             before, after = held.combine(functools.partial(combined, combine), min_values)

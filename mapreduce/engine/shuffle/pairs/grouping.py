@@ -64,7 +64,9 @@ class SortedGroups(Iterator[Group]):
         group_key = self._options.ordering.group_key
         with contextlib.ExitStack() as stack:
             held = self._read(stack, keeps_pairs=False)
-            groups = self._of_keys(held, stack.enter_context(_checked(SortedValues(self._options))))
+            groups = self._key_groups(
+                held, stack.enter_context(_checked(SortedValues(self._options)))
+            )
             yield from (
                 groups if group_key is None or held.joins_groups else _by_group(groups, group_key)
             )
@@ -89,7 +91,9 @@ class SortedGroups(Iterator[Group]):
             on_objects.add(columns)
         return on_objects
 
-    def _of_keys(self, held: "ByteGroups | ObjectGroups", sorter: SortedValues) -> Iterator[Group]:
+    def _key_groups(
+        self, held: "ByteGroups | ObjectGroups", sorter: SortedValues
+    ) -> Iterator[Group]:
         """Yield each key with its values, sorted if requested, and update the task's progress."""
         ordering = self._options.ordering
         progress = self._options.progress

@@ -15,7 +15,7 @@ from mapreduce.engine.shuffle.sizes import OBJECT_FACTOR, POINTER_BYTES, sampled
 
 _MEMORY_SHARE = 4
 """Values get 1/4 of the memory limit: the other keys and the ranks of values need memory too."""
-_LEAST_BYTES = 256 << 10
+_MIN_BYTES = 256 << 10
 
 
 class SortedValues(Runs):
@@ -24,7 +24,7 @@ class SortedValues(Runs):
     def __init__(self, options: GroupingOptions) -> None:
         super().__init__(options.scratch)
         self._options = options
-        self._limit_bytes = max(_LEAST_BYTES, options.memory_bytes // _MEMORY_SHARE)
+        self._limit_bytes = max(_MIN_BYTES, options.memory_bytes // _MEMORY_SHARE)
         self._block_bytes = block_bytes_for(self._limit_bytes // OBJECT_FACTOR)
 
     def sorted(self, parts: Iterable[list[Any]]) -> Iterator[list[Any]]:

@@ -31,7 +31,7 @@ MEMORY_SHARE = 16
 Their hash table and sort order need several times as much memory.
 """
 _REPEATING = 4
-_LEAST_SHRUNK = 0.9
+_MAX_MERGED_RATIO = 0.9
 """Merged tables are kept for further merging only if they shrank to this fraction or less."""
 _KEYS = (
     *(types.is_string, types.is_large_string, types.is_binary, types.is_large_binary),
@@ -119,7 +119,7 @@ def merged(aggregate: str, parts: Iterable[Part], limit_bytes: int) -> Iterator[
         held = _merged(aggregate, held)
         left_bytes = sum(batching.array_bytes(kept.table) for kept in held)
         allowed_bytes = _REPEATING * limit_bytes
-        if left_bytes > min(_LEAST_SHRUNK * held_bytes, allowed_bytes / 2):
+        if left_bytes > min(_MAX_MERGED_RATIO * held_bytes, allowed_bytes / 2):
             yield from held
             held = []
             left_bytes = 0

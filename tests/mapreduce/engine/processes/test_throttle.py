@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from mapreduce.engine.processes.throttle import LONGEST_STOP_S, PERIOD_S, POLL_S, Throttle
+from mapreduce.engine.processes.throttle import MAX_STOP_S, PERIOD_S, POLL_S, Throttle
 
 SHARES = st.floats(0.05, 1.0)
 
@@ -48,7 +48,7 @@ def test_nobody_is_stopped_for_long(share: float, taken_s: float) -> None:
         passed_s = throttle.pause_s
         throttle.spend(0.0, passed_s)
         stopped_s += passed_s
-    assert stopped_s <= LONGEST_STOP_S + 0.02
+    assert stopped_s <= MAX_STOP_S + 0.02
 
 
 def test_who_runs_on_though_stopped_is_seen() -> None:

@@ -129,7 +129,7 @@ def small_parts() -> Iterator[None]:
     """Let sorted tables become Python objects in parts of two rows, and spill blocks of one."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(reducing_tables, "ROWS", 2)
-        patch.setattr(runs, "_LEAST_BLOCK_BYTES", 1)
+        patch.setattr(runs, "_MIN_BLOCK_BYTES", 1)
         yield
 
 

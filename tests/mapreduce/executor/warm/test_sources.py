@@ -99,7 +99,7 @@ def test_its_log_and_other_files_do_not_count(notebook: Notebook):
 
 
 def test_too_many_paths_count_as_changed(tmp_path, monkeypatch):
-    monkeypatch.setattr(sources, "MOST_PATHS", 1)
+    monkeypatch.setattr(sources, "MAX_PATHS", 1)
     noted = Sources()
     for name, is_current in [("a", True), ("b", False)]:
         noted.use(str(tmp_path / name), "tested")
@@ -107,7 +107,7 @@ def test_too_many_paths_count_as_changed(tmp_path, monkeypatch):
 
 
 def test_a_folder_with_too_many_files_counts_as_changed(tmp_path, monkeypatch):
-    monkeypatch.setattr(sources, "MOST_PATHS", 3)
+    monkeypatch.setattr(sources, "MAX_PATHS", 3)
     for name, is_current in [("a", True), ("b", False)]:
         (tmp_path / name).touch()
         (noted := Sources()).use(str(tmp_path), "loaded")
