@@ -1,4 +1,6 @@
-"""Files and tables: the formats, the inputs and the outputs of jobs.
+"""The data of jobs: file formats, inputs, outputs and in-memory tables.
+
+Read `slices.py` first, then `formats/contract.py`.
 
 pyarrow loads slowly, and may be missing. Modules that import it at their top are imported only in
 functions that process tables or Parquet files.

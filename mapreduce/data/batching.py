@@ -1,10 +1,11 @@
-"""The batcher: collects items in batches that have a limit in bytes besides their limit in items.
+"""Groups items into batches that are limited both in bytes and in number of items.
 
-To measure each small item would take longer than to write it. So one item is measured for each
-*stride*, and stands for all of it. Strides begin with one item, and grow while items are small. If
-large items suddenly follow small ones, a batch may exceed its budget by one stride.
+Measuring each small item would take longer than writing it. So the items are divided into
+*strides*, and the size of a stride is estimated from its last item. The first stride is one
+item long, and strides grow while items are small. If large items suddenly follow small items,
+a batch may exceed its budget by one stride.
 
-Sizes follow from values alone, so a task cuts the same batches wherever it runs.
+Size estimates depend only on the values, so a task forms the same batches on any machine.
 """
 
 import itertools
@@ -16,17 +17,17 @@ from operator import length_hint
 from typing import Any
 
 BATCH_BYTES = 16 << 20
-"""The usual budget. Rows of up to 4 KiB reach the usual limit of 4,096 items first."""
+"""The default size limit of a batch. 4,096 rows, the usual count, fit if each is under 4 KiB."""
 OBJECT_BYTES = 48
-"""What an object takes besides its content, with the reference to it."""
+"""The estimated overhead of a Python object, including the reference to it."""
 STRIDE = 61
-"""The longest stride. It is a prime, so that it does not follow a period in the data."""
+"""The maximum number of items per size sample: a prime, to avoid periodic patterns in data."""
 
 _FLAT = frozenset([type(None), bool, int, float, str, bytes, bytearray, date, datetime, Decimal])
 _VISITS = 1024
 
 Take = Callable[[Iterator[Any], int], list[Any]]
-"""Returns the next items of an iterator: so many, or fewer at its end."""
+"""A function that returns the next `count` items of an iterator, or fewer at its end."""
 
 
 def _listed(items: Iterator[Any], count: int) -> list[Any]:
@@ -34,8 +35,11 @@ def _listed(items: Iterator[Any], count: int) -> list[Any]:
 
 
 class Batcher:
-    """Cuts one stream of items. A batch ends with the item that uses up `budget_bytes`. Either
-    `take` the batches from an iterator, or collect them yourself and ask `is_filled_by`."""
+    """Divides one stream of items into batches of about `budget_bytes`.
+
+    A batch ends with the item that uses up the budget. Either `take` batches from an
+    iterator, or collect the items yourself and call `is_filled_by` for each.
+    """
 
     def __init__(self, budget_bytes: int = BATCH_BYTES) -> None:
         self._budget_bytes = budget_bytes
@@ -45,7 +49,7 @@ class Batcher:
         self._unmeasured = 0
 
     def take(self, items: Iterator[Any], count: int, take: Take = _listed) -> list[Any]:
-        """The next batch, of at most `count` items. It is empty only at the end of `items`."""
+        """Return the next batch of at most `count` items, or [] at the end of `items`."""
         batch: list[Any] = []
         self.clear()
         while (wanted := min(self._stride, count - len(batch))) and (some := take(items, wanted)):
@@ -55,7 +59,7 @@ class Batcher:
         return batch
 
     def is_filled_by(self, item: Any) -> bool:
-        """Count one more item of the present batch. True if the budget is used up."""
+        """Count an item toward the current batch, and return whether the batch is now full."""
         self._unmeasured += 1
         if self._unmeasured < self._stride:
             return False
@@ -68,8 +72,10 @@ class Batcher:
         self._held_bytes = 0
 
     def _charge(self, sample: Any, count: int) -> bool:
+        """Count `count` items of the size of `sample`, and return whether the batch is full."""
         size_bytes = size_of(sample)
         self._held_bytes += count * size_bytes
+        # Limit a stride to about a quarter of the budget.
         if 4 * size_bytes * self._longest_stride > self._budget_bytes:
             self._longest_stride = max(1, self._budget_bytes // (4 * size_bytes))
         self._stride = min(self._stride + 1, self._longest_stride)
@@ -79,7 +85,7 @@ class Batcher:
 def batches(
     items: Iterable[Any], count: int, budget_bytes: int = BATCH_BYTES, take: Take = _listed
 ) -> Iterator[list[Any]]:
-    """All items, in batches of at most `count`.
+    """Yield the items in batches of at most `count` items and about `budget_bytes`.
 
     >>> [len(batch) for batch in batches([b"x" * 100] * 7, 4)]
     [4, 3]
@@ -93,13 +99,16 @@ def batches(
 
 
 def fitting(count: int, size_bytes: int, budget_bytes: int = BATCH_BYTES) -> int:
-    """How many items fit into a budget, if `count` of them have `size_bytes`; at least one."""
+    """Return how many items (at least 1) fit the budget, if `count` items take `size_bytes`."""
     return max(1, count * budget_bytes // max(1, size_bytes))
 
 
 def array_bytes(array: Any) -> int:
-    """The size of an array or a table. pyarrow 21 can't measure views such as string_view, so
-    their buffers count whole, also for a slice."""
+    """Return the size of an array or table in bytes.
+
+    pyarrow 21 can't measure view types such as string_view. For those types the full size of
+    the buffers is returned, even if the array is only a slice of them.
+    """
     try:
         return int(array.nbytes)
     except TypeError:
@@ -107,8 +116,10 @@ def array_bytes(array: Any) -> int:
 
 
 def size_of(value: Any, visits: int = _VISITS) -> int:
-    """About the memory of a value with all that it holds, in bytes. It looks into `visits` of the
-    containers in it at most, which stand for the others. So it also ends for a cycle.
+    """Estimate the memory used by a value and everything it contains, in bytes.
+
+    At most `visits` nested containers are measured, and the rest are extrapolated. The limit
+    also ends the recursion if the value contains a cycle.
 
     >>> size_of({"id": 7, "pictures": [bytes(1000), bytes(2000)]})
     3288
@@ -136,7 +147,7 @@ def size_of(value: Any, visits: int = _VISITS) -> int:
 
 
 def _parts(value: Any) -> Collection[Any] | int:
-    """The objects in a value, or else the bytes of its content."""
+    """Return the objects that a value contains, or its size in bytes if it is no container."""
     if isinstance(value, dict):
         return dict.values(value)
     if isinstance(value, tuple | list | set | frozenset | deque):

@@ -27,7 +27,7 @@ from mapreduce.errors import BadRecord
 
 Codec = Literal["gzip", "bzip2", "xz", "zstd", "lz4"]
 Archive = Literal["tar", "zip"]
-"""Files that hold others: see `mapreduce.data.inputs.archives`."""
+"""The supported archive types, which `mapreduce.data.inputs.archives` unpacks."""
 
 SUFFIXES: Mapping[str, Codec] = {
     ".gz": "gzip",
@@ -45,7 +45,7 @@ SHORT_TARS: Mapping[str, Codec] = {
     ".txz": "xz",
     ".tzst": "zstd",
 }
-"""Short forms of .tar.gz and so on -> codec. It is used only to read the archive."""
+"""The codec for each abbreviated tar suffix. Used only for reading archives."""
 _ARCHIVES: Mapping[Archive, tuple[str, ...]] = {
     "zip": (".zip",),
     "tar": (".tar", *(f".tar{suffix}" for suffix in SUFFIXES), *SHORT_TARS),
@@ -59,15 +59,20 @@ _MAGIC = {
     b"PK\x03\x04": ".zip",
 }
 PARQUET_MAGIC = b"PAR1\x15"
-"""Begins a Parquet file: "PAR1", and the first byte of a Thrift header, which no text has."""
+"""The start of a Parquet file: "PAR1" and a Thrift header byte that does not occur in text."""
 _USTAR = 257
 """The offset of the magic bytes "ustar" in a tar archive."""
 
 INPUT_BYTES = 1 << 10
-"""The most that a decompressor gets in one call, so that its output fits in memory even where zstd
-turns four bytes into 128 KiB."""
+"""The maximum input for one call of a decompressor.
+
+It is small so that the output fits in memory even if zstd expands four bytes to 128 KiB.
+"""
 GZIP_INPUT_BYTES = 16 << 10
-"""The same for gzip, which turns a byte into 1,032 at most, and is slow with small inputs."""
+"""The maximum input for one call of the gzip decompressor.
+
+It exceeds `INPUT_BYTES` because gzip expands at most 1,032-fold and is slow on small inputs.
+"""
 OUTPUT_BYTES = 1 << 20
 """The minimum size of decompressed blocks, except the last."""
 ZSTD_WINDOW_BYTES = 1 << 31
@@ -79,7 +84,7 @@ _CORRUPT = (_GzipError, OSError, EOFError, lzma.LZMAError, zstandard.ZstdError, 
 
 
 def codec_of(path: str) -> Codec | None:
-    """The codec of a file by its name, None for a plain file.
+    """Return the codec that a file name indicates, or None for an uncompressed file.
 
     >>> codec_of("/logs/2024.TXT.GZ"), codec_of("/logs/2024.txt")
     ('gzip', None)
@@ -89,7 +94,7 @@ def codec_of(path: str) -> Codec | None:
 
 
 def archive_of(path: str) -> Archive | None:
-    """The kind of an archive by its name, None if the file is not an archive.
+    """Return the archive type that a file name indicates, or None if it is not an archive.
 
     >>> archive_of("/logs/may.TAR.gz"), archive_of("all.zip"), archive_of("a.txt.gz")
     ('tar', 'zip', None)
@@ -99,8 +104,7 @@ def archive_of(path: str) -> Archive | None:
 
 
 def packed_as(beginning: bytes) -> str:
-    """The suffix that a compressed file or archive with this beginning should have; "" for other
-    files.
+    """Detect compression or an archive from a file's first bytes; return its suffix, or "".
 
     >>> packed_as(b"PK\\x03\\x04..."), packed_as(b"to be")
     ('.zip', '')
@@ -114,8 +118,10 @@ def packed_as(beginning: bytes) -> str:
 
 
 def decompressed(path: str, blocks: Iterable[bytes]) -> Iterator[bytes]:
-    """Decompress `blocks`, the bytes of the file at `path`, into blocks of about 1 MiB. The blocks
-    of a plain file are returned unchanged. Raises `BadRecord` if the file is corrupt or cut off.
+    """Decompress the content of the file at `path` into blocks of about 1 MiB.
+
+    The blocks of an uncompressed file are returned unchanged. Raises `BadRecord` if the file
+    is corrupt or truncated.
 
     >>> import gzip
     >>> list(decompressed("a.gz", [gzip.compress(b"to be "), gzip.compress(b"or not")]))
@@ -126,8 +132,11 @@ def decompressed(path: str, blocks: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def decompress(codec: Codec, blocks: Iterable[bytes], name: str) -> Iterator[bytes]:
-    """Decompress `blocks`; errors call the file `name`. A Parquet file is returned unchanged: the
-    suffix of x.parquet.gz often names the codec inside it."""
+    """Decompress `blocks` with `codec`, using `name` for the file in error messages.
+
+    A Parquet file is passed through unchanged, because the suffix in x.parquet.gz often
+    refers to Parquet's internal compression.
+    """
     first, blocks = peek(iter(blocks), len(PARQUET_MAGIC))
     if first.startswith(PARQUET_MAGIC):
         yield from blocks
@@ -146,7 +155,10 @@ def decompress(codec: Codec, blocks: Iterable[bytes], name: str) -> Iterator[byt
 
 
 def peek(blocks: Iterator[bytes], count: int) -> tuple[bytes, Iterator[bytes]]:
-    """The first bytes, at least `count` if there are that many, and all blocks."""
+    """Return the first bytes of a stream, and an iterator that still yields the whole stream.
+
+    At least `count` bytes are returned unless the stream is shorter.
+    """
     first = b""
     while len(first) < count and (block := next(blocks, None)) is not None:
         first += block
@@ -154,7 +166,7 @@ def peek(blocks: Iterator[bytes], count: int) -> tuple[bytes, Iterator[bytes]]:
 
 
 def _content(codec: Codec, blocks: Iterable[bytes], name: str) -> Iterator[bytes]:
-    """The content in chunks of any size, as the decompressors return them."""
+    """Yield the decompressed content of all members of a file, in chunks of any size."""
     member: Any = None
     position = members = 0
     for data in _small_chunks(blocks, GZIP_INPUT_BYTES if codec == "gzip" else INPUT_BYTES):
@@ -184,7 +196,7 @@ def _content(codec: Codec, blocks: Iterable[bytes], name: str) -> Iterator[bytes
 
 
 def _unreadable(codec: Codec, name: str, position: int, error: Exception) -> BadRecord:
-    if codec == "zstd" and "memory" in str(error):  # its library has one class for all errors
+    if codec == "zstd" and "memory" in str(error):  # zstandard has one exception class
         return BadRecord(
             f"the zstd window of {name!r} is larger than the task's memory, or than the limit of "
             f"{ZSTD_WINDOW_BYTES >> 30} GiB ({error}): compress the file without --long"
@@ -196,7 +208,7 @@ def _unreadable(codec: Codec, name: str, position: int, error: Exception) -> Bad
 
 
 def _output(member: Any, data: bytes) -> Iterator[bytes]:
-    """Decompress `data`. The output of bzip2 and xz has no size limit, so it comes in chunks."""
+    """Decompress `data`; in chunks for bzip2 and xz, whose expansion has no limit."""
     if not isinstance(member, bz2.BZ2Decompressor | lzma.LZMADecompressor):
         yield member.decompress(data)
         return

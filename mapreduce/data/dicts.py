@@ -1,15 +1,15 @@
-"""Makes dicts of rows that all have the same fields."""
+"""Fast conversion to dicts of rows that all have the same fields."""
 
 import functools
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 _MOST_FIELDS = 256
-"""Code for more would take long to compile, and gain little."""
+"""The widest row for which code is generated. Wider rows would compile slowly and gain little."""
 
 
 def dicts_of(names: Sequence[Any], rows: Iterable[Sequence[Any]]) -> Iterator[dict[Any, Any]]:
-    """A dict for each row, which has a value for each name.
+    """Return an iterator that converts each row of values to a dict with the keys `names`.
 
     >>> list(dicts_of(["word", "count"], [("to", 2), ("be", 1)]))
     [{'word': 'to', 'count': 2}, {'word': 'be', 'count': 1}]
@@ -21,8 +21,10 @@ def dicts_of(names: Sequence[Any], rows: Iterable[Sequence[Any]]) -> Iterator[di
 
 @functools.cache
 def _maker(count: int) -> Callable[..., Iterator[dict[Any, Any]]]:
-    """Python builds `{a: x, b: y}` three times as fast as `dict(zip(names, row))`. So this writes
-    the code for a number of fields, as `namedtuple` does. No name from a file is in it:
+    """Compile a function that converts rows of `count` values to dicts.
+
+    Python builds `{a: x, b: y}` three times as fast as `dict(zip(names, row))`, so the code
+    is generated, as in `namedtuple`. Field names are arguments and never part of the code:
 
         lambda rows, name0, name1: ({name0: value0, name1: value1} for value0, value1, in rows)
     """

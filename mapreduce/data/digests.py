@@ -1,4 +1,4 @@
-"""Digests of files, by which a reader knows that it has the bytes that a job wrote.
+"""Block digests, with which a reader verifies that a file is what a job wrote.
 
     digests = *block
     block   = size (4 bytes, big-endian)  SHA-256 (32)
@@ -38,7 +38,7 @@ class Hasher:
                 self._end_block()
 
     def finish(self) -> bytes:
-        """The digests of all that was added."""
+        """Return the block digests of all the data that was added."""
         if self._block_bytes:
             self._end_block()
         return bytes(self._digests)
@@ -50,8 +50,9 @@ class Hasher:
 
 
 class Verifier:
-    """Passes on those bytes of the file `path` that match its `digests`, and raises `OutputChanged`
-    at the first block that does not.
+    """Checks the content of a file against its block digests while the file is read.
+
+    Raises `OutputChanged` at the first block that does not match.
 
     >>> hasher = Hasher()
     >>> hasher.add(b"to be")
@@ -65,17 +66,20 @@ class Verifier:
         self._offsets = [0, *accumulate(size_bytes for size_bytes, _ in self._blocks)]
         self.size_bytes = self._offsets[-1]
         self._latest = 0, b""
-        """The offset and content of the block that `between` has read last. Formats read on after
-        their slice in steps that are much smaller than a block."""
+        """The offset and content of the block that `between` read last.
+
+        It is cached because formats read past the end of a slice in steps much smaller than a
+        block.
+        """
 
     def whole(self, content: Iterable[bytes]) -> Iterator[bytes]:
-        """All of the file."""
+        """Verify and yield the content of the whole file."""
         return self._verified(iter(content), self._blocks)
 
     def between(
         self, read: Callable[[int, int], Iterator[bytes]], start: int, stop: int
     ) -> Iterator[bytes]:
-        """The bytes from `start` up to `stop`. `read` returns a range of the file."""
+        """Verify and yield the bytes from `start` up to `stop`, which `read` fetches."""
         stop = min(stop, self.size_bytes)
         offset, block = self._latest
         if offset <= start < min(stop, offset + len(block)):

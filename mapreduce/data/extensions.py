@@ -1,7 +1,7 @@
-"""Says whether a compiled extension can be used. Each has a twin in plain Python.
+"""Checks whether a compiled extension can be used instead of its pure Python equivalent.
 
-The environment variable MAPREDUCE_CORE=python turns all of them off. setup.py runs this file
-alone, so it imports nothing ours.
+The environment variable MAPREDUCE_CORE=python disables all extensions. setup.py runs this
+file on its own, so it must not import other modules of the project.
 """
 
 import importlib
@@ -11,13 +11,13 @@ from pathlib import Path
 
 
 def source_checksum(folder: Path) -> int:
-    """The CRC-32 of the Cython files in a folder. An extension has that of its build."""
+    """Return the CRC-32 of a folder's Cython sources, which is used to detect stale builds."""
     sources = sorted(path for path in folder.iterdir() if path.suffix in (".pyx", ".pxi"))
     return zlib.crc32(b"".join(path.read_bytes() for path in sources))
 
 
 def why_missing(name: str) -> str:
-    """Why the extension module `name` is not used, or what to do about it; "" if it is used."""
+    """Return why the extension module `name` can't be used, or "" if it can."""
     if os.environ.get("MAPREDUCE_CORE") == "python":
         return "MAPREDUCE_CORE=python is set"
     try:

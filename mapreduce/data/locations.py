@@ -20,7 +20,7 @@ from mapreduce.data.slices import InputSpec, Source
 from mapreduce.errors import JobError
 
 Files = Literal["store", "local"]
-"""Where a job's plain paths are. The path itself does not show it: both kinds may begin with /."""
+"""Whether a job's plain paths refer to the store or the local disk. Both may begin with /."""
 
 STDIN = "-"
 KEYS = "keys:"
@@ -36,7 +36,7 @@ JOBS = "_jobs"
 """`_runs` and `_jobs` are folders at the top of the store: data between steps, and side files."""
 
 _UNCHAINED = re.compile(r"(file|local|memory|dynamo|https?|s?ftp|s3a?|gs|gcs|abfss?|az|hdfs)://")
-"""Protocols that store files themselves. Others, such as zip and caches, may be chained to them."""
+"""Matches URLs whose protocol holds files itself, unlike zip or a cache, which wrap a URL."""
 _OPEN_FILE = re.compile(r"/dev/(stdin|fd/\d+)$|/proc/(self|\d+)/fd/\d+$")
 _URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*(://|::.*://)")
 
@@ -67,8 +67,10 @@ def is_scan(path: str) -> bool:
 
 
 def source_of(kind: Files, path: str) -> Source:
-    """Where an input is. `kind` says where plain paths are. The name of an existing local file
-    always means that file, even if it looks like another form.
+    """Return the kind of source that an input path refers to.
+
+    `kind` says whether plain paths are local or in the store. If they are local, the name of
+    an existing file always means that file, even if it looks like a URL or a prefix.
 
     >>> source_of("local", "books/*.txt"), source_of("store", "keys:user-"), source_of(
     ...     "store", "range:10")
@@ -80,7 +82,8 @@ def source_of(kind: Files, path: str) -> Source:
         return "url"
     if path.startswith((RANGE, ITEMS)):
         return "range"
-    if kind == "store" and path.startswith(SCAN):  # the client has uploaded a local namesake
+    # If a local file had this name, the client would have uploaded it under another path.
+    if kind == "store" and path.startswith(SCAN):
         return "scan"
     if not (path.startswith(KEYS) or is_scan(path)):
         return kind
@@ -90,7 +93,7 @@ def source_of(kind: Files, path: str) -> Source:
 
 
 def source_for(kind: Files, given: InputSpec) -> Source:
-    """`source_of` for an input of a job."""
+    """Return the kind of source of a job's input. An input on a shared disk is "local"."""
     return "local" if given.folder else source_of(kind, given.path)
 
 
@@ -105,8 +108,7 @@ def is_uploaded(path: str) -> bool:
 
 
 def file_name(path: str) -> str:
-    """The name of the file itself: without the archive around it, and of a web URL decoded and
-    without its query.
+    """Return a path without its enclosing archive; decode a web URL and drop its query.
 
     >>> file_name("https://host/year%3D2024/a.csv#top")
     'https://host/year=2024/a.csv'
@@ -120,8 +122,9 @@ def file_name(path: str) -> str:
 
 
 def links(url: str) -> list[str]:
-    """The parts of a chained URL, from the innermost file outwards. Any other URL is one part, even
-    if it contains `::`.
+    """Split a chained fsspec URL into its parts, from the innermost file outwards.
+
+    Any other URL is one part, even if it contains `::`.
 
     >>> links("zip://a.txt::file:///b.zip"), links("file:///std::map.txt")
     (['zip://a.txt', 'file:///b.zip'], ['file:///std::map.txt'])
@@ -130,7 +133,7 @@ def links(url: str) -> list[str]:
 
 
 def paths_in_store(output: str) -> list[str]:
-    """The paths in the store that a job on a cluster writes, given its output.
+    """Return the store paths that a cluster job with this `output` argument writes to.
 
     >>> [paths_in_store(one) for one in ("/out", "dynamo://host:7400/out", "s3://out", "keys:a")]
     [['/out'], ['/out'], [], []]
@@ -142,7 +145,7 @@ def paths_in_store(output: str) -> list[str]:
 
 
 def anchored(path: str, folder: str) -> str:
-    """A local path or a URL, with its relative local file, if any, located in `folder`.
+    """Resolve a relative local path against `folder`, even if the path is inside a URL.
 
     >>> [anchored(path, "/ann") for path in ("out", "/out", "s3://out", "zip://a::file://b.zip")]
     ['/ann/out', '/out', 's3://out', 'zip://a::file:///ann/b.zip']
@@ -156,7 +159,7 @@ def anchored(path: str, folder: str) -> str:
 
 
 def cache_home() -> Path:
-    """The user's folder for our caches. As XDG specifies, a relative variable does not count."""
+    """Return the user's cache folder, ignoring a relative XDG_CACHE_HOME as XDG requires."""
     home = Path(os.environ.get("XDG_CACHE_HOME", ""))
     if not home.is_absolute():
         home = Path(os.path.expanduser("~/.cache"))  # noqa: PTH111 - it never raises

@@ -7,7 +7,7 @@ Run = TypeVar("Run")
 
 
 def merge_in_passes(runs: list[Run], fan_in: int, merge: Callable[[list[Run]], Run]) -> list[Run]:
-    """Merge adjacent runs until at most `fan_in` are left. Equal keys so keep their order.
+    """Merge adjacent runs, so that equal keys keep their order, until at most `fan_in` remain.
 
     >>> merge_in_passes(list("abcdefg"), 2, "".join)
     ['abcd', 'efg']

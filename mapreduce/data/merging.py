@@ -1,9 +1,9 @@
 """Merges sorted files into one sorted sequence of pairs.
 
-Text formats don't record key types: "10" may have been a number, which sorts after "9", or a text.
-The order is therefore detected from the files: if all of them are sorted numerically, keys were
-numbers, otherwise texts. For tuples this applies to each field. Other formats preserve the keys,
-which are in the order of `portable_hash.order`.
+Text formats don't record key types: "10" may have been a number, which sorts after "9", or a
+string. The order is therefore detected from the files: if all of them are sorted numerically,
+the keys were numbers, otherwise strings. For tuples this applies to each field. Other formats
+preserve the keys, which are in the order of `portable_hash.order`.
 
 At most `AT_ONCE` files are read at a time. If there are more, groups of them are first merged into
 temporary files on the local disk, in as many passes as needed.
@@ -26,15 +26,15 @@ from mapreduce.errors import JobError
 from mapreduce.values.portable_hash import order
 
 TEXTS = frozenset(["text", "tsv", "csv"])
-"""The output formats that return all keys as texts."""
+"""The output formats whose keys are read back as strings."""
 
 AT_ONCE = 32
-"""The most files that are read at a time. Each may need some memory and a thread or two."""
+"""The maximum number of files to read at once. Each needs memory and up to two threads."""
 _BATCH = 1000
 """The number of pairs that are written to the local disk together."""
 
 Way = Callable[[Any], Any]
-"""Returns the rank of a key: keys are sorted by rank."""
+"""A sort key function: it maps the key of a pair to the *rank* by which files are sorted."""
 
 
 class Sorted(NamedTuple):
@@ -45,8 +45,9 @@ class Sorted(NamedTuple):
 
 
 def merged(files: Sequence[Sorted], way: Way, descending: bool = False) -> Iterator[Pair]:
-    """The pairs of all files, sorted by key; equal keys are in the order of the files. `way` is the
-    order of the files, from `way_of`.
+    """Yield the pairs of all files in key order; equal keys keep the order of the files.
+
+    `way` is the sort key function of the files, as detected by `way_of`.
 
     Raises `JobError` at the first key that is out of order in its file, and if the local disk is
     full (it is used for more than `AT_ONCE` files).
@@ -90,7 +91,7 @@ def _merged_file(files: Sequence[Sorted], way: Way, descending: bool, path: Path
 
 
 def _read(path: Path) -> Iterator[Pair]:
-    """The pairs of a temporary file, which is deleted after the last one."""
+    """Yield the pairs of a temporary file, then delete the file."""
     with path.open("rb") as file:
         while file.peek(1):
             yield from pickle.load(file)
@@ -98,8 +99,9 @@ def _read(path: Path) -> Iterator[Pair]:
 
 
 def way_of(files: Sequence[Sorted], descending: bool = False, *, texts: bool = True) -> Way:
-    """Detect the order in which the files are sorted. `texts` is False if their format preserves
-    the types of keys.
+    """Detect the sort key function by which the files are sorted.
+
+    `texts` is False if their format preserves the types of keys.
 
     Files of a text format are read until only one order is possible: up to the first key that is
     not a number, or to the end if all are numbers.
@@ -115,7 +117,10 @@ def way_of(files: Sequence[Sorted], descending: bool = False, *, texts: bool = T
 
 
 def _fits(rank: Way, key: Any, before: dict[Way, Any], descending: bool) -> bool:
-    """True if by this rank `key` may follow the previous key, whose ranks are in `before`."""
+    """Return whether `key` is in order under the sort key function `rank`.
+
+    `before` maps each function to the rank of the previous key, and is updated.
+    """
     try:
         now = rank(key)
     except (TypeError, ValueError):
@@ -131,6 +136,7 @@ def _is_wrong(before: Any, now: Any, descending: bool) -> bool:
 
 
 def _checked(file: Sorted, rank: Way, descending: bool) -> Iterator[tuple[Any, Pair]]:
+    """Yield (rank, pair) for each pair of a file. Raise `JobError` if it is not sorted."""
     before: tuple[Any, Pair] | None = None
     for pair in file.pairs():
         try:
@@ -153,7 +159,7 @@ def _disorder(file: Sorted, before: Any, now: Any) -> JobError:
 
 
 def _number(key: Any) -> float:
-    """Parse a text as a number. Raises ValueError or TypeError for anything else."""
+    """Parse a string as a number. Raises ValueError or TypeError for anything else."""
     if not isinstance(key, str):
         raise TypeError
     try:
@@ -166,7 +172,7 @@ def _number(key: Any) -> float:
 
 
 def _with_numbers(key: Any) -> Any:
-    """The rank of a tuple of texts, in which texts that are numbers count as numbers."""
+    """Return the sort key of a tuple of strings, treating numeric strings as numbers."""
     if not isinstance(key, tuple):
         raise TypeError
     return order(tuple(map(_number_or_text, key)))
@@ -184,5 +190,5 @@ def _any(key: Any) -> Any:
 
 
 def _with_tuples(key: Any) -> Any:
-    """`key` with tuples instead of lists: JSON turns tuples into lists."""
+    """Convert the lists in `key` back to tuples, which JSON wrote as arrays."""
     return tuple(map(_with_tuples, key)) if isinstance(key, list) else key

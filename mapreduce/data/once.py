@@ -29,7 +29,10 @@ _counters: ContextVar[Counter[str]] = ContextVar("counters")
 
 @contextlib.contextmanager
 def counting_second_passes(counters: Counter[str]) -> Iterator[None]:
-    """Count a task's passes after the end that are not refused, and warn only of the first."""
+    """Count in `counters` the empty second passes that are tolerated in this block.
+
+    Only the first such pass prints a warning.
+    """
     token = _counters.set(counters)
     try:
         yield
@@ -38,7 +41,9 @@ def counting_second_passes(counters: Counter[str]) -> Iterator[None]:
 
 
 class Once(itertools.chain[Any]):
-    """All items of some iterators. Python code runs only at the start of a pass, not for each item.
+    """A chain of iterators that detects a second pass after it is exhausted.
+
+    Python code runs only at the start of a pass, not for each item.
 
     >>> values = Once([2, 6])
     >>> sum(1 for _ in values)
@@ -53,7 +58,8 @@ list first, as in values = list(values)
     __slots__ = ("_resumed_at",)
 
     def __iter__(self) -> Self:
-        self.__class__ = _Started  # type: ignore[assignment]  # the cheapest way to remember it
+        # Changing the class is the cheapest way to record that a pass has started.
+        self.__class__ = _Started  # type: ignore[assignment]
         return self
 
 
@@ -75,23 +81,26 @@ class _Started(itertools.chain[Any]):
         return self
 
     def _is_continued_by_library(self, caller: FrameType) -> bool:
-        """True if a function of the standard library continues its own pass further down, as
-        `heapq.nlargest` does after the first values."""
+        """Return whether a standard library function is resuming its own pass on a later line.
+
+        `heapq.nlargest` does so after it has read the first values.
+        """
         code, line = getattr(self, "_resumed_at", (None, 0))
         is_library = caller.f_globals.get("__name__") in sys.stdlib_module_names
         return is_library and code is caller.f_code and line < caller.f_lineno
 
     def _has_ended(self) -> bool:
-        """True if the end was reached: `chain` then drops the references to its iterators."""
+        """Return whether the chain is exhausted, in which case it has dropped its iterators."""
         return not any(isinstance(item, Iterator) for item in gc.get_referents(self))
 
 
-# For Python's own errors. A `__len__` that raises a better one would slow down each `list(values)`.
+# This name appears in Python's own errors, as for `len(values)`. Defining a `__len__` that
+# raises a better error would slow down every `list(values)`.
 _TYPE_NAME = Once.__name__ = _Started.__name__ = "iterator of values"
 
 
 def remedy(error: Exception) -> str:
-    """Advice if `error` comes from using the values as a list, as `len(values)` does; else ""."""
+    """Return advice if `error` comes from using a reducer's values as a list, or else ""."""
     if isinstance(error, TypeError | AttributeError) and _TYPE_NAME in str(error):
         return f"the values arrive one by one, as they may not fit into memory: {_REMEDY}"
     return ""
@@ -112,7 +121,7 @@ def _warn(caller: FrameType) -> None:
 
 @functools.lru_cache(maxsize=64)
 def _may_stop(code: CodeType) -> bool:
-    """True if a function may stop a pass before its end."""
+    """Return whether a function's bytecode suggests that it may stop an iteration early."""
     names = set(code.co_names)
     searches = "next" in names and any(
         isinstance(item, CodeType) and item.co_name == "<genexpr>" for item in code.co_consts
@@ -121,8 +130,11 @@ def _may_stop(code: CodeType) -> bool:
 
 
 def _breaks(code: CodeType) -> bool:
-    """True if a `for` loop has a `break`: its body jumps past the loop's end, or runs into it.
-    Python 3.12 may instead copy the function's last lines into the body."""
+    """Return whether a function contains a `for` loop with a `break`.
+
+    In bytecode, the body of such a loop jumps past the loop's end or falls through to it.
+    Python 3.12 may instead copy the function's last lines into the body.
+    """
     instructions = list(dis.get_instructions(code))
     for loop in instructions:
         if loop.opname == "FOR_ITER":

@@ -8,14 +8,19 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 
 @functools.cache
 def _threads(pid: int) -> ThreadPoolExecutor:
-    """They are kept, because to start a thread takes longer than most of the calls. The pool of a
-    parent process has no threads here, and may predate gevent's patches."""
+    """Return this process's thread pool.
+
+    The pool is cached because starting a thread takes longer than most calls. The cache key
+    is `pid` because a pool inherited by a fork has no threads and may predate gevent's
+    patches.
+    """
     return ThreadPoolExecutor(32, thread_name_prefix="in-parallel")
 
 
 def in_parallel(*calls: Callable[[], object]) -> None:
-    """Make all calls at the same time and wait for them. If some fail, raise the error of the first
-    one among the arguments.
+    """Run all calls concurrently and wait for them.
+
+    If several calls fail, the error of the earliest argument is raised.
 
     >>> results = []
     >>> in_parallel(lambda: results.append(1), lambda: results.append(2))
@@ -25,7 +30,7 @@ def in_parallel(*calls: Callable[[], object]) -> None:
     *others, own = calls
     begun = [_threads(os.getpid()).submit(call) for call in others]
     last = _made(own)
-    # What no thread has begun by now is done here. So a call may itself make calls in parallel.
+    # Run here any call that no pool thread has started, so that nested uses can't deadlock.
     made = [_made(call) if future.cancel() else future for call, future in zip(others, begun)]
     wait(made)
     for future in (*made, last):
@@ -33,7 +38,7 @@ def in_parallel(*calls: Callable[[], object]) -> None:
 
 
 def _made(call: Callable[[], object]) -> "Future[object]":
-    """The result or the error of a call in this thread."""
+    """Run `call` in this thread, and return a future with its result or error."""
     future: Future[object] = Future()
     try:
         future.set_result(call())

@@ -9,7 +9,7 @@ from mapreduce.values.snapshots import are_plain
 
 
 def classes_of(values: Iterable[Any]) -> set[type]:
-    """The classes that occur among the values."""
+    """Return the set of the values' types."""
     return set(map(type, values))
 
 
@@ -19,7 +19,7 @@ def has_plain_values(row: dict[Any, Any]) -> bool:
 
 
 def alike_columns(rows: list[Any], names: list[str]) -> dict[str, list[Any]] | None:
-    """The values of each field. None unless all rows are plain dicts with exactly these fields."""
+    """Transpose rows to columns. Return None unless all are dicts with exactly these keys."""
     if not (classes_of(rows) <= {dict} and set(map(len, rows)) <= {len(names)}):
         return None
     try:
@@ -29,7 +29,7 @@ def alike_columns(rows: list[Any], names: list[str]) -> dict[str, list[Any]] | N
 
 
 def opening_brackets(text: bytes) -> int:
-    """How often [ and { occur."""
+    """Count the occurrences of [ and {."""
     return text.count(b"[") + text.count(b"{")
 
 

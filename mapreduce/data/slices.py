@@ -13,17 +13,17 @@ Source = Literal["store", "local", "url", "key", "range", "scan"]
 """The kind of a slice: a part of a file in the store, of a local file or of an fsspec URL, a plain
 key of the store, a range of numbers, or a partition of the store's ring."""
 NUMBERED: tuple[Source, ...] = ("range", "scan")
-"""Their positions are not bytes, and no format applies to them."""
+"""The sources whose slice positions are not byte offsets. They are read without a format."""
 
 Missing = tuple[int, int]
 """The start and stop of the bytes that were left out when a local file was uploaded."""
 COMPLETE: Missing = (0, 0)
 
 Partitions = tuple[tuple[str, tuple[str, ...]], ...]
-"""For some partition columns, the name and the folders to read, such as year=2024."""
+"""A filter on partition folders: pairs of a column and the folders to read, like year=2024."""
 
 NEARLY = 0.8
-"""A node with this fraction of the best node's bytes is as good a place for a task."""
+"""A node is local to a split if it holds this fraction of the bytes that the best node holds."""
 
 
 class InputSpec(msgspec.Struct, frozen=True):
@@ -37,15 +37,17 @@ class InputSpec(msgspec.Struct, frozen=True):
     format: str = "text"
     mapper: int = 0
     is_copy: bool = False
-    """True if the path was made for this run, as for a pipe: for reuse only the content counts."""
+    """True for a temporary copy, as of a pipe. Reuse then ignores its path and uses its content."""
     partitions: Partitions = ()
     folder: str = ""
     """If set, `path` is local even on a cluster, and relative to this folder of a shared disk."""
 
 
 class Slice(msgspec.Struct, frozen=True, array_like=True):
-    """The bytes from `start` up to `stop` of one input file, most of them on the nodes `nodes`.
-    For a range of numbers, the numbers from `start` up to `stop`; for a scan, partition `start`.
+    """The bytes from `start` up to `stop` of one input file.
+
+    `nodes` are the store nodes that hold most of those bytes. For the source "range", the
+    slice is the numbers from `start` up to `stop`. For "scan", it is ring partition `start`.
 
     A record belongs to the slice in which it begins. `starts_record` is False if the slice may
     begin inside a line, which then belongs to the slice before; it applies to formats with lines
@@ -66,34 +68,42 @@ class Slice(msgspec.Struct, frozen=True, array_like=True):
     splittable: bool = True
     """False if the file can only be read from beginning to end."""
     file_bytes: int = 0
-    """The size of the file, if its format finds the records of a slice in its own way, as by an
-    index.
-    `splittable` is False for these files, too, because they can't be read from just any place."""
+    """The size of the whole file, set only if `ReadFormat.divides` shares it among tasks.
+
+    The format then finds the slice's records itself, for example by an index. `splittable` is
+    False for such files, because reading can't start at an arbitrary byte.
+    """
     hive_columns: tuple[tuple[str, str], ...] = ()
-    """The name and type of each partition column in the path
-    (`mapreduce.data.formats.hive`)."""
+    """The name and type of each partition column in the path; see `formats.hive`."""
     missing: Missing = COMPLETE
-    """Positions are those of the whole file, also after these bytes."""
+    """The byte range that an upload skipped. Positions still refer to the complete file."""
     in_ranges: bool = False
-    """True if its source can begin to read it at any place."""
+    """True if the source supports reading the file from any offset."""
     is_output: bool = False
-    """True if a job has written it as CSV or TSV (`mapreduce.data.inputs.own_outputs`)."""
+    """True if the file is a job's CSV or TSV output; see `inputs.own_outputs`."""
     table_format: str = ""
-    """Iceberg or Hudi, if the file may be from an old version of such a table
-    (`mapreduce.data.inputs.lake_tables`)."""
+    """"Iceberg" or "Hudi" if the file may belong to an old version of such a table.
+
+    See `mapreduce.data.inputs.lake_tables`.
+    """
     widened_columns: tuple[str, ...] = ()
     """The `hive_columns` that are strings only because of the step's other inputs."""
     delta_columns: tuple[str, ...] | None = None
-    """For a file of a Delta table, the table's columns that begin with _. Other columns with such
-    names are internal."""
+    """For a file of a Delta table, the table's columns whose names begin with an underscore.
+
+    Any other such column in the file is internal to Delta, and is hidden.
+    """
     name: str = ""
-    """Only for the format "files": the key of its record. Such a file is not decompressed."""
+    """The record key of a file read with the format "files", which does not decompress it."""
     stand_in: bytes = b""
-    """A Parquet file without rows, which is read in the place of this file. It has the columns of a
-    Delta table without data files, and `path` is the last file of that table's log."""
+    """The content of an empty Parquet file to read instead of `path`, if set.
+
+    It supplies the schema of a Delta table that has no data files. `path` is then the last
+    file of the table's log.
+    """
 
     def shows(self, column: str) -> bool:
-        """False for a column of the file that is not one of its table."""
+        """Return whether a column is visible to users, rather than internal to Delta."""
         own = self.delta_columns
         return own is None or not column.startswith("_") or column in own
 
@@ -109,9 +119,12 @@ class Split(msgspec.Struct, frozen=True, array_like=True):
     share: float = 0.0
     """For a sampled split, the fraction of the whole input that it represents, up to 1."""
     name: str = ""
-    """Where the split begins, without the input's folder: unique in its step, and the same wherever
-    the input is. The task's random numbers follow from it. It is "" if the step names just one
-    file, and in older plans: then the task's number takes its place."""
+    """A name made from where the split begins, which seeds the task's random numbers.
+
+    It is unique in the step, and omits the input's folder so that moving the input does not
+    change it. It is "" if the step names only one file, and in older plans. The task's number
+    is then used instead.
+    """
 
     @property
     def size_bytes(self) -> int:
@@ -119,12 +132,12 @@ class Split(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def is_scan(self) -> bool:
-        """True if it reads live keys, so that each attempt may get other records."""
+        """True if the split reads live store keys, so attempts may see different records."""
         return bool(self.slices) and self.slices[0].source == "scan"
 
     @property
     def nodes(self) -> tuple[str, ...]:
-        """The store nodes that have most of the split, or nearly as much; the best first."""
+        """The store nodes that hold the most bytes of the split, or nearly so, best first."""
         if len(self.slices) == 1:
             return self.slices[0].nodes
         held: Counter[str] = Counter()
@@ -139,8 +152,9 @@ class Reader(Protocol):
     """Reads ranges of input files."""
 
     def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
-        """The bytes from `start` up to `stop`, or up to the file's end, in blocks of about 1 MiB.
-        The range may begin before the slice and end after it.
+        """Yield the file's bytes from `start` up to `stop`, in blocks of about 1 MiB.
+
+        The range may extend beyond the slice on either side, and is clipped at the file's end.
 
         A file that can only be read from its beginning, such as a compressed file, is returned
         completely for `start` 0, whatever `stop` is. For any other `start` there are no bytes.

@@ -1,7 +1,8 @@
 """Byte formats: how records are read from files and pairs are written to them.
 
-Each format has a module with its grammar. This package finds formats by name. A name may include
-options, as in "csv:header=yes"; docs/reference/formats.md lists them.
+Read `contract.py` first: it defines the interface. Each format has a module with its grammar,
+and this module looks formats up by name. A name may include options, as in "csv:header=yes";
+docs/reference/formats.md lists them.
 
 >>> pairs = [("be", 2), ("or", 1)]
 >>> content = b"".join(block for block, _ in encode("text", pairs))
@@ -56,8 +57,10 @@ TableReader = Callable[[Slice, Reader], Iterator[TableBatch]]
 
 
 class Formats(UserDict[str, Any]):
-    """Name -> format class. A class is imported at its first use: a process that runs tasks needs
-    one or two, and importing all would make its start 10% slower."""
+    """A mapping from format names to classes, which are imported on first use.
+
+    A task process needs only one or two formats, and importing all would slow its start by 10%.
+    """
 
     def __getitem__(self, name: str) -> Any:
         module_name, _, class_name = self.data[name].rpartition(".")
@@ -90,9 +93,9 @@ OUTPUT_FORMATS: Mapping[str, type[WriteFormat]] = Formats(
 )
 
 
-@functools.cache  # called for each file
+@functools.cache  # cached because it is called for every input file
 def reading(name: str) -> ReadFormat:
-    """The input format with that name. Raises JobError if it does not exist.
+    """Return the input format with this name. Raises JobError if it does not exist.
 
     >>> reading("text:errors=replace").splittable
     True
@@ -101,8 +104,10 @@ def reading(name: str) -> ReadFormat:
 
 
 def table_reader(read_format: ReadFormat) -> TableReader:
-    """The function that reads a slice as tables, for `map_table`. Raises JobError if the format has
-    none, or if pyarrow is not installed."""
+    """Return the format's function that reads a slice as Arrow tables, for `map_table`.
+
+    Raises JobError if the format can't read tables, or if pyarrow is not installed.
+    """
     check_pyarrow("map_table")
     read: TableReader | None = getattr(read_format, "read_tables", None)
     if read is None:
@@ -119,7 +124,7 @@ def table_reader(read_format: ReadFormat) -> TableReader:
 
 
 def writing(name: str) -> WriteFormat:
-    """The output format with that name. Raises JobError if it does not exist.
+    """Return the output format with this name. Raises JobError if it does not exist.
 
     >>> writing("text:compress=zstd").extension
     '.zst'
@@ -128,9 +133,10 @@ def writing(name: str) -> WriteFormat:
 
 
 def reading_back(output_format: str, *, is_partitioned: bool = False) -> str:
-    """The name of the input format that reads files of an output format as the pairs that were
-    written. If they were written without keys (keys=no), the keys are those of the input format.
-    Raises JobError if the output can't be read back.
+    """Return the name of the input format that reads back the pairs of an output format.
+
+    If the pairs were written with keys=no, the input format supplies its usual keys. Raises
+    JobError if the output can't be read back.
 
     >>> reading_back("csv:header=word,count:compress=gzip")
     'csv:header=yes:pairs=yes'
@@ -144,8 +150,11 @@ def reading_back(output_format: str, *, is_partitioned: bool = False) -> str:
 def encode(
     name: str, pairs: Iterable[Pair], *, first_part: bool = True
 ) -> Iterator[tuple[bytes, int]]:
-    """Encode `pairs` as a file. Yields blocks with their numbers of records. A block may be empty,
-    because compressors buffer their input; the last block may have no records."""
+    """Encode `pairs` as a file, yielding (block, number of records).
+
+    A block may be empty because compressors buffer their input. The last block may contain no
+    records.
+    """
     encoder = writing(name).encoder(first_part)
     for batch in blocks_for(encoder, pairs):
         yield encoder.add(batch), len(batch)
@@ -156,6 +165,9 @@ def encode(
 
 
 def decode_output(name: str, blocks: Iterable[bytes], part_name: str) -> Iterator[Pair]:
-    """The pairs in one part of a job's output, whose format is `name`. Text formats return keys and
-    values as texts. Raises JobError if the format can't be read back."""
+    """Decode the pairs in one part of a job's output, whose format is `name`.
+
+    Text formats return keys and values as strings. Raises JobError if the format can't be
+    read back.
+    """
     return writing(name).decode(blocks, part_name)

@@ -1,5 +1,8 @@
-"""numpy's arrays as text. By default `str` replaces all but six items of a long array by "...",
-rounds to eight digits, and breaks lines. This module does not import numpy, which takes long."""
+"""Converts NumPy arrays to text without losing data.
+
+By default, `str` replaces all but six items of a long array by "...", rounds to eight digits,
+and breaks lines. This module avoids importing NumPy, which loads slowly.
+"""
 
 import contextlib
 import re
@@ -11,20 +14,24 @@ _ROW_BREAK = re.compile(r"(\],?)\n+ +(?=\[)")
 
 
 def may_exist() -> bool:
-    """False if no value in this process can be an array."""
+    """Return whether NumPy is imported. If it is not, no value can be an array."""
     return "numpy" in sys.modules
 
 
 @contextlib.contextmanager
 def in_full() -> Iterator[None]:
-    """A block in which arrays have all their items and digits, also inside lists and dicts, and
-    the series and frames of pandas all their items."""
+    """Make `str` print NumPy and pandas objects without abbreviation inside this block.
+
+    Arrays keep all items and digits, even inside lists and dicts. Series and data frames keep
+    all items.
+    """
     with contextlib.ExitStack() as stack:
         if options := getattr(sys.modules.get("numpy"), "printoptions", None):
             stack.enter_context(
                 options(threshold=sys.maxsize, linewidth=sys.maxsize, floatmode="unique")
             )
-        # pandas has DataFrame only once its options exist; another thread may be importing it.
+        # Another thread may still be importing pandas. Once DataFrame is defined, the options
+        # exist too.
         if (pandas := sys.modules.get("pandas")) and hasattr(pandas, "DataFrame"):
             for limit in ("max_rows", "max_columns", "max_seq_items", "max_colwidth"):
                 stack.enter_context(pandas.option_context(f"display.{limit}", None))
@@ -32,8 +39,11 @@ def in_full() -> Iterator[None]:
 
 
 def in_one_line(value: Any) -> Any:
-    """The text of a value without the line breaks between the rows of matrices, which no option of
-    numpy removes. Values that can't contain an array are returned unchanged."""
+    """Return `str(value)` without the line breaks between the rows of matrices.
+
+    No NumPy option removes those breaks. A value that can't contain a matrix is returned
+    unchanged.
+    """
     if isinstance(value, list | tuple | dict) or getattr(value, "ndim", 0) > 1:
         return _ROW_BREAK.sub(r"\1 ", str(value))
     return value

@@ -1,4 +1,4 @@
-"""The input format "auto": each file is read in the format that the ending of its name suggests."""
+"""The input format "auto", which chooses each file's format by its extension."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -20,7 +20,7 @@ ENDINGS = {
 
 
 def format_of(path: str) -> str:
-    """The name of the input format for a file.
+    """Return the name of the input format that a file's extension suggests.
 
     >>> format_of("/logs/may.JSONL.gz"), format_of("/books/emma")
     ('jsonlines:hive=yes:values=yes', 'text')
@@ -32,27 +32,28 @@ def format_of(path: str) -> str:
 
 
 def format_for(output: str) -> str:
-    """The name of the output format that the ending of a folder's name suggests.
+    """Return the name of the output format that an output folder's extension suggests.
 
     >>> format_for("/out/words.parquet"), format_for("words.csv.gz"), format_for("out/")
     ('parquet', 'csv:compress=gzip', 'text')
     """
     name = format_of(output).partition(":")[0]
     codec = codecs.codec_of(output.rstrip("/"))
-    name = "jsonlines" if name == "json" else name  # parts that are arrays could not be merged
+    # Write JSON lines, because parts that are JSON arrays could not be concatenated.
+    name = "jsonlines" if name == "json" else name
     return f"{name}:compress={codec}" if codec else name
 
 
 @dataclass(frozen=True, kw_only=True)
 class ReadByEnding(ReadFormat):
-    """The records of `format_of` each file, also in an archive."""
+    """Reads each file, including archive members, in the format that its extension suggests."""
 
     times: Literal["exact", "text", "pandas"] = "exact"
-    """For Parquet."""
+    """The `times` option to pass on to the Parquet reader."""
     invalid: Literal["error", "bytes"] = "error"
-    """For JSON lines, CSV and TSV."""
+    """The `invalid` option to pass on to the JSON, CSV and TSV readers."""
     split: Splitting = False
-    """For CSV."""
+    """The `split` option to pass on to the CSV reader."""
 
     hive: ClassVar[bool] = True
 

@@ -27,7 +27,7 @@ Splitting = bool | Literal["large"]
 
 BLOCK_PAIRS = 4096
 BLOCK_BYTES = 4 << 20
-"""A block is limited to this many pairs and to about this many bytes."""
+"""The approximate size limit of an output block. `BLOCK_PAIRS` limits its number of pairs."""
 FIRST_PAIRS = 64
 """The number of pairs in the first block of an encoder, when their size is unknown."""
 
@@ -36,9 +36,11 @@ _SHORT.maxstring = _SHORT.maxother = 80
 
 
 class Batch:
-    """Some records of one slice, to be read once. The records are `values` with the keys from
-    `keys()`. Without `keys` the values are already pairs. With `make` they are raw material:
-    it makes a value of each while they are read, so these stay in the processor's cache.
+    """A group of records from one slice, which can be iterated once.
+
+    The records are `values`, paired with the keys from `keys()`. Without `keys`, the values
+    are already pairs. `make` converts raw values lazily during iteration, so that each result
+    is still in the CPU cache when it is used.
 
     After a failure, `current` returns the record that was being processed. This costs nothing for
     each record, because an iterator over a list knows how many items are left.
@@ -64,11 +66,14 @@ class Batch:
         self.size = len(values)
         """The number of records."""
         self.column_types = ""
-        """See `mapreduce.api.known_types`. A file without records may have a batch for them."""
+        """The records' column types, encoded as in `mapreduce.api.known_types`.
+
+        A file without records may yield an empty batch only to report its types.
+        """
 
     @property
     def pairs(self) -> Iterator[Pair]:
-        """The records."""
+        """An iterator over the records as (key, value) pairs."""
         if self._pairs is None:
             self._unread = iter(self._values)
             self._pairs = self._with_keys(self._unread)
@@ -76,7 +81,7 @@ class Batch:
 
     @property
     def values(self) -> Iterator[Any]:
-        """The records without their keys, instead of `pairs`."""
+        """An iterator over the records' values. Use either this or `pairs`, not both."""
         self._unread = iter(self._values)
         values = self._make(self._unread)
         return map(operator.itemgetter(1), values) if self._keys is None else values
@@ -86,17 +91,17 @@ class Batch:
         return self
 
     def part(self, start: int, stop: int) -> "Batch":
-        """The records from `start` up to `stop`, or to the last one if there are fewer."""
+        """Return a batch of the records from index `start` up to `stop`, as in a list slice."""
         keys = self._keys
         part = None if keys is None else lambda: islice(keys(), start, stop)
         return Batch(self._values[start:stop], part if start else keys, self._make)
 
     def chosen(self, places: Sequence[int]) -> Iterator[Pair]:
-        """The records at some ascending places; at least one."""
+        """Return the records at the indexes `places`, which must be ascending and not empty."""
         return _at(places, self.pairs)
 
     def current(self) -> Pair | None:
-        """The record that was last taken from `pairs`, None before the first."""
+        """Return the record most recently taken from `pairs`, or None before the first."""
         if self._taken == 0:
             return None
         key, value = next(islice(self._with_keys(self._values), self._taken - 1, None))
@@ -118,8 +123,10 @@ class Batch:
 
 
 class TableBatch(Batch):
-    """Some records of one slice as a `pyarrow.Table`, for mappers with `map_table`. In `pairs` a
-    record is its key and the number of its row."""
+    """A batch of records held as a `pyarrow.Table`, for mappers with `map_table`.
+
+    In `pairs`, each record is represented by its key and its row number.
+    """
 
     __slots__ = ("keys", "table")
 
@@ -133,7 +140,10 @@ class TableBatch(Batch):
         return TableBatch(rows, lambda: islice(self.keys(), start, stop))
 
     def chosen(self, places: Sequence[int]) -> Iterator[Pair]:
-        """Each is a key and a table of one row, which does not keep the whole table in memory."""
+        """Return (key, one-row table) for each index in `places`.
+
+        The rows are copied so that they do not keep the whole table in memory.
+        """
         from mapreduce.data.formats.arrow.copies import rows_at  # it needs pyarrow
 
         rows = rows_at(self.table, places)
@@ -156,23 +166,31 @@ class ReadFormat(ABC):
         return True
 
     def divides(self, size_bytes: int) -> bool:
-        """True if tasks can share a file of this size although it is not `splittable`, because the
-        format finds their records in its own way. The slices then have `file_bytes`."""
+        """Return whether tasks can share a file of this size although it is not `splittable`.
+
+        The format must then find each slice's records itself, using `Slice.file_bytes`.
+        """
         return False
 
     def sections(self, part: Slice, reader: Reader) -> list[tuple[int, int]]:
-        """The start and stop of the smallest ranges that can be read on their own, for a slice of a
-        file that the format `divides`. Together they have the records of the slice."""
+        """Return (start, stop) for the smallest independently readable ranges of a slice.
+
+        This applies to files that the format `divides`. Together the ranges contain the
+        slice's records.
+        """
         return [(part.start, part.stop)]
 
     def of_file(self, path: str) -> "ReadFormat":
-        """The format that reads the file `path`."""
+        """Return the format to use for the file `path`; by default, this format."""
         return self
 
     @abstractmethod
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
-        """The records that begin in a slice. Raises `BadRecord` with the file and the position if
-        the data is not in this format. Positions in a compressed file are those of its content."""
+        """Yield batches of the records that begin in a slice.
+
+        Raises `BadRecord` with the file and position if the data is not in this format.
+        Positions in a compressed file refer to the decompressed content.
+        """
 
 
 class Encoder(Protocol):
@@ -186,11 +204,13 @@ class Encoder(Protocol):
         """The names and types of the finished file's columns; "" if the format stores none."""
 
     def add(self, pairs: list[Pair]) -> bytes:
-        """Encode pairs. Returns the output that is ready, maybe none. Raises `BadRecord` for an
-        object that is not a pair or that the format can't write."""
+        """Encode pairs, and return the output that is ready, which may be empty.
+
+        Raises `BadRecord` for an object that is not a pair or that the format can't write.
+        """
 
     def finish(self) -> bytes:
-        """The rest of the file. Nothing can be added after it."""
+        """Return the remaining bytes of the file. No pairs can be added afterwards."""
 
 
 class WriteFormat(ABC):
@@ -202,24 +222,26 @@ class WriteFormat(ABC):
     @property
     @abstractmethod
     def extension(self) -> str:
-        """The suffix of its files, such as ".csv.gz"."""
+        """The extension of this format's files, such as ".csv.gz"."""
 
     @property
     def line_separator(self) -> bytes | None:
-        """The separator between key and value, if a pair of bytes is written as one line of these
-        bytes, as executables write it. None if pairs are written in another way."""
+        """The separator if pairs of bytes are written verbatim as key, separator, value, LF.
+
+        Executables write such lines. None if this format encodes pairs in another way.
+        """
         return None
 
     @abstractmethod
     def encoder(self, first_part: bool = True) -> Encoder:
-        """An encoder for one file. `first_part` is False if it will be appended to another."""
+        """Return an encoder for one file; if not `first_part`, for appending to another."""
 
     @abstractmethod
     def reads_back(self) -> ReadFormat:
-        """The input format that reads its files as pairs. Raises JobError if there is none."""
+        """Return the input format that reads these files as pairs, or raise JobError."""
 
     def decode(self, blocks: Iterable[bytes], name: str) -> Iterator[Pair]:
-        """The pairs of a file. Errors call it `name`, whose suffix does not matter."""
+        """Yield the pairs of a file in this format. `name` is used in error messages."""
         file = msgspec.structs.replace(whole_file(name), is_output=True)
         for batch in self.reads_back().read(file, BlocksReader(iter(blocks))):
             yield from batch.pairs
@@ -227,8 +249,10 @@ class WriteFormat(ABC):
 
 @dataclass(frozen=True, kw_only=True)
 class BlockFormat(WriteFormat):
-    """Base of formats that write each block of pairs independently. Blocks, and therefore files,
-    can be concatenated. Files may be compressed."""
+    """Base class of output formats that encode each block of pairs independently.
+
+    Blocks, and therefore files, can be concatenated. Files may be compressed.
+    """
 
     compress: Literal["no"] | Codec = "no"
 
@@ -249,7 +273,7 @@ class BlockFormat(WriteFormat):
         return super().decode(blocks, name)
 
     def head(self) -> bytes:
-        """The header of a file."""
+        """Return the header to write at the start of a file."""
         return b""
 
     @abstractmethod
@@ -277,7 +301,7 @@ class BlockEncoder:
         return self._compress(self._with_head(data))
 
     def add_lines(self, text: bytes) -> bytes:
-        """Like `add`, for pairs that are already lines as described at `line_separator`."""
+        """Add pairs that are already encoded as lines; see `WriteFormat.line_separator`."""
         return self._compress(self._with_head(text))
 
     def finish(self) -> bytes:
@@ -294,12 +318,15 @@ class BlockEncoder:
 
 
 def fitting_pairs(added: int, size_bytes: int) -> int:
-    """The number of pairs for the next block, if the last `added` pairs took `size_bytes`."""
+    """Return the pair count for the next block, given that `added` pairs took `size_bytes`."""
     return max(1, min(fitting(added, size_bytes, BLOCK_BYTES), added * 8, BLOCK_PAIRS))
 
 
 def blocks_for(encoder: Encoder, pairs: Iterable[Pair]) -> Iterator[list[Pair]]:
-    """The pairs in lists for `encoder.add`. Add each list before you take the next."""
+    """Yield lists of pairs of the size that `encoder` asks for.
+
+    Pass each list to `encoder.add` before taking the next, because that call updates the size.
+    """
     batcher = Batcher()
     rest = iter(pairs)
     while block := batcher.take(rest, encoder.next_pairs):
@@ -322,7 +349,7 @@ def check_pyarrow(what: str) -> None:
 
 
 def check_pairs(pairs: list[Any]) -> list[Pair]:
-    """The output of user code as pairs. Raises `NotAPair` if an object is not a pair."""
+    """Return the output of user code as 2-tuples. Raises `NotAPair` for any other object."""
     if set(map(type, pairs)) <= {tuple} and set(map(len, pairs)) <= {2}:
         return pairs
     return [_pair(item) for item in pairs]
@@ -330,13 +357,17 @@ def check_pairs(pairs: list[Any]) -> list[Pair]:
 
 def _pair(item: Any) -> Pair:
     if not is_pair(item):
-        raise NotAPair(item).late()  # many pairs are written together, after user code has run
+        # Pairs are checked in bulk, so the user code that emitted this item has moved on.
+        raise NotAPair(item).late()
     return item[0], item[1]
 
 
 def fields_of_key(pair: Pair, count: int) -> tuple[Any, ...]:
-    """The `count` fields of a key: the key itself if it is one, else the items of the tuple. Raises
-    `BadRecord` if the key has another number of fields."""
+    """Return a pair's key as a tuple of `count` fields.
+
+    If `count` is 1, the whole key is the field. Otherwise raises `BadRecord` unless the key
+    is a tuple or list of that length.
+    """
     key = pair[0]
     if count == 1:
         return (key,)
@@ -349,12 +380,12 @@ def fields_of_key(pair: Pair, count: int) -> tuple[Any, ...]:
 
 
 def as_pair(fields: Sequence[Any], count: int) -> Pair:
-    """A row as a pair. The first `count` fields are the key."""
+    """Convert a row to a pair whose key is the first `count` fields."""
     key = fields[0] if count == 1 else tuple(fields[:count])
     return key, fields[count] if len(fields) == count + 1 else list(fields[count:])
 
 
 def shown(value: Any) -> str:
-    """The shortened `repr` of a value, for messages."""
+    """Return a shortened `repr` of a value, for error messages."""
     text = _SHORT.repr(value)
     return text if len(text) <= 100 else text[:97] + "..."

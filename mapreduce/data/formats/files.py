@@ -37,7 +37,7 @@ class TaskPath(PosixPath):
 
 @dataclass(frozen=True, kw_only=True)
 class ReadFiles(ReadFormat):
-    """(name, bytes), outside of a task. Tasks read with `ReadCopies`."""
+    """Reads each file as (name, bytes). Tasks use `ReadCopies` instead."""
 
     splittable: ClassVar[bool] = False
     keeps_archives: ClassVar[bool] = True
@@ -47,7 +47,10 @@ class ReadFiles(ReadFormat):
 
 
 class ReadCopies(ReadFormat):
-    """(name, path). Each copy is alone in a folder below `scratch`, which `ending` deletes."""
+    """Reads each file as (name, path of a temporary copy).
+
+    Each copy has its own folder under `scratch`, which is deleted when the stack `ending` exits.
+    """
 
     keeps_archives = True
 
@@ -65,7 +68,7 @@ class ReadCopies(ReadFormat):
 
 @dataclass(frozen=True, kw_only=True)
 class WriteFiles(WriteFormat):
-    """Nothing is encoded: a task writes a part for each pair."""
+    """The output format "files". It has no encoder, because each pair becomes its own file."""
 
     mergeable: ClassVar[bool] = False
     extension: ClassVar[str] = ""

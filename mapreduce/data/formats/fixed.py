@@ -17,7 +17,7 @@ from mapreduce.errors import BadRecord
 
 @dataclass(frozen=True, kw_only=True)
 class ReadFixed(ReadFormat):
-    """(position, bytes)."""
+    """Reads records of `size` bytes as (byte offset, bytes)."""
 
     size: int
 
@@ -47,7 +47,7 @@ class ReadFixed(ReadFormat):
 
 
 def _multiples(blocks: Iterator[bytes], size: int) -> Iterator[bytes]:
-    """The same bytes in blocks whose sizes are multiples of `size`, except the last."""
+    """Regroup a stream so that each block but the last is a multiple of `size` bytes long."""
     pending: list[bytes] = []
     pending_bytes = 0
     for block in blocks:

@@ -2,12 +2,13 @@
 
     folder = name "=" value        as in sales/year=2024/town=San%20Remo/
 
-Any character may be percent-encoded. We encode only those of ASCII, because Spark takes each
-encoded byte for a character. Earlier releases encoded all, so a value may have two folders.
+Any character may be percent-encoded. We encode only ASCII characters, because Spark decodes
+each escaped byte as a character. Earlier releases also encoded other characters, so one value
+may have two folders.
 
-The value __HIVE_DEFAULT_PARTITION__ is null. A column has integers if its values in all input files
-are integers, otherwise texts. 007 is a text, because the integer would lose the zeros. Among
-integers NULL is null too, as DuckDB 1.4 writes it.
+The value __HIVE_DEFAULT_PARTITION__ is null. A column is read as integers if its values in
+all input files are integers, and otherwise as strings. 007 is a string, because an integer
+would lose the zeros. In an integer column NULL is null too, as DuckDB 1.4 writes it.
 """
 
 import contextlib
@@ -39,13 +40,13 @@ _NUMBER = re.compile(r"[-+]?(\d+\.?\d*|\.\d+)(e[-+]\d{1,3})?")
 _WORDS = {"true": True, "yes": True, "false": False, "no": False, "null": None}
 _TIME = re.compile(r"\d{4}-\d\d-\d\d(?:[ T]\d\d:\d\d:\d\d(?:\.\d{1,6}(\d*))?(?:Z|[-+][\d:]+)?)?")
 _TYPES = ("int32", "int64", "string")
-"""Each holds the values of those before it."""
+"""The possible types of a partition column, from narrowest to widest."""
 NAME_BYTES = 255
 """The longest name of a folder in common file systems."""
 
 
 def folder(name: str, value: Any) -> str:
-    """The folder for a column's value. Raises `ValueError` if the value can't be part of a name.
+    """Return the folder name for a column's value. Raises `ValueError` for unusable values.
 
     >>> folder("town", "São Paulo"), folder("year", None)
     ('town=São%20Paulo', 'year=__HIVE_DEFAULT_PARTITION__')
@@ -68,8 +69,9 @@ def _folder(name: str, text: str) -> str:
 
 
 def shortest(folders: str) -> str:
-    """A path of partition folders with whole numbers as integers, and midnights as dates. pandas
-    often turns integers into floats, and dates into times.
+    """Shorten whole floats to integers and midnights to dates in a path of partition folders.
+
+    pandas often turns integers into floats, and dates into timestamps.
 
     >>> shortest("shop=12.0/day=2024-05-01%2000%3A00%3A00"), shortest("price=12.05")
     ('shop=12/day=2024-05-01', 'price=12.05')
@@ -78,8 +80,10 @@ def shortest(folders: str) -> str:
 
 
 def likely_values(folders: str) -> tuple[object, ...]:
-    """Equal for partition folders that spell the same numbers, booleans, times or nulls. Only for
-    warnings: such folders may be meant to differ, as codes do.
+    """Return the (column, value) pairs that a path of partition folders probably means.
+
+    Different spellings of a number, boolean, time or null give equal results. Use this only
+    for warnings, because spellings such as the codes 05 and 5 may be meant to differ.
 
     >>> likely_values("month=05/paid=True") == likely_values("month=5.0/paid=true")
     True
@@ -97,7 +101,7 @@ def _quoted(text: str) -> str:
 
 
 def partition_of(path: str) -> str:
-    """The folders of a part of an output, the same for all spellings of their values.
+    """Return the partition folders in an output part's path, with normalized escapes.
 
     >>> partition_of("town=Z%C3%BCrich/part-00000"), partition_of("part-00000")
     ('town=Zürich', '')
@@ -107,7 +111,7 @@ def partition_of(path: str) -> str:
 
 
 def partitions_of(given: object) -> Partitions:
-    """The folders for a dict from a column to a value or to several. Raises `JobError`.
+    """Convert the user's `partitions` dict to folder names. Raises `JobError` if invalid.
 
     >>> partitions_of({"year": range(2024, 2026), "town": "Rome"})
     (('year', ('year=2024', 'year=2025')), ('town', ('town=Rome',)))
@@ -127,24 +131,25 @@ def partitions_of(given: object) -> Partitions:
 
 
 def _spellings(values: Any) -> Iterator[Any]:
+    """Yield each value, and the alternative forms under which its folder may be named."""
     for value in _several(values):
         yield value
         if isinstance(value, float) and value.is_integer() and abs(value) < 2**63:
-            yield int(value)  # as pyarrow and deltalake name its folder
+            yield int(value)  # pyarrow and deltalake name the folder without ".0"
         elif type(value).__name__ == "datetime64":
-            yield str(value)  # `folder` has an integer for one with nanoseconds
+            yield str(value)  # `folder` would turn a nanosecond timestamp into an integer
 
 
 class _Moment(NamedTuple):
-    """A date or a time, which each program spells in its own way."""
+    """A date or timestamp parsed from a folder name, so that spellings can be compared."""
 
     time: datetime.datetime
     further_digits: str
-    """Those after the microseconds."""
+    """The digits of the fraction of a second beyond microseconds."""
 
 
 def _meaning(text: str | None) -> _Moment | str | None:
-    """Equal for all spellings of one moment. A date is its midnight."""
+    """Parse a timestamp, or a date as midnight. Return any other value unchanged."""
     if text and (found := _TIME.fullmatch(text)):
         with contextlib.suppress(ValueError):
             return _Moment(datetime.datetime.fromisoformat(text), (found[1] or "").rstrip("0"))
@@ -152,15 +157,17 @@ def _meaning(text: str | None) -> _Moment | str | None:
 
 
 def _several(values: Any) -> Iterable[Any]:
-    if isinstance(values, Set):  # whose order differs between processes
+    if isinstance(values, Set):  # a set's order differs between processes
         return sorted(values, key=str)
     return values if isinstance(values, Iterable) and not isinstance(values, str) else [values]
 
 
 def chooser(partitions: Partitions, paths: Iterable[str]) -> Callable[[str], bool]:
-    """A function that returns True for those of the `paths` that are in these partitions. It raises
-    `JobError` for a file that is not partitioned by their columns, or by times that can't be
-    compared with theirs."""
+    """Return a predicate that tests whether one of `paths` is in the selected partitions.
+
+    Raises `JobError` if the folders' timestamps can't be compared with the selected ones. The
+    predicate raises `JobError` for a file that is not partitioned by the selected columns.
+    """
     chosen = {
         name: {_meaning(_texts(f"{one}/")[name]) for one in folders} for name, folders in partitions
     }
@@ -185,8 +192,7 @@ def chooser(partitions: Partitions, paths: Iterable[str]) -> Callable[[str], boo
 
 
 def near_misses(partitions: Partitions, paths: Iterable[str]) -> Iterator[str]:
-    """A warning for each column with a chosen value that the `paths` have in another
-    spelling."""
+    """Yield a warning for each column whose selected value a folder spells differently."""
     paths = list(paths)
     present = {one for path in paths for one in file_name(path).split("/")[:-1]}
     for name, chosen in partitions:
@@ -201,7 +207,10 @@ def near_misses(partitions: Partitions, paths: Iterable[str]) -> Iterator[str]:
 
 
 def _check_zones(name: str, chosen: Iterable[object], in_folders: Iterable[object]) -> None:
-    """A time with a zone equals none without, so it would silently choose nothing."""
+    """Raise `JobError` if selected timestamps and folders disagree on having a time zone.
+
+    Aware and naive timestamps are never equal, so the filter would silently select nothing.
+    """
 
     def have_zones(meanings: Iterable[object]) -> set[bool]:
         return {bool(one.time.tzinfo) for one in meanings if isinstance(one, _Moment)}
@@ -217,8 +226,11 @@ def _check_zones(name: str, chosen: Iterable[object], in_folders: Iterable[objec
 def with_columns(
     slices: Iterable[Slice], inputs: Sequence[InputSpec], left_out: Mapping[int, Sequence[str]]
 ) -> Iterable[Slice]:
-    """The slices of a job, with `hive_columns` if their format reads these. The files in other
-    partitions, which are `left_out` of each input, count for the types too."""
+    """Return the slices, with `hive_columns` set where the format reads partition columns.
+
+    `left_out` maps an input's index to its files in unselected partitions. Those files are
+    included when the column types are inferred.
+    """
     reads = [getattr(formats.reading(spec.format), "hive", False) for spec in inputs]
     if not any(reads):
         return slices
@@ -248,7 +260,7 @@ def with_columns(
 
 
 def types_in(paths: Iterable[str]) -> dict[str, str]:
-    """The type of each partition column of some files."""
+    """Infer the type of each partition column from the paths of files."""
     texts: dict[str, set[str | None]] = {}
     for path in paths:
         for name, text in _texts(path).items():
@@ -257,7 +269,8 @@ def types_in(paths: Iterable[str]) -> dict[str, str]:
 
 
 def _column_type(texts: Set[str | None]) -> str:
-    """
+    """Return the narrowest type that holds all values of a partition column.
+
     >>> _column_type({"7", "NULL"}), _column_type({"a", "NULL"}), _column_type({None, "NULL"})
     ('int32', 'string', 'string')
     """
@@ -265,7 +278,7 @@ def _column_type(texts: Set[str | None]) -> str:
 
 
 def added(pairs: Iterable[Pair], path: str, types: Mapping[str, str]) -> Iterator[Pair]:
-    """The records of a file, with its partition columns in each value that is a dict."""
+    """Yield a file's records, adding its partition columns to each value that is a dict."""
     columns = values(Slice(path, 0, 0, hive_columns=tuple(types.items())))
     for key, row in pairs:
         for name, (value, _) in columns.items() if isinstance(row, dict) else ():
@@ -294,7 +307,7 @@ def _with_columns(batch: Batch, part: Slice) -> Batch:
 
 
 class WithColumns(ReadFormat):
-    """Adds the partition columns to the records of a format with lines."""
+    """A wrapper around an input format that adds partition columns to its records."""
 
     def __init__(self, read_format: ReadFormat) -> None:
         self._format = read_format
@@ -320,8 +333,9 @@ class WithColumns(ReadFormat):
 
 
 def values(part: Slice) -> dict[str, tuple[int | str | None, str]]:
-    """The partition columns of a file: name -> value and type. Folders inside an archive are not
-    known when a job is planned, so their values are texts.
+    """Return a file's partition columns as {name: (value, type)}.
+
+    Folders inside an archive are unknown when a job is planned, so their values are strings.
 
     >>> values(Slice("/y=2024/town=San%20Remo/a=b", 0, 0, hive_columns=(("y", "int32"),)))
     {'y': (2024, 'int32'), 'town': ('San Remo', 'string')}
@@ -339,11 +353,12 @@ def _integer(text: str | None) -> int | None:
 
 
 def columns_in(path: str) -> list[str]:
-    """The names of a file's partition columns."""
+    """Return the names of a file's partition columns."""
     return list(_texts(path))
 
 
 def _texts(path: str) -> dict[str, str | None]:
+    """Parse the name=value folders of a file's path into a dict of unescaped strings."""
     folders = (folder.partition("=") for folder in file_name(path).split("/")[:-1])
     return {
         unquote(name): None if text == _NULL else unquote(text)

@@ -21,12 +21,14 @@ Format = TypeVar("Format")
 
 _ALIASES = {"jsonl": "jsonlines"}
 _SHARED = ("errors", "encoding")
-"""Options of many formats. In a name they follow the format's own options."""
+"""Options that many formats share. `name_of` writes them after a format's own options."""
 
 
 def parse(kind: str, name: str, known: Mapping[str, type[Format]]) -> Format:
-    """Create the format with that name. `kind` is "input" or "output". If the format or an option
-    does not exist, raises a JobError that lists the existing ones.
+    """Create a format object from its name and options.
+
+    `kind` is "input" or "output". An unknown format or option raises a JobError that lists
+    the valid choices.
 
     >>> @dataclasses.dataclass
     ... class Fixed:
@@ -52,7 +54,7 @@ def parse(kind: str, name: str, known: Mapping[str, type[Format]]) -> Format:
 
 
 class Spelling(NamedTuple):
-    """A format as it is written. Unlike the format, it tells which options were left out.
+    """A format name split into its parts, which shows which options the user specified.
 
     >>> str(Spelling.of("csv:header=no").with_defaults(header="yes", split="large"))
     'csv:header=no:split=large'
@@ -95,7 +97,7 @@ def _separated(name: str) -> list[str]:
 
 
 def name_of(instance: Any, known: Mapping[str, type[Any]]) -> str:
-    """The name of a format, from which `parse` creates an equal one."""
+    """Return the name, with options, from which `parse` recreates a format object."""
     name = next(name for name, kind in known.items() if type(instance) is kind)
     fields = sorted(dataclasses.fields(instance), key=lambda field: field.name in _SHARED)
     options = (
@@ -110,9 +112,9 @@ def _text(value: Any) -> str:
     return {True: "yes", False: "no"}[value] if isinstance(value, bool) else str(value)
 
 
-@functools.cache  # each task asks
+@functools.cache  # cached because every task parses its formats
 def _option_types(format_type: type) -> Mapping[str, Any]:
-    """Option -> its type."""
+    """Return the type hint of each option of a format class."""
     hints = typing.get_type_hints(format_type)
     return {field.name: hints[field.name] for field in dataclasses.fields(format_type)}
 
@@ -135,7 +137,7 @@ def _value(where: str, field: str, text: str, hint: Any) -> Any:
 
 
 def _choices(hint: Any) -> list[str]:
-    """The valid values of a type, for messages."""
+    """List the valid values for an option's type hint, for error messages."""
     if hint is bool:
         return ["yes", "no"]
     if hint is int:
@@ -150,6 +152,6 @@ def _choices(hint: Any) -> list[str]:
 
 
 def _parts(hint: Any) -> tuple[Any, ...]:
-    """The members of a union, or the type itself."""
+    """Return the members of a union type, or any other type as a 1-tuple."""
     is_union = typing.get_origin(hint) in (typing.Union, types.UnionType)
     return typing.get_args(hint) if is_union else (hint,)

@@ -48,16 +48,23 @@ _HEAD = struct.Struct(">8sIQ")
 _TABLE = b"\xff"
 _TYPES = struct.Struct(">Ic")
 NO_KEY = b"\0mapreduce item"
-"""An item of a dataset that is a pair is a record as it is, so jobs and datasets read each other's
-outputs. Any other item is the value of a record with this key."""
+"""The placeholder key under which a dataset stores an item that is not a pair.
+
+Pairs are stored unchanged, so that jobs and datasets can read each other's outputs.
+"""
 TABLE_BYTES = 4 << 20
-"""A larger table is written as several frames, which several map tasks can read. Frames of pairs
-are joined to about this size before they become a table."""
+"""The target size of a table frame.
+
+A larger table is written as several frames so that several map tasks can read it. Frames of
+pairs are joined to about this size before they are converted to a table.
+"""
 
 
 class Frame(NamedTuple):
-    """A frame at `position` in its file. It has a list of pairs, an `ItemTable` of pairs, or a
-    `pyarrow.Table`."""
+    """A decoded frame, which starts at byte `position` of its file.
+
+    `content` is a list of pairs, an `ItemTable` of pairs, or a `pyarrow.Table`.
+    """
 
     position: int
     size_bytes: int
@@ -67,11 +74,13 @@ class Frame(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class ReadPickle(ReadFormat):
-    """The pairs that were written."""
+    """Reads the pairs that `WritePickle` wrote."""
 
     trust: bool | None = None
-    """True: load any objects, which can run any code. False: only plain data. None is like True,
-    except where `mapreduce.engine.tasks.pickled_input` decides."""
+    """Whether to load arbitrary objects, which can run any code, or only plain data.
+
+    None acts as True, unless `mapreduce.engine.tasks.pickled_input` overrides it.
+    """
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
         return self.read_wanted(part, reader, Wanted())
@@ -92,7 +101,7 @@ class ReadPickle(ReadFormat):
                 yield from table_frames.as_pairs(frame.content, place(part, frame.position))
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
-        """Tables as they were written, and pairs as the columns `key` and `value`."""
+        """Yield stored tables unchanged, and pairs as tables with columns `key` and `value`."""
         from mapreduce.data.formats.arrow import table_frames
 
         for frame in _joined(one for one in self._frames(part, reader) if len(one.content)):
@@ -100,7 +109,7 @@ class ReadPickle(ReadFormat):
 
     def _frames(self, part: Slice, reader: Reader) -> Iterator[Frame]:
         window = _Window(part, reader)
-        # `starts_record` applies to lines only.
+        # Always search for the first frame, because `starts_record` applies only to lines.
         if part.start > 0 and not window.find(MAGIC, stop_of(part)):
             return
         while window.position < stop_of(part) and window.fill(1):
@@ -108,14 +117,15 @@ class ReadPickle(ReadFormat):
             body, column_types = _without_types(_body(window, part))
             content = _loaded(body, part, start, self.trust is not False)
             yield Frame(start, len(body), content, column_types)
-        # The next frame belongs to the next slice, which could not detect a corrupt magic.
+        # Check the magic of the following frame here. That frame belongs to the next slice,
+        # whose search would silently skip it if its magic were corrupt.
         if window.fill(1) and (not window.fill(len(MAGIC)) or not window.begins(MAGIC)):
             raise _corrupt(part, window.position)
 
 
 @dataclass(frozen=True, kw_only=True)
 class WritePickle(BlockFormat):
-    """Pairs of any objects that can be pickled."""
+    """Writes pairs of any picklable objects as frames."""
 
     def write(self, pairs: list[Pair], column_types: str = "") -> bytes:
         try:
@@ -132,7 +142,7 @@ class WritePickle(BlockFormat):
             yield from batch.pairs
 
     def batches(self, blocks: Iterable[bytes], name: str, *, trust: bool = True) -> Iterator[Batch]:
-        """Like `decode`, with a batch for each frame. That of a table is an `ItemBatch`."""
+        """Decode a file into one batch per frame. A columnar frame becomes an `ItemBatch`."""
         if self.compress != "no":
             blocks = codecs.decompress(self.compress, blocks, name)
         reader = BlocksReader(iter(blocks))
@@ -141,15 +151,18 @@ class WritePickle(BlockFormat):
 
 
 def unpacked(records: Iterable[Pair]) -> Iterator[Any]:
-    """The items of a dataset: see `NO_KEY`."""
+    """Convert stored records back to dataset items by removing the placeholder `NO_KEY`."""
     for record in records:
         key = record[0]
         yield record[1] if type(key) is bytes and key == NO_KEY else record
 
 
 class TypedEncoder(BlockEncoder):
-    """Adds the column types that are `known` by then to each frame, as a task may read any frame
-    alone. Without pairs they get a frame of their own."""
+    """A pickle encoder that stores the column types known so far in each frame.
+
+    The types are repeated because a task may read any frame alone. Types that no frame has
+    recorded by the end are written in an empty frame.
+    """
 
     def __init__(self, form: WritePickle, known: KnownTypes) -> None:
         compressor = None if form.compress == "no" else codecs.Compressor(form.compress)
@@ -163,7 +176,7 @@ class TypedEncoder(BlockEncoder):
         return self._form.write(pairs, self._written)
 
     def add_items(self, pairs: ItemTable) -> Iterator[tuple[bytes, int]]:
-        """The frames for a table of pairs, each with its number of pairs."""
+        """Encode a table of pairs, yielding (frame, number of pairs)."""
         self._written = self._known.text
         for some in pairs.divide(TABLE_BYTES):
             yield self._compress(_framed(columnar.arrays.encode(some), self._written)), some.size
@@ -174,13 +187,13 @@ class TypedEncoder(BlockEncoder):
 
 
 class StepEncoder(BlockEncoder):
-    """Encodes the output of a step for other steps. It keeps tables as they are."""
+    """Encodes a step's output for later steps, without converting Arrow tables to pairs."""
 
     def __init__(self) -> None:
         super().__init__(WritePickle().write, b"", None)
 
     def add_table(self, table: Any) -> Iterator[tuple[bytes, int]]:
-        """The frames for a `pyarrow.Table`, each with its number of rows."""
+        """Encode a `pyarrow.Table`, yielding (frame, number of rows)."""
         from mapreduce.data.formats.arrow import table_frames
 
         for rows in table_frames.divided(table, TABLE_BYTES):
@@ -196,7 +209,7 @@ def _framed(body: bytes, column_types: str = "") -> bytes:
 
 
 def _joined(frames: Iterator[Frame]) -> Iterator[Frame]:
-    """Adjacent frames of pairs as one, up to `TABLE_BYTES`: small tables are slow."""
+    """Join adjacent frames of pairs up to `TABLE_BYTES`, because small tables are slow."""
     held: Frame | None = None
     for frame in frames:
         if held and isinstance(frame.content, list) and held.size_bytes < TABLE_BYTES:
@@ -213,7 +226,7 @@ def _joined(frames: Iterator[Frame]) -> Iterator[Frame]:
 
 
 def _body(window: "_Window", part: Slice) -> bytes:
-    """The body of the frame at the beginning of the window. Moves the window past the frame."""
+    """Consume the frame at the start of the window, and return its verified body."""
     start = window.position
     if not window.fill(_HEAD.size):
         raise _corrupt(part, start)
@@ -227,6 +240,7 @@ def _body(window: "_Window", part: Slice) -> bytes:
 
 
 def _without_types(body: bytes) -> tuple[bytes, str]:
+    """Split a frame's body into its data and its trailing column types, if any."""
     if body.startswith(_TABLE) or not body.endswith(b"T") or len(body) < _TYPES.size:
         return body, ""
     start = -_TYPES.size - _TYPES.unpack(body[-_TYPES.size :])[0]
@@ -234,9 +248,10 @@ def _without_types(body: bytes) -> tuple[bytes, str]:
 
 
 def _loaded(body: bytes, part: Slice, start: int, trust: bool) -> Any:
-    """The list of pairs or the table in the body of the frame at `start`."""
+    """Decode the body of the frame at byte `start` into a list of pairs or a table."""
     try:
-        # Arrow trusts the offsets in a table, so one that may be forged is taken for a bad pickle.
+        # Arrow does not validate a table's offsets, so untrusted tables are not decoded. They
+        # fall through to the unpickler, which rejects them.
         if trust and body.startswith(tables.MARK):
             return columnar.arrays.decode(body)
         if trust and body.startswith(_TABLE):
@@ -266,7 +281,7 @@ def _corrupt(part: Slice, position: int) -> BadRecord:
 
 
 def _unpicklable(pairs: list[Pair], error: Exception) -> BadRecord:
-    """An error that names the pair that can't be pickled."""
+    """Return an error that names the first pair that can't be pickled."""
     for pair in pairs:
         try:
             pickle.dumps(pair, protocol=5)

@@ -1,8 +1,8 @@
 """Loads pickles of plain data, which can't run code.
 
-A pickle can call whatever it can name, and can set its attributes. So it may name only immutable
-types whose constructors have no side effects. None, booleans, integers, floats, texts, bytes,
-tuples, lists, sets and dicts need no name.
+A pickle can call any class that it can name, and set that class's attributes. So it may name
+only unmodifiable classes whose constructors have no side effects. None, booleans, integers,
+floats, strings, bytes, tuples, lists, sets and dicts need no name.
 """
 
 import functools
@@ -17,15 +17,15 @@ _IMMUTABLE_TYPES = {
     "decimal": ("Decimal",),
 }
 _MUTABLE_TYPES = {"collections": ("Counter",), "fractions": ("Fraction",)}
-"""A pickle could change these classes, so it gets a new function that calls them instead."""
+"""Allowed classes whose attributes a pickle could modify. It receives a wrapper instead."""
 
 
 class NotPlain(pickle.UnpicklingError):
-    """A pickle needs the class or function that the message names."""
+    """A pickle refers to a class or function that is not allowed. The message is its name."""
 
 
 def loads(data: bytes) -> Any:
-    """Like `pickle.loads`. Raises `NotPlain` before it imports or calls anything else.
+    """Unpickle plain data. Raises `NotPlain` instead of importing any other class.
 
     >>> loads(pickle.dumps({"to": [1, 2j]}))
     {'to': [1, 2j]}

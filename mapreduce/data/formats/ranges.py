@@ -1,4 +1,4 @@
-"""Reads the bytes of slices and those after them.
+"""Reads the bytes of a slice, and continues past its end to complete the last record.
 
 A record belongs to the slice in which it begins. So a slice that may begin inside a record skips to
 the first record that begins in it. A slice that ends inside a record reads on to the record's end.
@@ -14,27 +14,29 @@ from mapreduce.data.slices import Reader, Slice
 
 READ_ON_BYTES = 64 << 10
 READ_ON_MOST_BYTES = 4 << 20
-"""The first and the largest size of reads after a slice that ends inside a record."""
+"""The maximum size of a read past a slice's end. Reads start at `READ_ON_BYTES` and double."""
 HEAD_BYTES = 64 << 10
-"""A format that adapts to a file looks at so much of its beginning."""
+"""How much of a file's beginning a format inspects to detect the file's layout."""
 
 
 def stop_of(part: Slice) -> int:
-    """The position before which the records of a slice begin. A slice of a file that can't be split
-    has all records: its `stop` may be the compressed size, or unknown."""
+    """Return the position before which a record must begin to belong to the slice.
+
+    There is no limit for an unsplittable file, whose `stop` may be its compressed size or
+    unknown.
+    """
     return part.stop if part.splittable else sys.maxsize
 
 
 def bytes_from(part: Slice, reader: Reader, start: int) -> Iterator[bytes]:
-    """The bytes from `start` in a slice up to the file's end."""
+    """Yield the file's bytes from `start`, which is in the slice, to the end of the file."""
     stop = max(start, part.stop)
     yield from reader.read(part, start, stop)
     yield from bytes_after(part, reader, stop)
 
 
 def bytes_after(part: Slice, reader: Reader, start: int) -> Iterator[bytes]:
-    """The bytes from `start`, at the end of a slice or after it, up to the file's end. They are
-    read in growing blocks when they are needed."""
+    """Yield the file's bytes from `start`, at or past the slice's end, in growing blocks."""
     if not part.splittable:
         return
     size_bytes = READ_ON_BYTES
@@ -45,7 +47,7 @@ def bytes_after(part: Slice, reader: Reader, start: int) -> Iterator[bytes]:
 
 
 def whole_file(name: str) -> Slice:
-    """A slice for all of a file, to be read with `BlocksReader`."""
+    """Return a slice that covers a whole file, to be read with `BlocksReader`."""
     return Slice(name, 0, 0, splittable=False)
 
 
@@ -60,8 +62,10 @@ class BlocksReader:
 
 
 class Lookahead:
-    """A reader for one slice that first shows the beginning of the file, to every slice alike. It
-    keeps the blocks of the slice that it has shown, because some files can be read only once."""
+    """A reader that lets a format inspect the start of a file before it reads any slice of it.
+
+    The inspected blocks are buffered and replayed, because some files can be read only once.
+    """
 
     def __init__(self, part: Slice, reader: Reader) -> None:
         self._part = part
@@ -71,7 +75,7 @@ class Lookahead:
         self._unshown: Iterator[bytes] | None = None
 
     def from_beginning(self) -> Iterator[bytes]:
-        """The file's bytes, read as they are needed."""
+        """Yield the file's bytes from offset 0, without consuming them for `read`."""
         if self._unshown is None:
             self._unshown = self._reader.read(self._part, 0, self._stop)
         yield from self._shown
@@ -81,7 +85,7 @@ class Lookahead:
         yield from bytes_after(self._part, self._reader, self._stop)
 
     def head(self) -> bytes:
-        """The first `HEAD_BYTES` of the file."""
+        """Return the first `HEAD_BYTES` of the file."""
         return peek(self.from_beginning(), HEAD_BYTES)[0][:HEAD_BYTES]
 
     def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:

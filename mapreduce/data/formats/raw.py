@@ -14,7 +14,7 @@ from mapreduce.errors import BadRecord, JobError
 
 @dataclass(frozen=True, kw_only=True)
 class WriteRaw(BlockFormat):
-    """Concatenated values."""
+    """Writes the values, which must be bytes, without keys or separators."""
 
     def write(self, pairs: list[Pair]) -> bytes:
         try:

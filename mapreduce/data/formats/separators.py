@@ -13,8 +13,9 @@ NAMES = {
 
 
 def separator(option: str) -> str:
-    """The separator that an option names or contains. Raises ValueError if it can't separate
-    fields.
+    """Return the separator for an option, which is either a name or the literal characters.
+
+    Raises ValueError if the separator is empty or contains a line break.
 
     >>> separator("semicolon"), separator(" - ")
     (';', ' - ')
@@ -28,7 +29,7 @@ def separator(option: str) -> str:
 
 
 def delimiter_name(delimiter: str) -> str:
-    """The name of a delimiter in options.
+    """Return how a delimiter is spelled in format options.
 
     >>> delimiter_name(";"), delimiter_name("~")
     ('semicolon', '~')

@@ -31,7 +31,7 @@ Row = dict[str, Any]
 
 
 def fields_of(item: Any) -> Row | None:
-    """The fields of a record; None for any other object. A dict is returned itself.
+    """Return a record's fields as a dict, or None for a non-record. A dict is not copied.
 
     >>> from collections import namedtuple
     >>> fields_of(namedtuple("Point", "x y")(1, 2)), fields_of((1, 2))
@@ -42,7 +42,8 @@ def fields_of(item: Any) -> Row | None:
 
 @functools.lru_cache(maxsize=256)
 def _field_reader(kind: Any) -> Callable[[Any], Row | None]:
-    if issubclass(kind, Mapping) or hasattr(kind, "__fields_set__"):  # the latter is pydantic's
+    # `__fields_set__` identifies a pydantic model.
+    if issubclass(kind, Mapping) or hasattr(kind, "__fields_set__"):
         return dict
     if issubclass(kind, msgspec.Struct):
         return _fields_of_struct
@@ -58,7 +59,7 @@ def _field_reader(kind: Any) -> Callable[[Any], Row | None]:
 
 
 def _fields_of_struct(item: Any) -> Row:
-    """With the names and the tag that msgspec would encode."""
+    """Return a Struct's fields under their encoded names, including its tag if it has one."""
     config = item.__struct_config__
     tag = {config.tag_field: config.tag} if config.tag_field else {}
     fields = zip(item.__struct_encode_fields__, msgspec.structs.astuple(item))
@@ -66,7 +67,7 @@ def _fields_of_struct(item: Any) -> Row:
 
 
 def as_row(item: Any) -> Row:
-    """An item as a row of a table.
+    """Convert a dataset item to a dict from column names to values.
 
     >>> as_row({"id": 7}), as_row(("be", 2)), as_row("be")
     ({'id': 7}, {'key': 'be', 'value': 2}, {'value': 'be'})
@@ -81,7 +82,7 @@ def as_row(item: Any) -> Row:
 
 
 def flat(item: Any) -> Any:
-    """As in the output of a job, a value that is a tuple or list becomes several fields."""
+    """Flatten (key, (a, b)) or (key, [a, b]) to (key, a, b), as a job's output does."""
     if type(item) is tuple and len(item) == 2 and isinstance(item[1], tuple | list):
         return item[0], *item[1]
     return item
@@ -91,8 +92,10 @@ def flat(item: Any) -> Any:
 
 
 def plain(value: Any) -> Any:
-    """A copy of a value for a format or a table. At any depth, records become dicts, tables lists
-    of rows, tensors arrays, members of enums their values, and what is missing None.
+    """Return a deep copy of a value, reduced to types that formats and tables support.
+
+    Records become dicts, tables become lists of rows, tensors become arrays, enum members
+    become their values, and missing values become None.
 
     >>> from collections import namedtuple
     >>> plain([namedtuple("Point", "x y")(1, (2, 3))])
@@ -119,7 +122,7 @@ def plain(value: Any) -> Any:
 
 
 def is_missing(value: Any) -> bool:
-    """True for None, and for what pandas and numpy's masked arrays have in its place."""
+    """Return whether a value is None, `pandas.NA`, `pandas.NaT` or `numpy.ma.masked`."""
     markers = [("pandas", "NA"), ("pandas", "NaT"), ("numpy.ma", "masked")]
     return value is None or any(
         value is getattr(sys.modules.get(module), name, None) for module, name in markers
@@ -127,15 +130,17 @@ def is_missing(value: Any) -> bool:
 
 
 def is_array(value: Any) -> bool:
-    """True for arrays and tensors, but not for the columns of pandas and pyarrow, which know of
-    missing values."""
+    """Return whether a value is an array or tensor.
+
+    pandas, Arrow and Polars columns are excluded, because they can hold missing values.
+    """
     kind = type(value)
     is_column = kind.__module__.partition(".")[0] in ("pandas", "pyarrow", "polars")
     return hasattr(kind, "__array__") and hasattr(value, "shape") and not is_column
 
 
 def as_array(value: Any) -> Any:
-    """An array or a tensor as an array of numpy. That of PyTorch may be on a GPU."""
+    """Convert an array or tensor to a NumPy array, moving a PyTorch tensor to the CPU first."""
     on_cpu = value.detach().cpu() if hasattr(value, "detach") else value
     return sys.modules["numpy"].asanyarray(on_cpu)
 
@@ -144,7 +149,7 @@ def as_array(value: Any) -> Any:
 
 
 def is_table(value: Any) -> bool:
-    """True for a table or record batch of pyarrow, and a data frame of pandas or Polars."""
+    """Return whether a value is an Arrow table or record batch, or a pandas or Polars frame."""
     kind = type(value)
     return hasattr(kind, "columns") and (hasattr(kind, "__arrow_c_stream__") or is_pandas(value))
 
@@ -154,7 +159,7 @@ def is_pandas(value: Any) -> bool:
 
 
 def rows_of(table: Any) -> Iterator[Row]:
-    """The rows of a table."""
+    """Return an iterator over a table's rows as dicts."""
     if not is_pandas(table):
         return iter(table.to_pylist() if hasattr(table, "to_pylist") else table.to_dicts())
     frame = flat_frame(table)
@@ -164,8 +169,11 @@ def rows_of(table: Any) -> Iterator[Row]:
 
 
 def flat_frame(frame: Any) -> Any:
-    """A data frame of pandas with all its data in columns. Raises `JobError` if two have one name.
-    A level of the index that repeats a column is left out."""
+    """Return a pandas data frame with its named index levels moved into columns.
+
+    A level with the name of an existing column is not moved. Raises `JobError` for duplicate
+    column names.
+    """
     levels = [name for name in frame.index.names if name is not None and name not in frame.columns]
     frame = frame.reset_index(levels) if levels else frame
     if len(set(names := frame.columns.tolist())) < len(names):  # `is_unique` is far slower

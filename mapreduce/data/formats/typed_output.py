@@ -1,4 +1,4 @@
-"""Encoders that keep the column types that a task knows: see `mapreduce.api.known_types`."""
+"""Chooses encoders that preserve a task's column types; see `mapreduce.api.known_types`."""
 
 import functools
 from collections.abc import Callable
@@ -11,7 +11,7 @@ from mapreduce.data.formats.pickled import TypedEncoder, WritePickle
 
 
 def encoder_factory(name: str, known: KnownTypes) -> Callable[[], formats.Encoder] | None:
-    """Creates encoders for the output format `name`; None if it has no use for types."""
+    """Return a factory of type-aware encoders for a format, or None if it ignores types."""
     written: Any = formats.writing(name)
     if isinstance(written, WritePickle):
         return functools.partial(TypedEncoder, written, known)

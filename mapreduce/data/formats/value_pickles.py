@@ -1,8 +1,8 @@
-"""Pickles whose bytes depend on values alone.
+"""Pickles whose bytes depend only on values, not on object identity.
 
-pickle writes an object that occurs twice only once, so its bytes show which equal texts and tuples
-were one object. But outputs should be equal everywhere, and the sizes of files between steps decide
-how they are split.
+pickle writes a repeated object as a reference, so its bytes depend on which equal strings and
+tuples were the same object. But a job's output should be identical on every runner, and the
+sizes of intermediate files determine how they are split.
 """
 
 import io
@@ -10,12 +10,16 @@ import pickle
 from typing import Any
 
 MOST_BYTES = 64 << 20
-"""Without references a value may grow exponentially, if its parts share their parts."""
+"""The size at which `dumps` falls back to an ordinary pickle.
+
+Without references, a value whose nested parts are shared can grow exponentially.
+"""
 
 
 def dumps(value: Any) -> bytes:
-    """A pickle without references, if `value` consists of Python's own numbers, texts and
-    containers. Other objects, cycles and very large values keep their identities.
+    """Pickle a value without references if it has only built-in scalars and containers.
+
+    Other objects, cycles and very large values are pickled in the ordinary way.
 
     >>> word = "fig"
     >>> dumps([word, word]) == dumps([word, "".join(word)])

@@ -1,6 +1,6 @@
-"""What the mapper of a `Dataset` needs of its input, so that a format with columns can do less.
+"""Projection pushdown: the fields that a `Dataset` needs, so a reader can skip the others.
 
-This is only a wish: other formats return whole rows.
+This is only a hint. Formats that don't support it return whole rows.
 """
 
 import itertools
@@ -12,11 +12,11 @@ from mapreduce.data.formats.contract import TableBatch
 
 
 def _ignore(reasons: Iterable[str]) -> None:
-    """Unlike a lambda, it is pickled by its name."""
+    """Do nothing. This is the default of `Wanted.note`, because a lambda has no name to pickle."""
 
 
 class Wanted(NamedTuple):
-    """The fields whose values are needed.
+    """The input fields whose values a pipeline needs, and the form in which it wants them.
 
     >>> wanted = ALL.minus(["scan", "note"]).union(Wanted(("note",)))
     >>> [wanted.includes(name) for name in ("id", "note", "scan")]
@@ -24,21 +24,27 @@ class Wanted(NamedTuple):
     """
 
     names: tuple[str, ...] | None = None
-    """None: all but the `unused`."""
+    """The needed fields. None means all fields except those in `unused`."""
     unused: tuple[str, ...] = ()
     any_case: tuple[str, ...] = ()
-    """Further names, from expressions. Their case does not matter, and a file may lack them."""
+    """Further fields, used by SQL expressions. They match in any case, and may be absent."""
     keeps_names: bool = False
-    """True if the other fields must stay, as *blanks* whose values are None. So misspelt and
-    colliding names keep their errors, and all tables in a shuffle have the same fields."""
+    """True if unneeded fields must remain as *blanks*: fields whose values are all None.
+
+    Misspelt and colliding names then raise the same errors, and all tables in a shuffle have
+    the same fields.
+    """
     may_lack: bool = False
-    """False: a file that lacks one of the names is read whole, so the error can list its own."""
+    """True if a file may lack some of `names`.
+
+    If False, such a file is read in full, so that the error can list the fields that it has.
+    """
     as_tables: bool = False
     """True if the mapper prefers an `ItemBatch` to rows."""
     parses_tables: bool = False
-    """True if that also holds for CSV and TSV: see `item_tables.are_worthwhile`."""
+    """True if CSV and TSV should also be parsed into tables; see `item_tables.are_worthwhile`."""
     note: Callable[[Iterable[str]], None] = _ignore
-    """Gets the reasons why a file of tables gives rows all the same."""
+    """A callback that receives the reasons why a reader returns rows despite `as_tables`."""
 
     def includes(self, name: str) -> bool:
         if self.names is None:
@@ -46,7 +52,10 @@ class Wanted(NamedTuple):
         return name in self.names or name.lower() in map(str.lower, self.any_case)
 
     def plus(self, other: "Wanted") -> "Wanted":
-        """These fields and those of `other`, with the options of this one."""
+        """Return the fields needed by either request.
+
+        If both requests list their `names`, the result keeps the options of `self`.
+        """
         if self.names is None or other.names is None:
             unused = itertools.filterfalse(self.includes, dict.fromkeys(self.unused + other.unused))
             return ALL.minus(itertools.filterfalse(other.includes, unused))
@@ -56,11 +65,11 @@ class Wanted(NamedTuple):
         )
 
     def union(self, other: "Wanted") -> "Wanted":
-        """`plus`, with blanks for all other fields."""
+        """Return the fields needed by either request, keeping all others as blanks."""
         return self.plus(other).minus(())
 
     def minus(self, names: Iterable[str]) -> "Wanted":
-        """With blanks for these fields too, unless an expression names them."""
+        """Return a request that blanks out `names`, unless a SQL expression uses them."""
         unused = tuple(dict.fromkeys((*self.unused, *names)))
         if self.names is None:
             return Wanted(unused=unused, keeps_names=bool(unused))
@@ -73,7 +82,7 @@ ONLY_NAMES = Wanted((), keeps_names=True)
 
 
 class ItemBatch(TableBatch):
-    """Records whose `pairs` and `values` are an `ItemTable`. `keys` stand for them in messages."""
+    """A batch whose `pairs` and `values` are `ItemTable`s. `keys` identify rows in messages."""
 
     __slots__ = ()
 

@@ -16,7 +16,7 @@ from mapreduce.data.slices import Reader, Slice
 
 @dataclass(frozen=True, kw_only=True)
 class ReadWhole(TextFormat):
-    """(path, content)."""
+    """Reads each file as one record: (path, content)."""
 
     bytes: bool = False
     splittable: ClassVar[bool] = False

@@ -1,1 +1,1 @@
-"""The formats "json" and "jsonlines"."""
+"""The formats "json" and "jsonlines". Read `json_lines.py` first."""

@@ -1,4 +1,4 @@
-"""Measures how deeply JSON is nested, without parsing it: parsers recurse, and so does pickle."""
+"""Measures JSON nesting without recursion, to reject values too deep to parse or pickle."""
 
 import itertools
 
@@ -9,7 +9,7 @@ _STEPS = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
 
 
 def is_deeper(text: bytes, limit: int) -> bool:
-    """True if a JSON text has more than `limit` arrays and objects inside each other.
+    """Return whether arrays and objects in JSON text are nested more than `limit` deep.
 
     >>> is_deeper(b'{"a": [[]]}', 2), is_deeper(b'[["[[["], {}]', 2)
     (True, False)

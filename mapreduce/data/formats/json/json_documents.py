@@ -29,13 +29,13 @@ BATCH_BYTES = 1 << 20
 _SPACE = " \t\r\n"
 _NOT_SPACE = re.compile(f"[^{_SPACE}]")
 _TOKEN_CHARACTERS = 16
-"""More than a token needs to be told from its beginning, as "-Infinity" from "-", or 1e5 from 1."""
+"""The lookahead that suffices to tell a complete token from a truncated one, as 1e5 from 1."""
 _DECODER = json.JSONDecoder()
 
 
 @dataclass(frozen=True, kw_only=True)
 class ReadJson(ReadJsonLines):
-    """(position, element)."""
+    """Reads each element of a file's JSON array, or its single value, as (position, value)."""
 
     lines: bool = False
 
@@ -58,17 +58,19 @@ class ReadJson(ReadJsonLines):
             yield from self.tables(whole_file(part.path), lambda _: self._elements(part, ahead))
 
     def _has_lines(self, part: Slice, ahead: Lookahead) -> bool:
-        """True if the slice is to be read as "jsonlines". All slices with records agree."""
+        """Return whether the file is JSON lines. All slices with records get the same answer."""
         if not self.lines:
             return False
-        lenient = dataclasses.replace(self, errors="replace")  # errors are reported when it is read
+        # Decoding errors are ignored here, and reported when the records are read.
+        lenient = dataclasses.replace(self, errors="replace")
 
         def text() -> Iterator[str]:
             for piece in lenient.text_of_file(part, ahead.from_beginning()):
                 yield piece.replace("\r", "\n") if self.ends_with_cr else piece
 
         first = _first_line(text(), HEAD_BYTES)
-        # If the file is one long line, its later slices have no line, and must not each read it.
+        # Read a long first line only in the first slice, or if a line begins in this slice.
+        # Otherwise every slice of a one-line file would read the whole file.
         if first is None and (part.start == 0 or next(self.blocks(part, ahead), None)):
             first = _first_line(text(), self.max_line_bytes)
         if first is None:
@@ -94,8 +96,11 @@ class ReadJson(ReadJsonLines):
 
 
 def _first_line(text: Iterator[str], most: int) -> tuple[list[str], bool] | None:
-    """The pieces of the first line that is not blank, without its indent, and whether it is the
-    only one. None if it has more than `most` characters."""
+    """Return the first non-blank line, and whether it is the only such line.
+
+    The line is a list of fragments, without leading white space. Returns None if it is longer
+    than `limit` characters.
+    """
     pieces: list[str] = []
     for piece in text:
         line, end, rest = (piece if pieces else piece.lstrip(_SPACE)).partition("\n")
@@ -109,7 +114,7 @@ def _first_line(text: Iterator[str], most: int) -> tuple[list[str], bool] | None
 
 
 def _is_complete(line: str) -> bool:
-    """False if a line is no JSON value by itself."""
+    """Return whether a line parses as JSON on its own without a syntax error."""
     try:
         json.loads(line)
     except (ValueError, RecursionError) as error:
@@ -118,7 +123,7 @@ def _is_complete(line: str) -> bool:
 
 
 class _Parser:
-    """Parses a JSON text that arrives in pieces. It holds little more than one record."""
+    """An incremental JSON parser, which buffers little more than one record."""
 
     def __init__(self, part: Slice, text: Iterable[str], max_bytes: int, max_depth: int) -> None:
         self._part = part
@@ -129,10 +134,10 @@ class _Parser:
         self._at = 0
         """The index in `_text` of the first character that is not parsed yet."""
         self._position = 0
-        """The position of that character in the file."""
+        """The byte offset in the file of the first unparsed character."""
 
     def records(self) -> Iterator[tuple[Any, int]]:
-        """The elements of an array, or else the value itself, with their positions."""
+        """Yield (value, position) for each element of a top-level array, or the only value."""
         if self._take("["):
             yield from self._elements()
         elif self._next_character():
@@ -165,7 +170,7 @@ class _Parser:
         return value, position
 
     def _decoded(self) -> tuple[Any, int]:
-        """The next value, and the index of its end. Reads on if the text may end inside it."""
+        """Parse the next value, reading more text if needed. Return it and its end index."""
         while True:
             safe_end = len(self._text) - _TOKEN_CHARACTERS
             try:
@@ -191,7 +196,7 @@ class _Parser:
         return is_next
 
     def _next_character(self) -> str:
-        """Skip white space. Returns "" at the end of the file."""
+        """Skip white space and peek at the next character, or "" at the end of the file."""
         while not (found := _NOT_SPACE.search(self._text, self._at)):
             self._advance(len(self._text))
             if not self._read_on():
@@ -201,13 +206,16 @@ class _Parser:
         return found[0]
 
     def _advance(self, end: int) -> None:
-        is_ascii = self._text.isascii()  # a flag of the string, not a search
+        is_ascii = self._text.isascii()  # takes constant time: Python stores a flag
         self._position += end - self._at if is_ascii else len(_encoded(self._text[self._at : end]))
         self._at = end
 
     def _read_on(self) -> bool:
-        """Double the text that is not parsed yet, so that a large value is tried only a few times.
-        Returns False at the end of the file."""
+        """Read more text into the buffer. Return False at the end of the file.
+
+        The unparsed text is doubled each time, so that a large value is reparsed only a few
+        times.
+        """
         pieces = [self._text[self._at :]]
         missing = len(pieces[0])
         if missing > self._max_bytes + _TOKEN_CHARACTERS:
@@ -237,4 +245,4 @@ class _Parser:
 
 
 def _encoded(text: str) -> bytes:
-    return text.encode(UTF8, "replace")  # an escaped byte is one byte again
+    return text.encode(UTF8, "replace")  # a surrogate escape becomes one byte, as in the file

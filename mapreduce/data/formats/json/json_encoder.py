@@ -1,4 +1,4 @@
-"""Values as JSON, also those of numpy and of subclasses of the built-in types."""
+"""A JSON encoder that also accepts NumPy values and subclasses of built-in types."""
 
 from datetime import date, time, timedelta
 from typing import Any
@@ -9,8 +9,10 @@ from mapreduce.data.formats.contract import shown
 
 
 def _plain(value: Any) -> Any:
-    """Convert a value that msgspec does not support: a numpy value, or an instance of a subclass of
-    a built-in type. numpy values are recognized by their `dtype`, without importing numpy."""
+    """Convert a NumPy value or a built-in type's subclass to a type that msgspec supports.
+
+    NumPy values are recognized by their `dtype`, to avoid importing NumPy.
+    """
     kind = getattr(getattr(value, "dtype", None), "kind", "")
     if kind and getattr(value, "ndim", 0):
         return list(value)
@@ -21,7 +23,7 @@ def _plain(value: Any) -> Any:
     if kind and kind in "biuSU":
         return value.item()
     if isinstance(value, date | time | timedelta) and hasattr(value, "isoformat"):
-        return value.isoformat()  # of a subclass, such as pandas' Timestamp
+        return value.isoformat()  # for subclasses such as pandas.Timestamp
     for plain in (str, int, float):
         if isinstance(value, plain) and type(value) is not bool:
             return plain(value)

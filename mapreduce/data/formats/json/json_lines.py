@@ -45,16 +45,16 @@ _DECODER = msgspec.json.Decoder()
 
 @dataclass(frozen=True, kw_only=True)
 class ReadJsonLines(LineFormat):
-    """(position, value)."""
+    """Reads each line as (byte offset, JSON value)."""
 
     pairs: bool = False
     hive: bool = False
     values: bool = False
-    """True: in tables, a line that is no object is the column `value`, instead of an error."""
+    """If True, tables put a non-object line in the column `value` instead of raising an error."""
     max_depth: int = 256
-    """The most arrays and objects inside each other. Python can't pickle about twice as many."""
+    """The maximum nesting of arrays and objects. Pickling fails at about twice the default."""
     invalid: Literal["error", "bytes"] = "error"
-    """With "bytes", the value of a line that can't be read is that line. No JSON value is bytes."""
+    """What an invalid line produces: an error, or its raw bytes, which no valid line yields."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -65,11 +65,11 @@ class ReadJsonLines(LineFormat):
         return self.batches(part, self._lines(part, reader))
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
-        """The records as tables with a column for each key of the objects."""
+        """Read a slice as Arrow tables, with a column for each key of the JSON objects."""
         return self.tables(part, lambda one: self._lines(one, reader))
 
     def batches(self, part: Slice, parsed: Iterable[Values]) -> Iterator[Batch]:
-        """The records of the values in a slice."""
+        """Convert a slice's parsed values to batches of records."""
         for values, positions in parsed:
             if self.pairs:
                 yield Batch(_as_pairs(part, values, positions))
@@ -79,7 +79,7 @@ class ReadJsonLines(LineFormat):
     def tables(
         self, part: Slice, parse: Callable[[Slice], Iterable[Values]]
     ) -> Iterator[TableBatch]:
-        """The tables of the values in a slice. `parse` reads any slice of the same file."""
+        """Read a slice as Arrow tables, using `parse`, which accepts any slice of the file."""
         from mapreduce.data.formats.arrow.json_tables import read_tables
 
         return read_tables(part, lambda one: map(self._objects, parse(one)))
@@ -97,7 +97,7 @@ class ReadJsonLines(LineFormat):
 
 @dataclass(frozen=True)
 class _Positions:
-    """Where the first lines of a block begin. They are computed only if something asks."""
+    """The byte offsets of the first `count` lines of a block, computed on demand."""
 
     block: TextBlock
     count: int
@@ -107,18 +107,18 @@ class _Positions:
 
 
 def _values(block: TextBlock, max_depth: int) -> Values:
-    """The values of the lines in a block, and their positions."""
+    """Parse the lines of a block, and return their values and byte offsets."""
     lines = io.BytesIO(block.utf8()).readlines()  # for long lines far faster than `split`
     positions = _Positions(block, len(lines))
     _check_depth(block.part, lines, positions, max_depth)
     try:
         return list(map(_DECODER.decode, lines)), positions
-    except (ValueError, RecursionError):  # or a blank line, or NaN
+    except (ValueError, RecursionError):  # msgspec also rejects blank lines and NaN
         return _one_by_one(block, [line.removesuffix(b"\n") for line in lines], positions)
 
 
 def _values_or_bytes(block: TextBlock, max_depth: int) -> Values:
-    """Like `_values`. A line that it refuses is its own value, without its end."""
+    """Parse a block like `_values`, but return each invalid line as bytes without its newline."""
     with contextlib.suppress(BadRecord):
         return _values(block, max_depth)
     lines = io.BytesIO(block.utf8()).readlines()
@@ -144,7 +144,7 @@ def _check_depth(part: Slice, lines: list[bytes], positions: Iterable[int], max_
 
 
 def too_deep(part: Slice, position: int, max_depth: int) -> BadRecord:
-    """The error for a value with more than `max_depth` levels."""
+    """Return the error for a JSON value nested more than `max_depth` levels deep."""
     return BadRecord(
         f"{place(part, position)}: the JSON value is nested deeper than the limit of {max_depth} "
         "levels: correct it, or raise the option max_depth"
@@ -152,6 +152,7 @@ def too_deep(part: Slice, position: int, max_depth: int) -> BadRecord:
 
 
 def _one_by_one(block: TextBlock, lines: list[bytes], positions: Iterable[int]) -> Values:
+    """Parse lines with the slower `json` module, which accepts NaN. Skip blank lines."""
     values = [
         (_value(block.part, at, decode(block.part, at, line, UTF8, block.errors)), at)
         for line, at in zip(lines, positions)
@@ -162,7 +163,7 @@ def _one_by_one(block: TextBlock, lines: list[bytes], positions: Iterable[int]) 
 
 @dataclass(frozen=True, kw_only=True)
 class WriteJsonLines(BlockFormat):
-    """Arrays of key and value."""
+    """Writes each pair as a line with the JSON array [key, value], or only the value."""
 
     suffix: ClassVar[str] = ".jsonl"
     keys: bool = True
@@ -210,7 +211,7 @@ def _as_pairs(part: Slice, values: list[Any], positions: Iterable[int]) -> list[
 
 
 def _not_json(pairs: list[Pair], error: Exception) -> BadRecord:
-    """An error that names the pair that can't be encoded."""
+    """Return an error that names the first pair that can't be encoded as JSON."""
     for pair in pairs:
         try:
             ENCODER.encode(pair)

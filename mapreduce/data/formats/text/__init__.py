@@ -1,1 +1,1 @@
-"""Text files: their encodings and lines, and the formats "text" and "pairs"."""
+"""Text encodings, lines, and the formats "text" and "pairs". Read `textfile.py` first."""

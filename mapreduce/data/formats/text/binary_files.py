@@ -1,6 +1,7 @@
 """Recognizes files that are not text, so that an error can say what they are.
 
-The first bytes are consulted only after text has failed to decode: some are plain letters.
+File signatures are checked only after decoding has failed, because some signatures are
+ordinary letters with which a text file could begin.
 """
 
 from mapreduce.errors import BadRecord
@@ -37,8 +38,11 @@ def is_binary(beginning: bytes) -> bool:
 
 
 def refusal(place: str, data: bytes, *, is_beginning: bool) -> BadRecord | None:
-    """The error for `data`, which is not text in the job's encoding; None if it may be text in
-    another one with single bytes. `is_beginning` is True for the first bytes of a file."""
+    """Return an error that explains what kind of file the undecodable `data` comes from.
+
+    Returns None if the data may be text in a single-byte encoding. `is_beginning` is True if
+    `data` is the start of the file.
+    """
     if is_beginning and (kind := _kind(data)):
         convert = "save it as Parquet or CSV, " if kind in _TABLES else ""
         return BadRecord(f"{place}: the file is not text but {kind}: {convert}{_AS_BYTES}")
@@ -53,7 +57,7 @@ def refusal(place: str, data: bytes, *, is_beginning: bool) -> BadRecord | None:
 
 
 def check_not_utf16(path: str, beginning: bytes) -> None:
-    """Refuse a file in UTF-16 without a mark. Its ASCII is valid UTF-8, with many zeros."""
+    """Raise `BadRecord` for UTF-16 without a byte-order mark, which can pass as valid UTF-8."""
     if encoding := _utf16_of(beginning):
         raise _is_utf16(repr(path), encoding)
 
@@ -66,7 +70,7 @@ def _is_utf16(place: str, encoding: str) -> BadRecord:
 
 
 def _utf16_of(beginning: bytes) -> str:
-    """The encoding of a file that begins with mostly Latin characters in UTF-16; else "".
+    """Return the UTF-16 variant if the bytes look like mostly Latin UTF-16 text, or else "".
 
     >>> _utf16_of("café".encode("utf-16-be")), _utf16_of(b"caf\\xe9"), _utf16_of(bytes(8))
     ('utf-16-be', '', '')

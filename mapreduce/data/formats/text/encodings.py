@@ -24,14 +24,14 @@ _MARKS = {
     b"\x84\x31\x95\x33": "gb18030",
 }
 MARK_BYTES = 4
-"""The size of the longest mark."""
+"""The size of the longest byte-order mark."""
 _WITHOUT_MARK = {"utf-8-sig": UTF8, "utf-16": "utf-16-le", "utf-32": "utf-32-le"}
-"""Encodings that include a mark -> the same without one, with the byte order of Windows."""
+"""Maps encodings that imply a byte-order mark to plain ones, little-endian as on Windows."""
 
 
 @functools.cache
 def canonical_name(name: str) -> str:
-    """Python's name of an encoding. Raises ValueError if there is no such text encoding.
+    """Return Python's name for a text encoding. Raises ValueError if it is unknown.
 
     >>> canonical_name("latin1"), canonical_name("UTF8"), canonical_name("utf-16")
     ('iso8859-1', 'utf-8', 'utf-16-le')
@@ -49,8 +49,7 @@ def canonical_name(name: str) -> str:
 
 
 def detect_mark(beginning: bytes) -> tuple[str, int]:
-    """The encoding that a file's byte-order mark shows, and the size of the mark. Without a mark,
-    "" and 0.
+    """Return the encoding and length of a file's byte-order mark, or ("", 0) without one.
 
     >>> detect_mark(b"\\xff\\xfea\\x00"), detect_mark(b"abcd")
     (('utf-16-le', 2), ('', 0))
@@ -90,8 +89,10 @@ def _is_text(data: bytes, encoding: str) -> bool:
 def as_utf8(
     blocks: Iterable[bytes], encoding: str, errors: str, place: Callable[[int], str]
 ) -> Iterator[bytes]:
-    """Convert a whole file to UTF-8 and remove its mark. Raises `BadRecord` if the data is not in
-    `encoding`. `place` describes the position of a byte, for messages.
+    """Convert a whole file to UTF-8 and remove its byte-order mark.
+
+    Raises `BadRecord` if the data is not in `encoding`. `place` formats a byte offset for
+    that error.
 
     >>> list(as_utf8([b"\\xff\\xfea", b"\\x00"], "utf-16-le", "strict", "byte {}".format))
     [b'a']
@@ -102,7 +103,7 @@ def as_utf8(
 def as_text(
     blocks: Iterable[bytes], encoding: str, errors: str, place: Callable[[int], str]
 ) -> Iterator[str]:
-    """Like `as_utf8`, but returns the text, in pieces that are not empty."""
+    """Decode a whole file into non-empty strings. The arguments are those of `as_utf8`."""
     decoder = codecs.getincrementaldecoder(encoding)(errors)
     position = 0
     at_beginning = True
@@ -122,8 +123,8 @@ def as_text(
 
 
 def not_text(place: str, encoding: str, error: UnicodeDecodeError, start: int) -> BadRecord:
-    """The error for bytes that are invalid in the encoding. Decoding began at position `start`."""
-    if has_plain_newlines(encoding):  # in others, zero bytes are text
+    """Return the error for undecodable bytes in a block that begins at offset `start`."""
+    if has_plain_newlines(encoding):  # in encodings such as UTF-16, zero bytes are normal
         refusal = binary_files.refusal(place, error.object, is_beginning=start == 0)
         if refusal is not None:
             return refusal

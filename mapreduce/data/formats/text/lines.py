@@ -30,7 +30,7 @@ from mapreduce.errors import BadRecord
 
 @dataclass(frozen=True, kw_only=True)
 class ReadText(LineFormat):
-    """(position, line)."""
+    """Reads each line as (byte offset, line)."""
 
     bytes: bool = False
 
@@ -43,7 +43,7 @@ class ReadText(LineFormat):
                 yield Batch(lines.texts, lines.positions)
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
-        """The records as tables with the columns `position` and `line`."""
+        """Read a slice as Arrow tables with the columns `position` and `line`."""
         from mapreduce.data.formats.arrow.tables import table_of_lines
 
         for block in self.blocks(part, reader):
@@ -52,7 +52,7 @@ class ReadText(LineFormat):
 
 @dataclass(frozen=True, kw_only=True)
 class ReadPairs(LineFormat):
-    """(key, value) of lines with a tab."""
+    """Reads each line as (key, value), split at the first tab or other separator."""
 
     separator: str = "tab"
     none: str | None = None
@@ -82,12 +82,14 @@ class ReadPairs(LineFormat):
 
 
 _PAIRS_WITH_CR = re.compile(rb"\t[^\r]*\r[^\r\t]+\t")
-"""Two pairs with only a CR between them."""
+"""Matches two tab-separated pairs with a lone CR between them, a sign of old Mac line ends."""
 
 
 def _has_plain_pairs(block: TextBlock, between: str) -> bool:
-    """True if each line has one separator and ends with a plain LF. Then one call splits them all,
-    three times as fast."""
+    """Return whether every line contains exactly one separator and ends with a plain LF.
+
+    Such a block can be split in one call, which is three times as fast as line by line.
+    """
     if block.encoding != UTF8 or len(between.encode()) > 1 or b"\r" in block.data:
         return False
     return block.data.endswith(b"\n") and alternates(block.data, between.encode())
@@ -134,13 +136,13 @@ class LineBatch(Batch):
         super().__init__(_LazyLines(self._text), positions)
 
     def take_text(self) -> bytes:
-        """All records as lines with newlines, instead of `pairs`."""
+        """Consume the batch, and return all its lines as one byte string with newlines."""
         self._unread = iter(())
         return self._text
 
 
 class _LazyLines(Sequence[bytes]):
-    """The lines of a text without their ends, split at the first access."""
+    """The lines of a byte string, without newlines, which are split on first access."""
 
     def __init__(self, text: bytes) -> None:
         self._text = text

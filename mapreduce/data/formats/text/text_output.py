@@ -33,7 +33,7 @@ _KEY = itemgetter(0)
 
 @dataclass(frozen=True, kw_only=True)
 class WriteText(BlockFormat):
-    """str(key) TAB str(value)."""
+    """Writes each pair as a line: `str(key)`, a tab or other separator, and `str(value)`."""
 
     keys: bool = True
     separator: str = "tab"
@@ -66,7 +66,7 @@ class WriteText(BlockFormat):
         return encoded(lines, pairs, self.errors)
 
     def _texts(self, pairs: Iterable[Pair]) -> Iterable[Pair]:
-        """The pairs with the options `none` and `key_fields` applied."""
+        """Apply the options `none` and `key_fields` to the pairs."""
         if self.keys and self.key_fields > 1:
             between = separator(self.separator)
             split = ((fields_of_key(pair, self.key_fields), pair[1]) for pair in pairs)
@@ -79,6 +79,7 @@ class WriteText(BlockFormat):
         return self.none if field is None else str(field)
 
     def _of_bytes(self, pairs: list[Pair]) -> bytes:
+        """Encode pairs of which at least one has a bytes key."""
         keys, values = zip(*pairs)
         if self.keys and set(map(type, keys)) == {bytes}:
             types = set(map(type, values))
@@ -94,7 +95,7 @@ class WriteText(BlockFormat):
         )
 
     def _line(self, key: bytes, value: Any) -> bytes:
-        """The line of one pair whose key is bytes."""
+        """Encode one pair whose key is bytes as a line."""
         if value is None:
             return (key if self.keys else b"") + b"\n"
         text = value if isinstance(value, bytes) else str(value).encode("utf-8", self.errors)
@@ -112,8 +113,11 @@ class WriteText(BlockFormat):
 
 
 def encoded(lines: Iterable[str], pairs: list[Pair], errors: Errors) -> bytes:
-    """Encode lines as UTF-8. Each line is that of the pair with the same index. Raises `BadRecord`
-    with the pair for a character that can't be encoded."""
+    """Join lines and encode them as UTF-8.
+
+    `pairs` are the pairs from which the lines were made. If a character can't be encoded, the
+    `BadRecord` names its pair.
+    """
     lines = list(lines)
     try:
         return "".join(lines).encode("utf-8", errors)

@@ -50,11 +50,11 @@ class TextFormat(ReadFormat):
 
     @property
     def max_line_bytes(self) -> int:
-        """The most bytes before a newline."""
+        """The maximum length of a line in bytes, excluding its newline."""
         return sys.maxsize
 
     def blocks(self, part: Slice, reader: Reader) -> Iterator["TextBlock"]:
-        """The complete lines that begin in a slice, in large blocks.
+        """Yield the complete lines that begin in a slice, in large blocks.
 
         Raises `BadRecord` for a line that is too long, and if the file must be converted to UTF-8
         first and has invalid bytes.
@@ -69,7 +69,7 @@ class TextFormat(ReadFormat):
             yield TextBlock(part, position, data, opened.encoding, self.errors)
 
     def text_of_file(self, part: Slice, blocks: Iterator[bytes]) -> Iterator[str]:
-        """The text of a whole file whose bytes are `blocks`, in pieces that may end anywhere."""
+        """Decode the `blocks` of a whole file into strings, which may end in mid-line."""
         first, blocks = peek(blocks, _BEGINNING_BYTES)
         encoding = _detect_mark(part, first)[0] or encodings.canonical_name(self.encoding)
         return encodings.as_text(blocks, encoding, self.errors, functools.partial(place, part))
@@ -81,7 +81,7 @@ class LineFormat(TextFormat):
 
     ends: Literal["lf", "cr"] = "lf"
     max_line_mib: int = 256
-    """A file without newlines would otherwise fill the memory."""
+    """The maximum line length, which keeps a file without newlines from filling the memory."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -110,14 +110,14 @@ class TextBlock(NamedTuple):
 
     part: Slice
     position: int
-    """The position of the first line in the file, in bytes, with its byte-order mark."""
+    """The byte offset of the block's first line. Offsets count the file's byte-order mark."""
     data: bytes
     """The encoded lines."""
     encoding: str
     errors: Errors
 
     def text(self) -> str:
-        """The text of all lines. Raises `BadRecord` for invalid bytes."""
+        """Decode the block into one string. Raises `BadRecord` for invalid bytes."""
         if self.encoding != UTF8 and self.errors != "strict":
             # Line by line, so that an invalid character can't swallow the newline after it.
             lines = self.data.split(b"\n")
@@ -125,11 +125,11 @@ class TextBlock(NamedTuple):
         return decode(self.part, self.position, self.data, self.encoding, self.errors)
 
     def utf8(self) -> bytes:
-        """All lines as UTF-8. If the file is in UTF-8, the bytes are not checked."""
+        """Return the block as UTF-8. A file that is already in UTF-8 is not validated."""
         return self.data if self.encoding == UTF8 else self.text().encode(UTF8, self.errors)
 
     def lines(self) -> Lines:
-        """Each line, without its end."""
+        """Decode the block and split it into lines, without their line ends."""
         text = self.text()
         has_cr = "\r" in text
         lines = (text.replace("\r\n", "\n") if has_cr else text).split("\n")
@@ -144,7 +144,7 @@ class TextBlock(NamedTuple):
         return Lines(lines, positions)
 
     def positions(self) -> Iterator[int]:
-        """The position of each line in the file, and finally the end of the last one."""
+        """Return the byte offset of each line, followed by the end of the last line."""
         return _starts(self.position, self.data.split(b"\n"))
 
 
@@ -163,13 +163,13 @@ def decode(part: Slice, position: int, data: bytes, encoding: str, errors: Error
 
 
 def place(part: Slice, position: int) -> str:
-    """Describe a position, for messages."""
+    """Format a file name and byte offset for an error message."""
     in_content = " of its content" if codec_of(file_name(part.path)) else ""
     return f"{part.path!r}, byte {position:,}{in_content}"
 
 
 def ends_with_cr(part: Slice) -> BadRecord:
-    """The error for a file that is a single line because its lines end with CR alone."""
+    """Return the error for a file whose lines end with CR alone, and so appear as one line."""
     return BadRecord(
         f"the lines of {part.path!r} end with CR alone, as old Mac programs write them: "
         "read it with the option ends=cr"
@@ -180,13 +180,15 @@ def ends_with_cr(part: Slice) -> BadRecord:
 
 _BEGINNING_BYTES = max(encodings.MARK_BYTES, len(PARQUET_MAGIC))
 NO_ZERO_BYTES = 16 << 10
-"""A slice with at least this many bytes and no zero byte is not in UTF-16 or UTF-32, which have a
-zero byte in each space, digit and newline. It needs no extra read of the mark at the beginning of
-the file."""
+"""How many bytes without a zero byte show that a slice is not in UTF-16 or UTF-32.
+
+Those encodings have a zero byte in each space, digit and newline. The test saves an extra
+read of the byte-order mark at the start of the file.
+"""
 
 
 class _OpenSlice(NamedTuple):
-    """A slice in which every byte LF is a newline. `blocks` begin at `start`."""
+    """An opened slice, in an encoding where every LF is a newline. `blocks` begin at `start`."""
 
     part: Slice
     reader: Reader
@@ -211,7 +213,7 @@ def _open_slice(part: Slice, reader: Reader, encoding: str, errors: Errors) -> _
         encoding = detected or encoding
     if encodings.has_plain_newlines(encoding):
         return _OpenSlice(part, reader, start, blocks, encoding, mark_bytes)
-    if part.start > 0:  # the file's first slice reads all of it
+    if part.start > 0:  # this encoding can't be split, so the first slice reads the whole file
         return _OpenSlice(part, reader, start, iter(()))
     if part.splittable:
         blocks = itertools.chain(blocks, reader.read(part, part.stop, sys.maxsize))
@@ -238,8 +240,10 @@ def _detect_mark(part: Slice, beginning: bytes) -> tuple[str | None, int]:
 def _without_mark(
     blocks: Iterator[tuple[int, bytes]], mark_bytes: int
 ) -> Iterator[tuple[int, bytes]]:
-    """Remove the mark. The first line then becomes a block of its own, so that the positions of the
-    other lines remain correct."""
+    """Remove the byte-order mark from a stream of (position, block).
+
+    The first line becomes a block of its own, so that the other lines keep their positions.
+    """
     if mark_bytes:
         position, data = next(blocks)
         cut = data.find(b"\n") + 1 or len(data)
@@ -268,8 +272,10 @@ def _with_newlines(blocks: Iterator[bytes]) -> Iterator[bytes]:
 
 
 def _read_line_blocks(opened: _OpenSlice, max_line_bytes: int) -> Iterator[tuple[int, bytes]]:
-    """The complete lines that begin in a slice, in large blocks, each with its position in the
-    file. Every block ends with a newline, except the last one of a file."""
+    """Yield (position, block) for the complete lines that begin in a slice.
+
+    Every block ends with a newline, except the last block of a file.
+    """
     part = opened.part
     position = opened.start
     blocks = opened.blocks
@@ -292,7 +298,7 @@ def _read_line_blocks(opened: _OpenSlice, max_line_bytes: int) -> Iterator[tuple
 
 
 class _LineLength:
-    """Refuses a line as soon as it is too long. The first block begins a line, at `position`."""
+    """Enforces the line length limit on a stream of blocks that begins a line at `position`."""
 
     def __init__(self, part: Slice, position: int, max_bytes: int) -> None:
         self._part = part
@@ -300,7 +306,7 @@ class _LineLength:
         self._block_start = self._line_start = position
 
     def check(self, block: bytes) -> bytes:
-        """Return the next block of the file, or raise `BadRecord`."""
+        """Return `block` unchanged, or raise `BadRecord` if it makes a line too long."""
         start = self._line_start - self._block_start  # negative if the line began earlier
         while cut := block.rfind(b"\n", max(start, 0), start + self._max_bytes + 1) + 1:
             start = cut
@@ -316,7 +322,7 @@ class _LineLength:
 
 
 def _skip_line(position: int, blocks: Iterator[bytes]) -> tuple[int, Iterator[bytes]]:
-    """The position after the first newline, and the blocks from there."""
+    """Skip past the first newline, and return the new position and the remaining blocks."""
     for block in blocks:
         cut = block.find(b"\n") + 1
         if cut:
@@ -326,7 +332,7 @@ def _skip_line(position: int, blocks: Iterator[bytes]) -> tuple[int, Iterator[by
 
 
 def _read_end_of_line(part: Slice, reader: Reader) -> Iterator[bytes]:
-    """The bytes after the slice up to the next newline or the file's end."""
+    """Yield the bytes after the slice, up to the next newline or the end of the file."""
     for block in bytes_after(part, reader, part.stop):
         cut = block.find(b"\n") + 1
         yield block[:cut] if cut else block
