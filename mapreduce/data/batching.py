@@ -142,8 +142,10 @@ def size_of(value: Any, visits: int = _VISITS) -> int:
     if not visits:
         return size_bytes
     visited = nested[:: -(-len(nested) // visits)]
-    each = visits // (len(visited) + 1)
-    return size_bytes + sum([size_of(one, each) for one in visited]) * len(nested) // len(visited)
+    child_visits = visits // (len(visited) + 1)
+    return size_bytes + sum([size_of(child, child_visits) for child in visited]) * len(
+        nested
+    ) // len(visited)
 
 
 def _parts(value: Any) -> Collection[Any] | int:

@@ -92,9 +92,9 @@ def source_of(kind: Files, path: str) -> Source:
     return "key"
 
 
-def source_for(kind: Files, given: InputSpec) -> Source:
+def source_for(kind: Files, spec: InputSpec) -> Source:
     """Return the kind of source of a job's input. An input on a shared disk is "local"."""
-    return "local" if given.folder else source_of(kind, given.path)
+    return "local" if spec.folder else source_of(kind, spec.path)
 
 
 def is_uploaded(path: str) -> bool:
@@ -140,8 +140,8 @@ def paths_in_store(output: str) -> list[str]:
     """
     if not is_url(output):
         return [output] if output.startswith("/") else []
-    found = (re.match(r"dynamo://[^/]*/+(.*)", link, re.DOTALL) for link in links(output))
-    return [f"/{match[1]}" for match in found if match]
+    matches = (re.match(r"dynamo://[^/]*/+(.*)", link, re.DOTALL) for link in links(output))
+    return [f"/{match[1]}" for match in matches if match]
 
 
 def anchored(path: str, folder: str) -> str:

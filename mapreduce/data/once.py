@@ -138,12 +138,12 @@ def _breaks(code: CodeType) -> bool:
     instructions = list(dis.get_instructions(code))
     for loop in instructions:
         if loop.opname == "FOR_ITER":
-            body = [each for each in instructions if loop.offset < each.offset < loop.argval]
-            jumps = (each for each in body if each.opcode in (*dis.hasjrel, *dis.hasjabs))
-            if any(each.argval >= loop.argval for each in jumps):
+            body = [op for op in instructions if loop.offset < op.offset < loop.argval]
+            jumps = (op for op in body if op.opcode in (*dis.hasjrel, *dis.hasjabs))
+            if any(op.argval >= loop.argval for op in jumps):
                 return True
-            later = {each.positions for each in instructions if each.offset > loop.argval}
-            if any(each.opname.startswith("RETURN") and each.positions in later for each in body):
+            later = {op.positions for op in instructions if op.offset > loop.argval}
+            if any(op.opname.startswith("RETURN") and op.positions in later for op in body):
                 return True
             if not body[-1].opname.startswith(_NO_FALL_THROUGH):
                 return True

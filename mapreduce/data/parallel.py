@@ -28,12 +28,14 @@ def in_parallel(*calls: Callable[[], object]) -> None:
     [1, 2]
     """
     *others, own = calls
-    begun = [_threads(os.getpid()).submit(call) for call in others]
+    submitted = [_threads(os.getpid()).submit(call) for call in others]
     last = _made(own)
     # Run here any call that no pool thread has started, so that nested uses can't deadlock.
-    made = [_made(call) if future.cancel() else future for call, future in zip(others, begun)]
-    wait(made)
-    for future in (*made, last):
+    futures = [
+        _made(call) if future.cancel() else future for call, future in zip(others, submitted)
+    ]
+    wait(futures)
+    for future in (*futures, last):
         future.result()
 
 

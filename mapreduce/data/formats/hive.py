@@ -110,18 +110,20 @@ def partition_of(path: str) -> str:
     return "/".join("=".join(_quoted(unquote(half)) for half in folder) for folder in folders)
 
 
-def partitions_of(given: object) -> Partitions:
+def partitions_of(selection: object) -> Partitions:
     """Convert the user's `partitions` dict to folder names. Raises `JobError` if invalid.
 
     >>> partitions_of({"year": range(2024, 2026), "town": "Rome"})
     (('year', ('year=2024', 'year=2025')), ('town', ('town=Rome',)))
     """
     try:
-        if not isinstance(given, Mapping) or not all(isinstance(name, str) for name in given):
-            raise ValueError(f"it is {shown(given)}")
+        if not isinstance(selection, Mapping) or not all(
+            isinstance(name, str) for name in selection
+        ):
+            raise ValueError(f"it is {shown(selection)}")
         return tuple(
-            (name, tuple(dict.fromkeys(folder(name, one) for one in _spellings(values))))
-            for name, values in given.items()
+            (name, tuple(dict.fromkeys(folder(name, value) for value in _spellings(values))))
+            for name, values in selection.items()
         )
     except ValueError as error:
         raise JobError(
@@ -169,11 +171,12 @@ def chooser(partitions: Partitions, paths: Iterable[str]) -> Callable[[str], boo
     predicate raises `JobError` for a file that is not partitioned by the selected columns.
     """
     chosen = {
-        name: {_meaning(_texts(f"{one}/")[name]) for one in folders} for name, folders in partitions
+        name: {_meaning(_texts(f"{segment}/")[name]) for segment in folders}
+        for name, folders in partitions
     }
     paths = list(paths) if chosen else []
-    for name, own in chosen.items():
-        _check_zones(name, own, (_meaning(_texts(path).get(name)) for path in paths))
+    for name, accepted in chosen.items():
+        _check_zones(name, accepted, (_meaning(_texts(path).get(name)) for path in paths))
     for name, kind in types_in(paths).items():
         if kind != "string" and None in chosen.get(name, ()):
             chosen[name].add(_SQL_NULL)
@@ -186,7 +189,7 @@ def chooser(partitions: Partitions, paths: Iterable[str]) -> Callable[[str], boo
                 f"{lacking[0]}=...: move a stray file away, or choose rows by their other "
                 "fields with filter"
             )
-        return all(_meaning(texts[name]) in own for name, own in chosen.items())
+        return all(_meaning(texts[name]) in accepted for name, accepted in chosen.items())
 
     return is_chosen
 
@@ -194,12 +197,12 @@ def chooser(partitions: Partitions, paths: Iterable[str]) -> Callable[[str], boo
 def near_misses(partitions: Partitions, paths: Iterable[str]) -> Iterator[str]:
     """Yield a warning for each column whose selected value a folder spells differently."""
     paths = list(paths)
-    present = {one for path in paths for one in file_name(path).split("/")[:-1]}
+    present = {segment for path in paths for segment in file_name(path).split("/")[:-1]}
     for name, chosen in partitions:
-        asked = {likely_values(one): one for one in chosen}
+        asked = {likely_values(segment): segment for segment in chosen}
         is_read = chooser(((name, chosen),), paths)
-        others = (one for one in sorted(present) if likely_values(one) in asked)
-        if other := next((one for one in others if not is_read(f"{one}/")), None):
+        others = (segment for segment in sorted(present) if likely_values(segment) in asked)
+        if other := next((segment for segment in others if not is_read(f"{segment}/")), None):
             yield (
                 f"partitions asks for {asked[likely_values(other)]}, so the folder {other} is not "
                 f"read: spell the values of {name!r} as the folders do, whatever `types` says"
@@ -213,7 +216,7 @@ def _check_zones(name: str, chosen: Iterable[object], in_folders: Iterable[objec
     """
 
     def have_zones(meanings: Iterable[object]) -> set[bool]:
-        return {bool(one.time.tzinfo) for one in meanings if isinstance(one, _Moment)}
+        return {bool(value.time.tzinfo) for value in meanings if isinstance(value, _Moment)}
 
     if (wanted := have_zones(chosen)) and (present := have_zones(in_folders)) and wanted - present:
         has, zone = ("a", "UTC") if True in present else ("no", "None")
@@ -239,12 +242,12 @@ def with_columns(
     for part in slices:
         if reads[part.input] and part.source != "scan":
             paths[part.input].append(part.path)
-    types = types_in(path for own in paths.values() for path in own)
+    types = types_in(path for input_paths in paths.values() for path in input_paths)
     widened = {
         index: tuple(
-            name for name, kind in types_in(own).items() if kind != types[name] == "string"
+            name for name, kind in types_in(input_paths).items() if kind != types[name] == "string"
         )
-        for index, own in paths.items()
+        for index, input_paths in paths.items()
         if len(inputs) > 1
     }
     return [
@@ -265,7 +268,7 @@ def types_in(paths: Iterable[str]) -> dict[str, str]:
     for path in paths:
         for name, text in _texts(path).items():
             texts.setdefault(name, set()).add(text)
-    return {name: _column_type(own) for name, own in texts.items()}
+    return {name: _column_type(spellings) for name, spellings in texts.items()}
 
 
 def _column_type(texts: Set[str | None]) -> str:
@@ -289,21 +292,24 @@ def added(pairs: Iterable[Pair], path: str, types: Mapping[str, str]) -> Iterato
 def _with_columns(batch: Batch, part: Slice) -> Batch:
     if isinstance(batch, ItemBatch):
         key, row = batch.table.pair()
-        lacking = {name: one for name, one in values(part).items() if name not in row}
-        row = row | {
-            name: columnar.arrays.repeat(*one, batch.size) for name, one in lacking.items()
+        lacking = {
+            name: typed_value for name, typed_value in values(part).items() if name not in row
         }
-        whole: Batch = ItemBatch(batch.table.with_layout((key, row)), batch.keys)
+        row = row | {
+            name: columnar.arrays.repeat(*typed_value, batch.size)
+            for name, typed_value in lacking.items()
+        }
+        extended: Batch = ItemBatch(batch.table.with_layout((key, row)), batch.keys)
     else:
-        whole = Batch(list(added(batch.pairs, part.path, dict(part.hive_columns))))
-    for own in exact_columns.each_in(batch.column_types):
+        extended = Batch(list(added(batch.pairs, part.path, dict(part.hive_columns))))
+    for file_types in exact_columns.each_in(batch.column_types):
         in_path = {
             name: exact_columns.UNTYPED if kind == "string" else kind
             for name, (_, kind) in values(part).items()
-            if name not in own
+            if name not in file_types
         }
-        whole.column_types = exact_columns.line_for({**own, **in_path})
-    return whole
+        extended.column_types = exact_columns.line_for({**file_types, **in_path})
+    return extended
 
 
 class WithColumns(ReadFormat):
@@ -316,10 +322,12 @@ class WithColumns(ReadFormat):
         return self.read_wanted(part, reader, ALL)
 
     def read_wanted(self, part: Slice, reader: Reader, wanted: Wanted) -> Iterator[Batch]:
-        own = self._format.of_file(part.path)
-        read = getattr(own, "read_wanted", None)
-        batches: Iterator[Batch] = read(part, reader, wanted) if read else own.read(part, reader)
-        if not _texts(part.path) or getattr(own, "adds_partition_columns", False):
+        file_format = self._format.of_file(part.path)
+        read = getattr(file_format, "read_wanted", None)
+        batches: Iterator[Batch] = (
+            read(part, reader, wanted) if read else file_format.read(part, reader)
+        )
+        if not _texts(part.path) or getattr(file_format, "adds_partition_columns", False):
             return batches
         return (_with_columns(batch, part) for batch in batches)
 

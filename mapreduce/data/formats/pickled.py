@@ -104,7 +104,7 @@ class ReadPickle(ReadFormat):
         """Yield stored tables unchanged, and pairs as tables with columns `key` and `value`."""
         from mapreduce.data.formats.arrow import table_frames
 
-        for frame in _joined(one for one in self._frames(part, reader) if len(one.content)):
+        for frame in _joined(frame for frame in self._frames(part, reader) if len(frame.content)):
             yield table_frames.as_table(frame.content, place(part, frame.position))
 
     def _frames(self, part: Slice, reader: Reader) -> Iterator[Frame]:

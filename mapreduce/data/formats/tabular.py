@@ -105,7 +105,7 @@ def plain(value: Any) -> Any:
     if kind is dict:
         if are_plain(map(type, value.values())):
             return value.copy()
-        return {name: one if type(one) in IMMUTABLE else plain(one) for name, one in value.items()}
+        return {name: v if type(v) in IMMUTABLE else plain(v) for name, v in value.items()}
     if kind is list or kind is tuple:
         return value[:] if are_plain(map(type, value)) else kind(map(plain, value))
     if kind in IMMUTABLE:

@@ -12,13 +12,13 @@ from mapreduce.data.formats.pickled import TypedEncoder, WritePickle
 
 def encoder_factory(name: str, known: KnownTypes) -> Callable[[], formats.Encoder] | None:
     """Return a factory of type-aware encoders for a format, or None if it ignores types."""
-    written: Any = formats.writing(name)
-    if isinstance(written, WritePickle):
-        return functools.partial(TypedEncoder, written, known)
-    if getattr(written, "dicts", False):
-        return lambda: written.dict_encoder(lambda: exact_columns.complete_in(known.text))
+    write_format: Any = formats.writing(name)
+    if isinstance(write_format, WritePickle):
+        return functools.partial(TypedEncoder, write_format, known)
+    if getattr(write_format, "dicts", False):
+        return lambda: write_format.dict_encoder(lambda: exact_columns.complete_in(known.text))
     if not name.startswith("parquet"):
         return None
     from mapreduce.data.formats.parquet.writing import ParquetEncoder  # it needs pyarrow
 
-    return functools.partial(ParquetEncoder, written, known)
+    return functools.partial(ParquetEncoder, write_format, known)

@@ -95,7 +95,7 @@ class ReadJson(ReadJsonLines):
             yield values, positions
 
 
-def _first_line(text: Iterator[str], most: int) -> tuple[list[str], bool] | None:
+def _first_line(text: Iterator[str], limit: int) -> tuple[list[str], bool] | None:
     """Return the first non-blank line, and whether it is the only such line.
 
     The line is a list of fragments, without leading white space. Returns None if it is longer
@@ -106,7 +106,7 @@ def _first_line(text: Iterator[str], most: int) -> tuple[list[str], bool] | None
         line, end, rest = (piece if pieces else piece.lstrip(_SPACE)).partition("\n")
         if line:
             pieces.append(line)
-        if (most := most - len(line)) < 0:
+        if (limit := limit - len(line)) < 0:
             return None
         if end:
             return pieces, not (_NOT_SPACE.search(rest) or any(map(_NOT_SPACE.search, text)))
@@ -197,13 +197,13 @@ class _Parser:
 
     def _next_character(self) -> str:
         """Skip white space and peek at the next character, or "" at the end of the file."""
-        while not (found := _NOT_SPACE.search(self._text, self._at)):
+        while not (match := _NOT_SPACE.search(self._text, self._at)):
             self._advance(len(self._text))
             if not self._read_on():
                 return ""
-        self._position += found.start() - self._at
-        self._at = found.start()
-        return found[0]
+        self._position += match.start() - self._at
+        self._at = match.start()
+        return match[0]
 
     def _advance(self, end: int) -> None:
         is_ascii = self._text.isascii()  # takes constant time: Python stores a flag
@@ -232,10 +232,10 @@ class _Parser:
 
     def _invalid(self, reason: str) -> BadRecord:
         rest = self._text[self._at : self._at + 40]
-        found = (
+        context = (
             f"the text there is {shown(rest)}" if rest else "the file ends there: is it cut off?"
         )
-        return BadRecord(f"{place(self._part, self._position)}: not JSON: {reason}; {found}")
+        return BadRecord(f"{place(self._part, self._position)}: not JSON: {reason}; {context}")
 
     def _too_long(self, position: int) -> BadRecord:
         return BadRecord(

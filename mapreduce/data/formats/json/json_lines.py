@@ -66,7 +66,7 @@ class ReadJsonLines(LineFormat):
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
         """Read a slice as Arrow tables, with a column for each key of the JSON objects."""
-        return self.tables(part, lambda one: self._lines(one, reader))
+        return self.tables(part, lambda section: self._lines(section, reader))
 
     def batches(self, part: Slice, parsed: Iterable[Values]) -> Iterator[Batch]:
         """Convert a slice's parsed values to batches of records."""
@@ -82,17 +82,17 @@ class ReadJsonLines(LineFormat):
         """Read a slice as Arrow tables, using `parse`, which accepts any slice of the file."""
         from mapreduce.data.formats.arrow.json_tables import read_tables
 
-        return read_tables(part, lambda one: map(self._objects, parse(one)))
+        return read_tables(part, lambda section: map(self._objects, parse(section)))
 
     def _lines(self, part: Slice, reader: Reader) -> Iterator[Values]:
         parse = _values_or_bytes if self.invalid == "bytes" else _values
         return (parse(block, self.max_depth) for block in self.blocks(part, reader))
 
     def _objects(self, parsed: Values) -> tuple[list[Any], list[int]]:
-        found, positions = parsed
+        values, positions = parsed
         if self.values:
-            found = [one if type(one) is dict else {"value": one} for one in found]
-        return found, list(positions)
+            values = [value if type(value) is dict else {"value": value} for value in values]
+        return values, list(positions)
 
 
 @dataclass(frozen=True)
@@ -123,7 +123,7 @@ def _values_or_bytes(block: TextBlock, max_depth: int) -> Values:
         return _values(block, max_depth)
     lines = io.BytesIO(block.utf8()).readlines()
     filled = [(line, at) for line, at in zip(lines, block.positions()) if line.strip()]
-    return [_value_or_bytes(block, *one, max_depth) for one in filled], [at for _, at in filled]
+    return [_value_or_bytes(block, *entry, max_depth) for entry in filled], [at for _, at in filled]
 
 
 def _value_or_bytes(block: TextBlock, line: bytes, position: int, max_depth: int) -> Any:
