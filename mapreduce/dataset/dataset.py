@@ -147,6 +147,7 @@ class Dataset(Computable[T_co]):
           and times match however a folder spells them, and a date stands for its midnight. A time
           with a zone is refused for folders without one, and the reverse. The float 12.0 also finds
           the folder of 12. Other values must be spelled as in the folder.
+        - `unknown` arguments are refused. Options such as pandas' `sep` belong in `format`.
 
         Columns that the pipeline does not use are not read:
         see docs/reference/dataset-methods.md#unused-columns.
