@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.public.test_api_examples import API_MODULES
+
 ROOT = Path(__file__).parents[1]
 MODULES = [
     ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__")
@@ -20,7 +22,7 @@ DOCUMENTS = [
 ]
 
 
-@pytest.mark.parametrize("name", MODULES)
+@pytest.mark.parametrize("name", [name for name in MODULES if name not in API_MODULES])
 def test_examples_in_docstrings_are_true(name: str) -> None:
     linecache.clearcache()  # before each docstring, doctest's debugger checks all cached files
     runner = doctest.DocTestRunner(verbose=False)
