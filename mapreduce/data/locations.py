@@ -42,7 +42,7 @@ _URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*(://|::.*://)")
 
 
 def is_url(path: str) -> bool:
-    """True for paths that fsspec opens.
+    """Return whether a path is a URL for fsspec.
 
     >>> is_url("s3://books/emma.txt"), is_url("zip://emma.txt::books.zip"), is_url("std::map")
     (True, True, False)
@@ -51,7 +51,7 @@ def is_url(path: str) -> bool:
 
 
 def is_open_file(path: str) -> bool:
-    """True for paths that are valid in one process only: stdin, and a shell's <(command).
+    """Return whether a path is valid in only one process, like stdin or a shell's <(command).
 
     >>> is_open_file("-"), is_open_file("/dev/fd/63"), is_open_file("/dev/null")
     (True, True, False)
@@ -60,7 +60,7 @@ def is_open_file(path: str) -> bool:
 
 
 def is_scan(path: str) -> bool:
-    """True for scan:PREFIX, unless a local file, folder or glob has that name."""
+    """Return whether a path has the form scan:PREFIX and matches no local file or folder."""
     if not path.startswith(SCAN) or is_url(path) or os.path.lexists(path):
         return False
     return not any(glob.iglob(path, recursive=True))  # noqa: PTH207
@@ -98,7 +98,7 @@ def source_for(kind: Files, spec: InputSpec) -> Source:
 
 
 def is_uploaded(path: str) -> bool:
-    """True for the inputs that a Python program uploads to a cluster: relative plain paths.
+    """Return whether an input is a relative plain path, which programs upload to a cluster.
 
     >>> [is_uploaded(path) for path in ("books/*", "/books", "keys:a", "s3://books", "-")]
     [True, False, False, False, False]

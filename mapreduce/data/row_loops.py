@@ -14,7 +14,7 @@ def classes_of(values: Iterable[Any]) -> set[type]:
 
 
 def has_plain_values(row: dict[Any, Any]) -> bool:
-    """True if all values have `IMMUTABLE` types. `row` must not be of a subclass of dict."""
+    """Return whether all values have `IMMUTABLE` types. `row` must not be a dict subclass."""
     return are_plain(map(type, row.values()))
 
 

@@ -44,7 +44,7 @@ def check_key_fields(count: int) -> None:
 
 
 def alternates(block: bytes, separator: bytes) -> bool:
-    """True if every line has exactly one separator."""
+    """Return whether every line in `block` contains exactly one separator."""
     marks = block.translate(None, _all_but(separator + b"\n"))
     return marks == (separator + b"\n") * (len(marks) // 2)
 

@@ -1,1 +1,1 @@
-"""Rows of fields with a delimiter: the formats "csv" and "tsv"."""
+"""The formats "csv" and "tsv". Read `rows.py` first, or `row_writing.py` for output."""

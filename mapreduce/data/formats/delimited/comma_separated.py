@@ -47,12 +47,14 @@ from mapreduce.errors import BadRecord
 
 BATCH_ROWS = 4096
 LARGE_BYTES = 32 << 20
-"""With split=large, larger files are split."""
+"""The size above which a CSV file is split among tasks when the option is split=large."""
 
 _LONE_CR = re.compile(r"\r(?!\r?\n|\Z)")
 _CR = "\ud800"
-"""Replaces each lone CR before csv.reader gets the text, because csv.reader would end the line
-there. It can't occur in a file: it is half of a surrogate pair."""
+"""A placeholder for a lone CR, which csv.reader would otherwise treat as a line end.
+
+It is half of a surrogate pair, so it can't occur in a decoded file.
+"""
 _MISLEADING = re.compile(r"[;|\t\ufeff]")
 _SPECIAL = re.compile(r'[,"\r\n]')
 _FOR_EXCEL = re.compile(r'sep=([^"\r])')
@@ -60,7 +62,7 @@ _FOR_EXCEL = re.compile(r'sep=([^"\r])')
 
 @dataclass(frozen=True, kw_only=True)
 class ReadCsv(ReadRows):
-    """(position, fields). By default the delimiter is the comma, unless the file shows another."""
+    """Reads each CSV row as (byte offset, fields), detecting the delimiter if none is set."""
 
     escapes: bool = False
     delimiter: str | None = None
@@ -82,7 +84,8 @@ class ReadCsv(ReadRows):
 
     def divides(self, size_bytes: int) -> bool:
         is_wanted = size_bytes > LARGE_BYTES if self.split == "large" else self.split
-        # With both options, the conversion of escapes and the parser disagree on opening quotes.
+        # With both `escapes` and `trim`, the escape converter and the parser would disagree
+        # about which quotes open a field.
         is_possible = super().splittable and not (self.escapes and self.trim)
         return is_wanted and is_possible and not self.splittable
 
@@ -101,7 +104,7 @@ class ReadCsv(ReadRows):
         return _delimiter(self.delimiter)
 
     def check_header(self, part: Slice, names: Row, rows: list[Row]) -> None:
-        if self.delimiter is None:  # else the job has chosen it
+        if self.delimiter is None:  # a delimiter that the user has set is not questioned
             super().check_header(part, names, rows)
 
     @property
@@ -130,7 +133,7 @@ class ReadCsv(ReadRows):
                 continue
             unparsed = iter(some)
             while operator.length_hint(unparsed):
-                # It may take more lines than `some` has, if a row has several.
+                # The parser may read past this chunk of lines, because a row can span lines.
                 both = itertools.chain(unparsed, lines)
                 parsed = self._csv_reader(both, self.separator, strict=True)
                 rows, positions = self._next_rows(part, parsed, state, of_rows)
@@ -188,7 +191,7 @@ class ReadCsv(ReadRows):
         parsed = self._csv_reader(texts, delimiter, strict=False)
         rows = {}
         line = 0
-        with contextlib.suppress(csv.Error):  # it is raised when the row is read
+        with contextlib.suppress(csv.Error):  # the error is reported later, when the row is read
             for row in parsed:
                 is_cut = parsed.line_num == len(lines) and row and row[-1].endswith("\n")
                 if not is_cut:
@@ -197,7 +200,7 @@ class ReadCsv(ReadRows):
         return rows
 
     def _next_rows(self, part: Slice, parsed: Any, state: "_LineState", batcher: Batcher) -> Rows:
-        """The first rows of a new reader. `state.starts` must begin with its first line."""
+        """Read a batch of rows from a new csv.reader, whose first line is `state.starts[0]`."""
         rows: list[Row] = []
         reason = ""
 
@@ -209,7 +212,7 @@ class ReadCsv(ReadRows):
         try:
             with _fields_up_to(self.max_line_bytes if part.is_output else 0):
                 batcher.take(parsed, BATCH_ROWS, take)
-        except csv.Error as error:  # `rows` has the valid ones before it
+        except csv.Error as error:  # `rows` keeps the valid rows before the error
             reason = str(error)
         simple = not reason and parsed.line_num == len(rows)
         lines = range(len(rows) + 1) if simple else _first_lines(rows)
@@ -227,7 +230,10 @@ class ReadCsv(ReadRows):
 
 @contextlib.contextmanager
 def _fields_up_to(characters: int) -> Iterator[None]:
-    """Raises the csv module's limit, which guards against open quotes. Our files have none."""
+    """Temporarily raise the csv module's field size limit to at least `characters`.
+
+    The limit guards against unclosed quotes, which the output of our own jobs never contains.
+    """
     before = csv.field_size_limit()
     csv.field_size_limit(max(before, characters))
     try:
@@ -238,16 +244,16 @@ def _fields_up_to(characters: int) -> Iterator[None]:
 
 @dataclass
 class _LineState:
-    """What we must know about the lines that csv.reader has received."""
+    """Bookkeeping about the lines that have been decoded for csv.reader."""
 
     starts: list[int] = field(default_factory=list)
-    """The positions of lines in the file."""
+    """The byte offset of each line that has not yet been returned as part of a row."""
     has_lone_cr: bool = False
     """True if any line contains `_CR`."""
 
 
 def _lines(blocks: Iterable[TextBlock], state: _LineState) -> Iterator[list[str]]:
-    """The lines of each block with their newlines."""
+    """Yield each block's lines, with their newlines, and record their offsets in `state`."""
     for block in blocks:
         text = block.text()
         if "\r" in text and (replaced := _LONE_CR.sub(_CR, text)) != text:
@@ -263,7 +269,7 @@ def _lines(blocks: Iterable[TextBlock], state: _LineState) -> Iterator[list[str]
 
 @dataclass(frozen=True, kw_only=True)
 class WriteCsv(WriteRows):
-    """Rows in Python's default dialect, but with LF as line end."""
+    """Writes CSV in Python's default dialect, but with LF as the line end."""
 
     suffix: ClassVar[str] = ".csv"
     delimiter: str = "comma"
@@ -285,25 +291,26 @@ class WriteCsv(WriteRows):
         writer.writerows(rows)
         if self.escapes:
             lines = [_escaped(line) for line in lines]
-        if lines and _FOR_EXCEL.fullmatch(lines[0][:-2]):  # it may be the first of its file
+        # Quote a row such as "sep=;", which would set the delimiter if it began the file.
+        if lines and _FOR_EXCEL.fullmatch(lines[0][:-2]):
             lines[0] = self._in_quotes(rows[0], lambda _: True) + "\r\n"
         return [line[:-2] + "\n" for line in lines]
 
     def write_columns(self, columns: Sequence[Column]) -> bytes:
         escapes = {"\\": "\\\\", '"': '\\"'} if self.escapes else {'"': '""'}
         data = columnar.printing.csv_lines(columns, _delimiter(self.delimiter), escapes)
-        if data.startswith(b"sep="):  # see `lines`
+        if data.startswith(b"sep="):  # `lines` must quote what looks like Excel's delimiter line
             raise NeedsRows
         return data
 
     def header_line(self, names: list[Any]) -> str:
-        """Without quotes, a reader might take a sign in a name for the delimiter."""
+        """Format the header, quoting names with characters that could pass for a delimiter."""
         if self.delimiter == "comma" and any(_MISLEADING.search(str(name)) for name in names):
             return self._in_quotes(names, _MISLEADING.search) + "\n"
         return super().header_line(names)
 
     def _in_quotes(self, row: list[Any], is_chosen: Callable[[str], object]) -> str:
-        """A row without its end, in which the chosen fields are in quotes, besides the usual."""
+        """Format a row without a newline, also quoting the fields for which `is_chosen`."""
         texts = ("" if field is None else str(field) for field in row)
         line = _delimiter(self.delimiter).join(
             '"' + text.replace('"', '""') + '"'
@@ -314,7 +321,7 @@ class WriteCsv(WriteRows):
         return _escaped(line) if self.escapes else line
 
     def reads_back(self) -> ReadFormat:
-        # A reader that is not told the delimiter might find another one in the header.
+        # Name the delimiter explicitly if detection could be misled by the header.
         is_plain = not self.dicts and not any(sign in self.header for sign in ";\t|")
         return ReadCsv(
             pairs=self.keys,
@@ -327,8 +334,7 @@ class WriteCsv(WriteRows):
 
 
 def _first_lines(rows: list[Row]) -> Sequence[int]:
-    """The index of the first line of each row, and of the line after the last row. A row has one
-    line more than its fields have newlines."""
+    """Return the index of each row's first line, followed by the total number of lines."""
     lines = (1 + sum(field.count("\n") for field in row) for row in rows)
     return list(itertools.accumulate(lines, initial=0))
 
@@ -361,7 +367,7 @@ def _with_doubled_quotes(lines: Iterable[str], delimiter: str) -> Iterator[str]:
         while at < len(line):
             if is_open:
                 inside = _INSIDE.match(line, at)
-                assert inside is not None  # the pattern also matches nothing
+                assert inside is not None  # the pattern matches the empty string
                 done.append(_ESCAPE.sub(lambda escape: _DOUBLED[escape[1]], inside[1]) + inside[2])
                 is_open = not inside[2]
                 at = inside.end()

@@ -1,7 +1,7 @@
-"""The option formulas=escape: a ' before each text that a spreadsheet might run as a formula.
+"""The option formulas=escape, which prefixes ' to fields that a spreadsheet might execute.
 
-Source of the signs: OWASP, "CSV Injection". Numbers stay, also in texts, because all fields of CSV
-are texts until they get types.
+The dangerous first characters are from OWASP, "CSV Injection". Numbers are not escaped, even
+in strings, because numbers that were read from CSV without types are strings.
 """
 
 import re
@@ -16,7 +16,7 @@ _is_number = re.compile(_NUMBER).fullmatch
 
 
 def escape(field: Any) -> Any:
-    """An object counts as its `str`, which is what the file gets.
+    """Prefix ' to a field if its `str` could be a spreadsheet formula.
 
     >>> [escape(field) for field in ("=1+1", "-1+1", "-1.5", -2, None)]
     ["'=1+1", "'-1+1", '-1.5', -2, None]
@@ -26,6 +26,6 @@ def escape(field: Any) -> Any:
 
 
 def escape_column(column: Column) -> Column:
-    """A column that is printed as the `escape` of each value. Raises `NeedsRows`."""
+    """Apply `escape` to a whole column. Raises `NeedsRows` if it must be done row by row."""
     has_sign = f"^[{re.escape(''.join(_SIGNS))}]"
     return columnar.printing.with_prefix(column, "'", where=has_sign, unless=f"^{_NUMBER}$")

@@ -1,4 +1,4 @@
-"""Finds the header and the delimiter of a table in its first rows, as people save them.
+"""Detects the header row and the delimiter of a CSV file from its first rows.
 
     Sales in March;;            a title: rows with at most one filled cell
     ;;                          a gap
@@ -17,27 +17,27 @@ from typing import NamedTuple
 Row = list[str]
 
 TITLE_ROWS = 20
-"""The most rows above a header."""
+"""The maximum number of title rows above a header."""
 _ROWS_WITHOUT_GAP = 2
-"""The most rows of a title that no empty row ends: a heading and a subtitle."""
+"""The maximum number of title rows if no blank row follows them: a heading and a subtitle."""
 _LEAST_FIT, _LEAST_TITLED_FIT = 0.5, 0.8
 """With fewer fitting rows a character is no delimiter; with more, the other rows are errors. It
 takes more if the first line lacks the character, and may be the name of the only column."""
 _NUMBER = re.compile(r"\W*\d[\d\W]*")
-"""Also amounts, dates and times: digits, and no letter."""
+"""Matches a cell with digits and no letters: a number, amount, date or time."""
 _PERIOD = re.compile(r"(19|20)\d\d([-/.]\d\d?){0,2}")
-"""Years and dates are common names of columns."""
+"""Matches years and dates, which are common column names although they look like numbers."""
 
 
 class Header(NamedTuple):
-    """The index of the row with the names. If it is not certain, the first row may have them."""
+    """The index of the header row. If not `is_certain`, row 0 could be the header instead."""
 
     row: int = 0
     is_certain: bool = True
 
 
 def find_header(rows: Sequence[Row]) -> Header:
-    """The header among the first rows of a table. A blank line is a row without fields.
+    """Find the header among the first rows of a file. A blank line is an empty row.
 
     >>> find_header([["Sales", ""], [], ["name", "city"], ["Ann", "Oslo"]])
     Header(row=2, is_certain=True)
@@ -52,14 +52,15 @@ def find_header(rows: Sequence[Row]) -> Header:
     above = rows[:at]
     names = rows[at]
     below = [row for row in rows[at + 1 :] if _filled(row)]
-    if 2 * sum(_filled(row) > 1 for row in below) < len(below):  # one column, and some notes
+    # Most rows have one cell, so this is a single column with occasional notes beside it.
+    if 2 * sum(_filled(row) > 1 for row in below) < len(below):
         return Header()
     may_be_names = not any(_is_number(name) and not _PERIOD.fullmatch(name) for name in names)
     if not any(map(_filled, above)):
         return Header(at) if may_be_names else Header()
     has_gap = not _filled(above[-1])
     names_numbers = _names_numbers(names, below)
-    if any(_filled(row) > 1 for row in above):  # notes, or another table
+    if any(_filled(row) > 1 for row in above):  # the rows above are notes or another table
         return Header(at, False) if may_be_names and (has_gap or names_numbers) else Header()
     if has_gap:
         return Header(at, may_be_names and (bool(below) or len(names) > 2))
@@ -70,14 +71,14 @@ def find_header(rows: Sequence[Row]) -> Header:
 
 
 def _first_full_row(rows: Sequence[Row]) -> int:
-    """The index of the first row with several cells that is as wide as the last ones; else 0."""
+    """Return the index of the first multi-cell row as wide as the last rows, or else 0."""
     widths = {at: _width(row) for at, row in enumerate(rows) if _filled(row) > 1}
     usual = statistics.median_high(list(widths.values())[-3:] or [0])
     return next((at for at, width in widths.items() if width >= usual and at <= TITLE_ROWS), 0)
 
 
 def _names_numbers(names: Row, below: Sequence[Row]) -> bool:
-    """True if a row has only words, and a column below it has only numbers."""
+    """Return whether `names` are all words, and some column below them is all numbers."""
     if not all(name.strip() for name in names) or any(map(_is_number, names)):
         return False
     columns = ([cell for cell in column if cell.strip()] for column in zip(*below))
@@ -93,7 +94,7 @@ def _filled(row: Row) -> int:
 
 
 def _width(row: Row) -> int:
-    """The number of fields up to the last filled one."""
+    """Count a row's fields, ignoring trailing blank ones."""
     return next((at for at in range(len(row), 0, -1) if row[at - 1].strip()), 0)
 
 
@@ -101,7 +102,7 @@ def _width(row: Row) -> int:
 
 
 class Reading(NamedTuple):
-    """The first rows of a table as one delimiter divides them."""
+    """The first rows of a file, parsed with one candidate delimiter."""
 
     delimiter: str
     rows: Sequence[Row]
@@ -113,18 +114,18 @@ class Reading(NamedTuple):
 
     @property
     def fit(self) -> float:
-        """The fraction of the rows that have a field for each name."""
+        """The fraction of data rows that have as many fields as the header."""
         below = [row for row in self.rows[self.header.row + 1 :] if len(row) > 1 or _filled(row)]
         return statistics.fmean([len(row) == len(self.names) for row in below] or [1])
 
     @property
     def is_at_top(self) -> bool:
-        """True if the header is the first row, or the first after a gap."""
+        """True if the header is the first row, or directly follows a blank row."""
         return self.header.row == 0 or not _filled(self.rows[self.header.row - 1])
 
     @property
     def is_table(self) -> bool:
-        """False if the file is better read as one column, whose texts may contain the delimiter."""
+        """False if the file is more likely one column whose values contain the delimiter."""
         if len(self.names) < 2:
             return False
         if len(self.rows[0]) != 1:
@@ -134,7 +135,7 @@ class Reading(NamedTuple):
 
     @property
     def rank(self) -> tuple[bool, bool, bool, float]:
-        """Higher for a better reading."""
+        """A sort key that is higher for a more plausible delimiter."""
         cuts_quotes = any('"' in name for name in self.names)
         return self.fit == 1, not cuts_quotes, self.is_at_top, self.fit
 
@@ -144,7 +145,7 @@ class Reading(NamedTuple):
         return all(name.startswith(" ") for name in self.names[1:])
 
     def beats(self, other: "Reading") -> bool:
-        """True if it is plainly better than a reading that fits the rows as well."""
+        """Return whether this delimiter is clearly better than another of equal `rank`."""
         more_names = len(self.names) - len(other.names)
         if self.is_punctuation != other.is_punctuation:
             return other.is_punctuation and (more_names >= 0 or self.delimiter == ",")
@@ -153,7 +154,7 @@ class Reading(NamedTuple):
 
 
 def best_delimiters(readings: Iterable[Reading]) -> list[str]:
-    """The delimiter of a table; none if it has one column, several if they fit equally well."""
+    """Return the most plausible delimiters: none for one column, several for a tie."""
     tables = [reading for reading in readings if reading.is_table]
     top = max((table.rank for table in tables), default=None)
     best = [table for table in tables if table.rank == top]

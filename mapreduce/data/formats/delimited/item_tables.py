@@ -1,4 +1,4 @@
-"""When a `Dataset` gets CSV and TSV as tables, and with which columns."""
+"""Decides whether a `Dataset` parses CSV and TSV into Arrow tables, and which columns."""
 
 import functools
 import importlib.util
@@ -15,17 +15,24 @@ from mapreduce.data.locations import file_name
 from mapreduce.data.slices import Slice
 
 LEAST_BYTES = 100_000
-"""Smaller files are faster as rows: each table has a fixed cost, and pyarrow must be loaded."""
+"""The minimum average file size for parsing into tables.
+
+Smaller files are faster as rows, because each table and loading pyarrow have a fixed cost.
+"""
 MOST_COLUMNS = 2000
-"""If more are read, rows are faster: each column of a table has a fixed cost, and a block of so
-wide a file has few rows."""
+"""The maximum number of columns to parse into tables.
+
+Wider files are faster as rows, because each column has a fixed cost and a block has few rows.
+"""
 COMPRESSION = 4
-"""A compressed file is taken to hold so many times its size."""
+"""The compression ratio that is assumed when estimating a file's uncompressed size."""
 
 
 def are_worthwhile(slices: Sequence[Slice]) -> bool:
-    """True if the files of these slices are large enough on average, and the libraries are there.
-    A task decides once for all its files, because rows don't become tables again."""
+    """Return whether the files are large enough for tables, and the libraries are installed.
+
+    A task decides once for all its files, because rows are never converted back to tables.
+    """
     return sum(map(_file_bytes, slices)) >= LEAST_BYTES * len(slices) and has_libraries()
 
 
@@ -41,25 +48,28 @@ def has_libraries() -> bool:
 
 
 def choose_columns(names: Sequence[str], in_path: Sequence[str], wanted: Wanted) -> Columns:
-    """The exact columns for a file with these `names`, and with partition columns `in_path`.
+    """Return the columns to produce, each marked as a string column or as unread.
+
+    `names` is the file's header, and `in_path` names its partition columns.
 
     >>> choose_columns(["id", "note"], ["year"], Wanted(("id", "year"), keeps_names=True))
     {'id': 'utf8', 'note': 'unread'}
     """
     has_all = set(wanted.names or ()) <= {*names, *in_path}
-    if wanted.keeps_names or not has_all:  # an error then lists the file's names
+    # If a wanted field is absent, keep all names so that the error can list them.
+    if wanted.keeps_names or not has_all:
         return {name: UNTYPED if wanted.includes(name) else UNREAD for name in names}
     return dict.fromkeys(filter(wanted.includes, names), UNTYPED)
 
 
 def read_names(columns: Columns) -> list[str] | None:
-    """Those of the `columns` that a table needs; None if they are too many."""
+    """Return the names of the columns to parse, or None if they are too many for a table."""
     names = [name for name, kind in columns.items() if kind != UNREAD]
     return names if len(names) <= MOST_COLUMNS else None
 
 
 def as_items(batch: TableBatch, columns: Columns) -> ItemBatch:
-    """For a table that has those of the `columns` that are read."""
+    """Convert a parsed table to an `ItemBatch`, filling the unread `columns` with nulls."""
     blank = columnar.arrays.nulls(batch.size)
     row = {
         name: blank if kind == UNREAD else batch.table.column(name).combine_chunks()

@@ -1,6 +1,7 @@
-"""Rows that need no parser: lines without quotes, which all have the same number of fields.
+"""A fast path for CSV lines that contain no quotes and have equal numbers of fields.
 
-Each is split when it is used. The fields of a whole batch would not fit the processor's cache.
+Each line is split only when it is used, because the fields of a whole batch would not fit in
+the CPU cache.
 """
 
 import csv
@@ -15,7 +16,7 @@ from mapreduce.data.formats.delimited.headers import Row
 @dataclass(frozen=True)
 class PlainRows(Sequence[Row]):
     lines: list[str]
-    """Without their ends."""
+    """The unsplit lines, without their newlines."""
     separator: str
 
     def split(self, lines: Iterable[str]) -> Iterator[Row]:
@@ -34,7 +35,7 @@ class PlainRows(Sequence[Row]):
 
 
 def plain_rows(lines: list[str], separator: str) -> PlainRows | None:
-    r"""The rows in lines with their ends. None if `csv.reader` might give others, or an error.
+    r"""Return lines as `PlainRows`, or None if `csv.reader` might treat them differently.
 
     >>> list(plain_rows(["a,b\r\n", ",d"], ",")), plain_rows(['"a,b"\n'], ",")
     ([['a', 'b'], ['', 'd']], None)

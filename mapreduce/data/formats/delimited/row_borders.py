@@ -1,19 +1,20 @@
 """Divides a CSV file between tasks, although its quoted fields may contain newlines.
 
-A line begins either between two rows or inside a quoted field, and only the beginning of the file
-tells which. So the file is divided into *cells* of 1 MiB, and the lines of a cell are read in both
-ways. The cell has a *border*, a place where a row certainly begins, if
+A line begins either between two rows or inside a quoted field, and only a parse from the
+start of the file can tell which. So the file is divided into *cells* of 1 MiB, and the lines
+of a cell are read under both assumptions. The cell has a *boundary*, a position where a row
+certainly begins, if
 
 - both readings end a row with the same line, or
 - one reading breaks the grammar, so that the other is the true one, or
 - a quoted field would fill the whole cell, which is more than `csv.reader` accepts by default.
 
-Some cells have none. A slice owns the cells that begin in it. Its rows are those from the first
-border in its cells up to the first border in a later cell.
+Some cells have no boundary. A slice owns the cells that begin in it. Its rows run from the
+first boundary in its cells up to the first boundary in a later cell.
 
-Borders follow from the file's bytes alone, so neighbours agree on them. The parser of each task
-checks that its last row ends at the border. So if all tasks succeed, they have read exactly the
-rows of one pass through the file.
+Boundaries depend only on the file's bytes, so neighbouring tasks agree on them. Each task's
+parser checks that its last row ends at the boundary. So if all tasks succeed, they have read
+exactly the rows of one pass through the file.
 """
 
 import re
@@ -26,11 +27,11 @@ from mapreduce.data.slices import Slice
 
 CELL_BYTES = 1 << 20
 FIELD_CHARACTERS = 128 << 10
-"""The default of `csv.field_size_limit`. Its present value may differ between tasks."""
+"""The default of `csv.field_size_limit`, used because its setting may differ between tasks."""
 
 
 class Quoting:
-    """Where quoted fields begin and end, with these options of the format."""
+    """Finds where quoted fields begin and end in one CSV dialect."""
 
     def __init__(self, delimiter: str, *, escapes: bool, trim: bool) -> None:
         self._delimiter = delimiter
@@ -38,8 +39,10 @@ class Quoting:
         self._content = re.compile(r'(?:[^"\\]+|\\.?|"")*' if escapes else r'(?:[^"]+|"")*', re.S)
 
     def ends_in_quotes(self, line: str, in_quotes: bool) -> bool | None:
-        """Whether a field is open after a line that begins `in_quotes` or not. None if the line
-        can't begin so.
+        """Return whether a quoted field is still open at the end of `line`.
+
+        `in_quotes` is the assumed state at the start of the line. Returns None if the line is
+        invalid under that assumption.
 
         >>> quoting = Quoting(",", escapes=False, trim=False)
         >>> quoting.ends_in_quotes('7,"two', False), quoting.ends_in_quotes('7,"two', True)
@@ -58,14 +61,14 @@ class Quoting:
             in_quotes = False
 
     def closing_quote(self, text: str, start: int) -> int:
-        """Its index, for a field that is open at `start`; the length of the text if it has none."""
+        """Return the index of the quote that closes the field open at `start`, or len(text)."""
         content = self._content.match(text, start)
-        assert content is not None  # the pattern also matches nothing
+        assert content is not None  # the pattern matches the empty string
         return content.end()
 
 
 def cells(part: Slice) -> list[tuple[int, int]]:
-    """The start and stop of each cell that a slice owns."""
+    """Return the byte range of each cell (1 MiB of the file) that begins in a slice."""
     starts = range(_next_cell(part.start), part.stop, CELL_BYTES)
     return [(start, min(start + CELL_BYTES, part.file_bytes)) for start in starts]
 
@@ -77,7 +80,10 @@ def _next_cell(position: int) -> int:
 def blocks_of_rows(
     part: Slice, lines_of: Callable[[Slice], Iterator[TextBlock]], quoting: Quoting
 ) -> Iterator[TextBlock]:
-    """The lines of the rows of a slice. `lines_of` returns all lines that begin in a slice."""
+    """Yield the blocks of lines between a slice's row boundaries.
+
+    `lines_of` returns all lines that begin in a given slice, regardless of quoting.
+    """
 
     def lines(start: int, stop: int) -> Iterator[TextBlock]:
         stop = min(stop, part.file_bytes)
@@ -103,10 +109,11 @@ def blocks_of_rows(
 
 
 def _border(cell: Sequence[TextBlock], quoting: Quoting) -> int | None:
-    """The position of a cell's border in the file."""
+    """Return the first offset in a cell at which a row certainly begins, or None."""
     text = "".join(block.text() for block in cell)
     if quoting.closing_quote(text, 0) == len(text):
         return cell[0].position if len(text) > FIELD_CHARACTERS else None
+    # Track the possible states: outside (False) or inside (True) a quoted field.
     readings = {False, True}
     for block in cell:
         lines = block.lines()
@@ -120,7 +127,7 @@ def _border(cell: Sequence[TextBlock], quoting: Quoting) -> int | None:
 
 
 def _divided(cell: Sequence[TextBlock], border: int) -> tuple[list[TextBlock], list[TextBlock]]:
-    """The lines before the border, and those from there on."""
+    """Split a cell's blocks into those before and those after a byte offset."""
     before = []
     after = []
     for block in cell:

@@ -37,15 +37,15 @@ from mapreduce.errors import BadRecord
 
 @dataclass
 class _Columns:
-    """Of a file with dicts=yes."""
+    """The columns seen so far while writing a file with dicts=yes."""
 
     names: dict[Any, None] = dataclasses.field(default_factory=dict)
     has_other_rows: bool = False
-    """True if values that are no dicts have their fields by position."""
+    """True if any row was not a dict, so that its fields were written by position."""
 
 
 class _RowEncoder(BlockEncoder):
-    """It also takes rows that are in columns."""
+    """A CSV or TSV encoder that accepts whole columns as well as pairs."""
 
     def __init__(
         self, form: "WriteRows", write: Callable[[list[Pair]], bytes], head: bytes
@@ -54,15 +54,17 @@ class _RowEncoder(BlockEncoder):
         self._form = form
 
     def add_columns(self, columns: Sequence[Column]) -> bytes | None:
-        """Like `add`, for tuples without keys. Returns None or raises `NeedsRows` if they have to
-        be added as pairs."""
+        """Encode rows that are given as columns, and return the output that is ready.
+
+        Returns None or raises `NeedsRows` if the caller must add the rows as pairs instead.
+        """
         if self._form.formulas == "escape":
             columns = list(map(escape_column, columns))
         return self.add_lines(self._form.write_columns(columns)) if columns else None
 
 
 class _DictEncoder(_RowEncoder):
-    """Its schema is the list of the names that the rows have set, as JSON."""
+    """The encoder for dicts=yes. Its `schema` is the list of column names, as JSON."""
 
     def __init__(
         self,
@@ -75,7 +77,7 @@ class _DictEncoder(_RowEncoder):
         super().__init__(form, functools.partial(write, self._columns), b"")
 
     def add_rows(self, row: Mapping[str, Column], rows: int) -> bytes | None:
-        """`add_columns` for dicts."""
+        """Encode dict rows that are given as named columns. Returns as `add_columns` does."""
         if not self._columns.names:
             self._set_names(row)
         if not row.keys() <= self._columns.names.keys():
@@ -102,9 +104,9 @@ class WriteRows(BlockFormat, ABC):
     """Base of output formats that write rows."""
 
     header: str = ""
-    """The names of the fields."""
+    """The comma-separated column names. With dicts=yes, "no" omits the header row."""
     dicts: bool = False
-    """Values are dicts, and the first of each file names the fields."""
+    """True if values are dicts. The first dict of each file then determines the header."""
     keys: bool = True
     key_fields: int = 1
     errors: Errors = "strict"
@@ -131,19 +133,22 @@ class WriteRows(BlockFormat, ABC):
         return _RowEncoder(self, self.write, self.head() if first_part else b"")
 
     def dict_encoder(self, known_names: Callable[[], Iterable[str]]) -> Encoder:
-        """For dicts=yes. A file that ends without rows has the `known_names` as its header."""
+        """Return an encoder for dicts=yes. An empty file has `known_names()` as its header."""
         write = self._write_dicts if self.has_header else self._write_without_header
         return _DictEncoder(self, write, known_names)
 
     def with_header(
         self, names: Sequence[str], blocks: Iterable[bytes], part_name: str, schema: str
     ) -> Iterator[tuple[bytes, int]]:
-        """A file that was written with dicts=yes and has that `schema`, with the columns `names`,
-        in blocks with their numbers of rows."""
+        """Rewrite a dicts=yes file with the columns `names`, yielding (block, row count).
+
+        `schema` is the JSON list of the file's current columns.
+        """
         encoder = self.dict_encoder(lambda: names)
         empty = dict.fromkeys(names)
         decoded = self.decode(blocks, part_name) if blocks else ()
-        own = json.loads(schema)  # in the header, these names may be escaped
+        # Use the schema's names, because those in the header row may be formula-escaped.
+        own = json.loads(schema)
         rows = (row.values() if self.has_header else row for _, row in decoded)
         pairs = ((None, empty | dict(zip(own, row))) for row in rows)
         for batch in blocks_for(encoder, pairs):
@@ -151,7 +156,7 @@ class WriteRows(BlockFormat, ABC):
         yield encoder.finish(), 0
 
     def _write_dicts(self, columns: _Columns, pairs: list[Pair]) -> bytes:
-        """Like `write`, with dicts=yes. The first call sets the names, and writes them too."""
+        """Encode pairs whose values are dicts. The first dict sets and writes the header."""
         names = columns.names
         head = b""
         rows: list[Pair] = []
@@ -165,7 +170,7 @@ class WriteRows(BlockFormat, ABC):
         return head + self.write(rows)
 
     def _write_without_header(self, columns: _Columns, pairs: list[Pair]) -> bytes:
-        """Each field of the dicts has one place. A new field comes after those before it."""
+        """Encode dict values without a header, ordering fields by their first appearance."""
         rows: list[Pair] = []
         for _, row in pairs:
             if not isinstance(row, dict):
@@ -177,14 +182,14 @@ class WriteRows(BlockFormat, ABC):
 
     @abstractmethod
     def lines(self, rows: list[list[Any]]) -> list[str]:
-        """The line of each row, with its newline. The fields are not bytes."""
+        """Format each row as a line with its newline. No field may be bytes."""
 
     @abstractmethod
     def write_columns(self, columns: Sequence[Column]) -> bytes:
-        """The `lines` of rows that are in columns. Raises `NeedsRows`."""
+        """Format whole columns as `lines` would format rows, or raise `NeedsRows`."""
 
     def escaped(self, fields: Iterable[Any]) -> list[Any]:
-        """What the option `formulas` makes of a row or a header."""
+        """Return the fields of a row or header, escaped if formulas=escape is set."""
         return list(map(escape, fields) if self.formulas == "escape" else fields)
 
     def header_line(self, names: list[Any]) -> str:
@@ -205,7 +210,7 @@ class WriteRows(BlockFormat, ABC):
 
     @property
     def _names(self) -> Row:
-        """Those of the option `header`."""
+        """The column names listed in the option `header`."""
         return self.header.split(",") if self.header and not self.dicts else []
 
     def _rows(self, pairs: Iterable[Pair]) -> Iterator[list[Any]]:

@@ -56,13 +56,13 @@ Rows = tuple[Sequence[Row], list[int]]
 OTHERS = ("comma", "semicolon", "tab", "pipe")
 """The delimiters that are detected in a header. Other characters occur in names too."""
 MOST_NAMES = 5_000_000
-"""Of a header. At this width, a single row takes seconds and most of a gigabyte."""
+"""The maximum number of header fields. Such a row takes seconds and most of a gigabyte."""
 _QUOTED = re.compile(rb'"[^"]*"')
 FOR_SPARK = 'with escapes=yes if it has \\" for a quote, as Spark writes it'
 
 
 class RaggedRow(bytes):
-    """The fields of a row that does not fit its header, as a line of CSV with its separator."""
+    """A row whose number of fields differs from the header's, re-encoded as a CSV line."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -79,7 +79,7 @@ class ReadRows(LineFormat):
     invalid: Literal["error", "bytes"] = "error"
 
     has_delimiter_line: ClassVar[bool] = False
-    """True if a first line may name the delimiter."""
+    """True if the format allows a first line such as "sep=;" to set the delimiter."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -137,11 +137,11 @@ class ReadRows(LineFormat):
 
     @abstractmethod
     def rows(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
-        """The rows in some blocks of a slice, including the header."""
+        """Parse blocks into batches of rows and their offsets, including the header row."""
 
     @abstractmethod
     def sample(self, lines: list[str]) -> dict[int, Row]:
-        """The rows in some lines by the index of their first line, as well as they can be read."""
+        """Parse sample lines leniently into {index of a row's first line: its fields}."""
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
         ahead = Lookahead(part, reader)
@@ -149,7 +149,7 @@ class ReadRows(LineFormat):
         yield from as_saved._batches(part, ahead, _Top(top, self.given_names))
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
-        """The records as tables with a column of texts for each name in the header."""
+        """Read a slice as Arrow tables, with a string column for each name in the header."""
         ahead = Lookahead(part, reader)
         as_saved, position = self._as_saved(part, ahead)
         top = _Top(position, self.given_names)
@@ -158,7 +158,7 @@ class ReadRows(LineFormat):
 
     @property
     def has_item_tables(self) -> bool:
-        """True if its records are dicts of texts that a column can hold."""
+        """True if the records are dicts of valid Unicode strings, which Arrow can hold."""
         return bool(self.header) and not self.pairs and self.errors != "surrogateescape"
 
     def read_wanted(self, part: Slice, reader: Reader, wanted: Wanted) -> Iterator[Batch]:
@@ -170,7 +170,7 @@ class ReadRows(LineFormat):
         as_saved, position = self._as_saved(part, ahead)
         top = _Top(position, self.given_names)
         in_path = hive.columns_in(part.path) if self.hive else ()
-        rejects = self.invalid == "bytes"  # a rejected row is kept whole
+        rejects = self.invalid == "bytes"  # a rejected row must keep all its fields
 
         @functools.cache
         def columns() -> exact_columns.Columns:
@@ -219,8 +219,11 @@ class ReadRows(LineFormat):
         *,
         keeps_ragged: bool = False,
     ) -> Iterator[Batch]:
-        """Tables with at least the `read_names`, which are asked for once the header is read. A
-        batch without rows, or with ragged ones, is not a table; nor is any if they are None."""
+        """Read a slice as tables that contain at least the columns `read_names()`.
+
+        `read_names` is called after the header is read. A plain `Batch` is yielded instead of
+        a table if it returns None, or if a batch is empty or has rows of the wrong length.
+        """
         from mapreduce.data.formats.arrow.tables import table_of_rows  # it needs pyarrow
 
         blocks = self._content(part, reader, top.position)
@@ -245,11 +248,11 @@ class ReadRows(LineFormat):
                     yield Batch(values, positions.__iter__)
 
     def end_of_rows(self, block: TextBlock) -> int:
-        """How many bytes at the beginning of a block are certainly whole rows."""
+        """Return the length of a prefix of `block` that certainly consists of whole rows."""
         return block.data.rfind(b"\n") + 1
 
     def parse_block(self, block: TextBlock, names: Row, read_names: Row) -> Any:
-        """Some columns of whole rows as a `pyarrow.Table`; None if Python must parse them."""
+        """Parse the columns `read_names` with pyarrow, or return None if Python must."""
         from mapreduce.data.formats.arrow import csv_blocks  # it needs pyarrow
 
         if block.encoding != UTF8 or self.trim:
@@ -258,7 +261,7 @@ class ReadRows(LineFormat):
         return csv_blocks.parse(block.data, names, read_names, self.separator, quotes=quotes)
 
     def _positions(self, block: TextBlock, rows: int) -> Iterable[int]:
-        """Those of the rows in a block that pyarrow has parsed."""
+        """Return the byte offsets of the rows in a block that pyarrow has parsed."""
         if block.data.count(b"\n") == rows:
             return itertools.islice(block.positions(), rows)
         return (at for _, positions in self.rows(block.part, [block]) for at in positions)
@@ -282,7 +285,7 @@ class ReadRows(LineFormat):
         *,
         keeps_ragged: bool = False,
     ) -> Iterator[tuple[Row, Sequence[Row], list[int]]]:
-        """The rows in some blocks of a slice, without the header, and the names of their fields."""
+        """Yield (column names, rows, offsets) for blocks of a slice, omitting the header."""
         batches = self._rows(part, blocks)
         if self.header and not top.names:
             head = self._top_blocks(part, reader, top.position)
@@ -322,7 +325,8 @@ class ReadRows(LineFormat):
             )
         else:
             remedy = f"correct the row, or read rows as lists with {self.advice(part, header='no')}"
-        if any(str(field).endswith("\\") for field in set(row)):  # it was in front of a quote
+        # A trailing backslash suggests an escaped quote that was taken to close the field.
+        if any(str(field).endswith("\\") for field in set(row)):
             return f"{remedy}, or as csv {FOR_SPARK}"
         if len(names) == 1:
             return (
@@ -341,8 +345,10 @@ class ReadRows(LineFormat):
         )
 
     def _as_saved(self, part: Slice, ahead: Lookahead) -> tuple[Self, int]:
-        """The format with the options that the head of the file shows, and the position of its
-        header or first row. Both are the same for all slices."""
+        """Detect a file's dialect from its first bytes, with the same result for every slice.
+
+        Returns this format with the detected options, and the offset of the header or first row.
+        """
         head = ahead.head() if self.header or self.has_delimiter_line else b""
         found = self.as_written() if part.is_output else self
         lines = sampled_lines(self, part.path, head)
@@ -363,20 +369,22 @@ class ReadRows(LineFormat):
         return found, lines.positions[first] if self.header_line <= 1 else 0
 
     def as_written(self) -> Self:
-        """The format for a file that a job has written: it has no title."""
+        """Return this format adjusted for a job's own output, which has no title rows."""
         return dataclasses.replace(self, header=1) if self.header is True else self
 
     def with_delimiter(self, part: Slice, lines: list[str]) -> tuple[Self, int]:
-        """The format with the delimiter that the first `lines` of a file show, and the index of the
-        first line that may be a row."""
+        """Detect the delimiter from a file's first `lines`.
+
+        Returns the adjusted format, and the index of the first line that may be a row.
+        """
         return self, max(0, self.header_line - 1)
 
     def header_in(self, rows: list[Row]) -> Header:
-        """The header among the first rows, from the line that the option `header` names."""
+        """Locate the header in `rows`: by detection with header=yes, or else in row 0."""
         return find_header(rows) if self.header is True else Header()
 
     def _find_header(self, part: Slice, lines: list[str], first: int) -> int:
-        """The index of the line with the names, from `first` on. Refuses a doubtful header."""
+        """Return the index of the header line, from `first` on. Raise if it is ambiguous."""
         sample = self.sample(lines[first:])
         if not sample:
             return first
@@ -395,8 +403,10 @@ class ReadRows(LineFormat):
         return line
 
     def check_header(self, part: Slice, names: Row, rows: list[Row]) -> None:
-        """Refuse a header with a single name if that contains another delimiter, and each of the
-        `rows` below contains it too."""
+        """Raise `BadRecord` if the file seems to use a different delimiter.
+
+        That is the case if the header is one name, and it and all `rows` contain that delimiter.
+        """
         if len(names) != 1:
             return
         own = self.separator
@@ -411,8 +421,7 @@ class ReadRows(LineFormat):
                 )
 
     def _content(self, part: Slice, reader: Reader, top: int) -> Iterator[TextBlock]:
-        """The blocks of lines in a slice, without those before the position `top`, and those above
-        the line that the option `header` names."""
+        """Yield a slice's blocks, skipping lines before offset `top` or above the header."""
         above = max(0, self.header_line - 1)
         at_top = part.start == 0
         for block in self.blocks(part, reader):
@@ -436,15 +445,18 @@ class ReadRows(LineFormat):
             raise ends_with_cr(block.part)
 
     def _top_blocks(self, part: Slice, reader: Reader, position: int) -> Iterator[TextBlock]:
-        """Some lines of a slice's file, from its header at `position` on."""
+        """Return blocks that start at the file's header, which is at offset `position`."""
         top = msgspec.structs.replace(part, start=0, stop=position + 1, starts_record=True)
         return self._content(top, reader, position)
 
     def _names(
         self, part: Slice, batches: Iterator[Rows], head: Iterable[TextBlock]
     ) -> tuple[Row, Iterator[Rows]]:
-        """The names in the header, and the rows of the slice without it. Only a slice that does not
-        begin its file reads the `head`."""
+        """Return the header's names, and the slice's rows without the header.
+
+        The first slice of a file finds the header in `batches`. Later slices read it from
+        `head`.
+        """
         first = self._rows(part, head) if part.start > 0 else batches
         rows, positions = next((batch for batch in first if batch[0]), ([], []))
         if not rows:
@@ -480,16 +492,16 @@ class ReadRows(LineFormat):
 
 @dataclass
 class _Top:
-    """The top of a table."""
+    """Where a file's table begins, and its column names."""
 
     position: int
-    """Where its header or first row begins in the file."""
+    """The byte offset of the header, or of the first row if there is no header."""
     names: Row = field(default_factory=list)
-    """Empty until the header is read."""
+    """The column names. Unless the user gave them, this is empty until the header is read."""
 
 
 def _batch(rows: Sequence[Row], positions: list[int], names: Row | None) -> Batch:
-    """Its records are dicts with these `names`, or else lists."""
+    """Return a batch of the rows as dicts with the keys `names`, or as lists without `names`."""
     make: Any = iter if names is None else functools.partial(dicts_of, names)
     if isinstance(rows, PlainRows):
         return Batch(rows.lines, positions.__iter__, lambda lines: make(rows.split(lines)))
@@ -497,8 +509,9 @@ def _batch(rows: Sequence[Row], positions: list[int], names: Row | None) -> Batc
 
 
 def _numbered(names: Row) -> Row:
-    """The names in a header. Spreadsheets save columns without a name; all but the first of these
-    get the name that pandas gives them.
+    """Name a header's unnamed columns, except the first, as pandas does.
+
+    Spreadsheets often save such columns.
 
     >>> _numbered(["shop", "", "sold", ""])
     ['shop', '', 'sold', 'Unnamed: 3']
@@ -512,7 +525,10 @@ def _numbered(names: Row) -> Row:
 
 
 def _with_header_apart(blocks: Iterator[TextBlock]) -> Iterator[TextBlock]:
-    """Python parses the block with the header, so that block gets only one line."""
+    """Split off the first line as its own block, so that pyarrow can parse the rest.
+
+    The block that contains the header is always parsed by Python.
+    """
     for block in itertools.islice(blocks, 1):
         rest = _without_line(block)
         yield whole_rows.between(block, 0, rest.position - block.position)
@@ -521,22 +537,22 @@ def _with_header_apart(blocks: Iterator[TextBlock]) -> Iterator[TextBlock]:
 
 
 def _without_line(block: TextBlock) -> TextBlock:
-    """A block without its first line."""
+    """Return a block without its first line."""
     return whole_rows.between(block, block.data.find(b"\n") + 1 or len(block.data))
 
 
 def _without_header(header: int, rows: Sequence[Row], positions: list[int]) -> Rows:
-    """The rows without the one at the position `header`."""
+    """Drop the first row if it is the header, which is at byte offset `header`."""
     return (rows[1:], positions[1:]) if positions[:1] == [header] else (rows, positions)
 
 
 def _all_fit(rows: Sequence[Row], names: Row) -> bool:
-    """True if each row has as many fields as the header."""
+    """Return whether every row has as many fields as the header."""
     return set(map(len, rows[:1] if isinstance(rows, PlainRows) else rows)) <= {len(names)}
 
 
 def _not_blank(rows: Sequence[Row], positions: list[int]) -> Rows:
-    """The rows without lines of spaces."""
+    """Drop the rows that are lines of only white space."""
     kept = [
         (row, at)
         for row, at in zip(rows, positions)

@@ -1,4 +1,4 @@
-"""The first lines of a table, from which every slice learns how the file was saved."""
+"""Samples the first lines of a CSV or TSV file, from which every slice detects its dialect."""
 
 import dataclasses
 import itertools
@@ -14,14 +14,14 @@ _QUOTED = re.compile(r'"[^"]*(?:"|\Z)')
 
 
 class SampledLines(NamedTuple):
-    """Lines without their ends."""
+    """The first lines of a file, without newlines, and their byte offsets."""
 
     texts: list[str]
     positions: list[int]
     """The position of each line in the file, and finally the end of the last one."""
 
     def end_with_cr(self, *, has_quoting: bool) -> bool:
-        """True if they are really one line, in which CR alone separates several."""
+        """Return whether the file separates its lines with CR alone instead of LF."""
         text = "\n".join(self.texts)
         if "\r" not in text:
             return False
@@ -30,13 +30,17 @@ class SampledLines(NamedTuple):
 
 
 def sampled_lines(line_format: LineFormat, path: str, head: bytes) -> SampledLines:
-    """The first lines in the head of a file. A line that goes on after the head is left out, unless
-    it is the first. A binary file has none: its error comes when it is read."""
+    """Return the first lines in `head`, which is the beginning of a file.
+
+    A line that continues past `head` is omitted, unless it is the first. A binary file yields
+    no lines, and its error is raised later, when it is read.
+    """
     texts: list[str] = []
     positions = [0]
     if binary_files.is_binary(head):
         return SampledLines(texts, positions)
-    lenient = dataclasses.replace(line_format, errors="replace")  # it may end inside a character
+    # Replace invalid bytes, because `head` may end in the middle of a character.
+    lenient = dataclasses.replace(line_format, errors="replace")
     for block in lenient.blocks(whole_file(path), BlocksReader(iter([head]))):
         *complete, rest = block.data.split(b"\n", SAMPLE_LINES)
         is_cut = len(head) == HEAD_BYTES and bool(texts or complete)

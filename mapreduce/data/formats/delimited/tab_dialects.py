@@ -11,25 +11,25 @@ changes a value and the file has the signs of the other kind. Then it is refused
 import re
 
 _QUOTED = re.compile(rb'"(?<![^\t\n]")((?:[^"]++|"")*+)(?:"(?=\t|\r*\n|\Z)|(\Z))')
-"""A field in quotes. The second group is set if the text ends inside it."""
+"""Matches a quoted field. The second group is set if the data ends inside the field."""
 _NEEDS_QUOTES = re.compile(rb'["\t\r\n,]|\A\Z')
-"""Spreadsheets also quote commas."""
+"""Matches field content that a writer would quote. Spreadsheets quote commas even in TSV."""
 _WORD = re.compile(rb"[A-DF-Za-df-z\x80-\xff]")
-"""Numbers may have an E."""
+"""Matches a letter, except E, which can occur in numbers."""
 _ESCAPE = re.compile(rb"\\[tnrbfv\\]")
 _NONE = re.compile(rb"\\N(?<![^\t\n]\\N)(?![^\t\r\n])")
 _PATH = re.compile(rb":(?<=\b[A-Z]:)\\[tnrbfv][a-z]")
 
 
 class Signs:
-    """What the blocks of a slice have shown so far."""
+    """Collects evidence from a slice's blocks that a TSV file is quoted rather than escaped."""
 
     def __init__(self) -> None:
         self._has_plain_quotes = self._has_none = self._has_plain_backslashes = False
         self._escape = b""
 
     def quoted_field(self, data: bytes) -> bytes:
-        r"""A field of the next block that a writer has put in quotes, or nothing.
+        r"""Return a field in `data` that a CSV-style writer seems to have quoted, or b"".
 
         >>> Signs().quoted_field(b'1\t"5"" wide"\n'), Signs().quoted_field(b'"a,"\t5" wide\n')
         (b'"5"" wide"', b'')
@@ -45,15 +45,17 @@ class Signs:
         for field in _QUOTED.finditer(data):
             text = field[1]
             is_closed = field[2] is None
-            spans_rows = is_grid and b"\t" in text and b"\n" in text  # as in counts of words
+            # Stray quotes in different rows, as in a word count, can look like one field.
+            spans_rows = is_grid and b"\t" in text and b"\n" in text
             if is_closed and not spans_rows and (quotes_all_texts or _NEEDS_QUOTES.search(text)):
                 return field[0]
         return b""
 
     def false_escape(self, data: bytes) -> bytes:
-        r"""A field of the next block or an earlier one that only seems to have an escape, if any.
+        r"""Return a field whose backslash looks like an escape but probably isn't, or b"".
 
-        Writers of escapes double each plain backslash, end lines with LF, and write \N for None.
+        The field may be from an earlier block. Programs that write escapes double each plain
+        backslash, end lines with LF, and write \N for None.
         """
         if self._has_none or b"\\" not in data:
             return b""

@@ -36,7 +36,7 @@ from mapreduce.errors import BadRecord
 
 _NONE = r"\N"
 _WRITTEN = {r"\\": "\\", r"\t": "\t", r"\n": "\n", r"\r": "\r"}
-"""The backslash is first, because columns get one replacement after the other."""
+"""The escapes that we write. The backslash is first because columns apply them in order."""
 _READ = {**_WRITTEN, r"\b": "\b", r"\f": "\f", r"\v": "\v"}
 _ESCAPE = re.compile(r"\\[tnrbfv\\]")
 _ESCAPE_OF = {character: text for text, character in _WRITTEN.items()}
@@ -45,7 +45,7 @@ _ESCAPES = str.maketrans(_ESCAPE_OF)
 
 @dataclass(frozen=True, kw_only=True)
 class ReadTsv(ReadRows):
-    """(position, fields)."""
+    """Reads each TSV row as (byte offset, fields)."""
 
     escapes: bool | None = None
     blank: bool = False
@@ -118,7 +118,7 @@ class ReadTsv(ReadRows):
 
 @dataclass(frozen=True, kw_only=True)
 class WriteTsv(WriteRows):
-    """Rows of fields separated by tabs."""
+    """Writes rows as tab-separated fields with backslash escapes."""
 
     suffix: ClassVar[str] = ".tsv"
 
@@ -155,7 +155,7 @@ def _unescaped(field: str) -> str | None:
 
 
 def _needs_escapes(text: str, rows: list[list[Any]]) -> bool:
-    """True if a field is None or contains a backslash, CR, tab or newline."""
+    """Return whether any field is None or contains a backslash, CR, tab or newline."""
     return (
         "\\" in text
         or "\r" in text

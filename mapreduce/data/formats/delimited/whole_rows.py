@@ -7,17 +7,19 @@ from collections.abc import Callable, Iterator
 from mapreduce.data.formats.text.textfile import TextBlock
 
 MOST_ROW_BYTES = 4 << 20
-"""The longest row that is cut off, however high the limit of the csv module is."""
+"""The maximum distance to search for a row's end, even if the csv module allows longer fields."""
 
 EndOfRows = Callable[[TextBlock], int]
-"""Returns how many bytes at the beginning of a block are certainly whole rows."""
+"""A function that returns how many leading bytes of a block are certainly whole rows."""
 
 
 def cut(
     blocks: Iterator[TextBlock], end_of_rows: EndOfRows
 ) -> Iterator[TextBlock | Iterator[TextBlock]]:
-    """Blocks of whole rows, in which no field is too long for the csv module. From a row whose end
-    is not found, all remaining blocks follow as one iterator."""
+    """Yield blocks of whole rows, in which no field exceeds the csv module's limit.
+
+    If the end of a row can't be found, all remaining blocks are yielded as one iterator.
+    """
     row_bytes = min(csv.field_size_limit(), MOST_ROW_BYTES)
     rest: TextBlock | None = None
     for block in blocks:
@@ -37,7 +39,7 @@ def cut(
 
 
 def first(blocks: Iterator[TextBlock], end_of_rows: EndOfRows) -> Iterator[TextBlock]:
-    """As few of the blocks as certainly hold the first row."""
+    """Return enough of the leading blocks to be sure that they contain the first row."""
     piece = next(cut(blocks, end_of_rows), iter(()))
     return iter([piece]) if isinstance(piece, TextBlock) else piece
 

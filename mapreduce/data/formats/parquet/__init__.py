@@ -1,13 +1,14 @@
-"""The format "parquet": Apache Parquet files (parquet.apache.org). It needs pyarrow, which is in
-the extra "parquet".
+"""The format "parquet": Apache Parquet files (parquet.apache.org).
+
+It needs pyarrow, which is in the extra "parquet". Read `reading.py` or `writing.py` first.
 
     read:     key: the number of the row in its file; value: a dict by column name. With pairs=yes
               the first column is the key, and the value is the second column, or the list of the
               others if there are several. columns=name,name,... reads only these columns, in this
               order. The whole file is read into memory by one map task; with split=yes several
               tasks read its row groups one after the other. Times have Python's types if these
-              represent all values of a column exactly, otherwise they are texts; with times=text
-              they are always texts, and with times=pandas timestamps and durations have pandas'
+              represent all values of a column exactly, otherwise they are strings; with times=text
+              they are always strings, and with times=pandas timestamps and durations have pandas'
               types. Folders such as year=2024 add columns (`hive`).
     written:  the columns `key` and `value`. columns=name,name,... sets other names. With more than
               two columns the value is a list, tuple or dict with the fields after the key. With
@@ -36,7 +37,7 @@ from mapreduce.data.formats.parquet.reading import ReadParquet
 
 @dataclass(frozen=True, kw_only=True)
 class WriteParquet(ParquetOptions, WriteFormat):
-    """A column for each field of a pair."""
+    """Writes pairs as Parquet rows, with a column for each field of the key and value."""
 
     extension: ClassVar[str] = ".parquet"
     mergeable: ClassVar[bool] = False
@@ -47,8 +48,11 @@ class WriteParquet(ParquetOptions, WriteFormat):
         return ParquetEncoder(self, KnownTypes())
 
     def line_like(self, row_type: Any, *, by_position: bool) -> Any:
-        """The known types that keep those of an input, whose columns are the fields of the struct
-        `row_type`. `by_position` is True if the input is read as pairs, without its names."""
+        """Return the known types with which the output keeps the column types of an input.
+
+        `row_type` is a struct of the input's columns. `by_position` is True if the input is
+        read as pairs, so that its columns are matched by position instead of by name.
+        """
         import pyarrow
 
         from mapreduce.data.formats.arrow.travelling_types import line_for
@@ -59,7 +63,8 @@ class WriteParquet(ParquetOptions, WriteFormat):
             return line_for(row_type)
         else:
             types = {self.names[-1]: row_type}
-        # The reader can't tell by these names which times it has made strings.
+        # The reader reports under the input's column names which times it turned into
+        # strings. The names differ here, so assume that any column may hold such strings.
         return line_for(pyarrow.schema(types), texts=types)
 
     def reads_back(self) -> ReadFormat:

@@ -1,7 +1,7 @@
-"""Chooses the columns of a Parquet file that get a dictionary.
+"""Chooses which columns of a Parquet file are dictionary-encoded.
 
-pyarrow builds one for every column, and gives up only at 1 MB. For ids and measurements that takes
-longer than the rest of the writing, and makes the file larger.
+By default pyarrow builds a dictionary for every column, and gives up only at 1 MB. For ids
+and measurements that takes longer than the rest of the writing, and makes the file larger.
 """
 
 import math
@@ -14,17 +14,24 @@ import pyarrow
 from mapreduce.data.formats.arrow.columns import of_integers
 
 LEAST_ROWS = 1 << 13
-"""For fewer rows the choice would cost more than it saves."""
+"""The minimum number of rows for which sampling the columns saves more time than it costs."""
 _SAMPLE_FACTOR = 8
-"""Among 8 * sqrt(rows) random rows, about 32 repeat a value if each value occurs twice in all."""
+"""The sample size is this factor times sqrt(rows).
+
+Such a sample contains about 32 repeats if every value occurs twice in the column.
+"""
 _LEAST_REPEATS = 32
 
 
 def repeating_columns(table: Any) -> list[str] | bool:
-    """The option `use_dictionary`, from the first row group. The same for equal rows."""
+    """Return pyarrow's `use_dictionary` option: the columns that repeat values, or True.
+
+    `table` is the file's first row group. The sample is seeded, so equal rows give equal files.
+    """
     kinds = table.schema.types
     rows = table.num_rows
-    if rows < LEAST_ROWS or any(map(pyarrow.types.is_nested, kinds)):  # whose leaves have the names
+    # Nested columns keep the default, because the option would have to name their leaves.
+    if rows < LEAST_ROWS or any(map(pyarrow.types.is_nested, kinds)):
         return True
     count = _SAMPLE_FACTOR * math.isqrt(rows)
     draws = struct.unpack(f"<{count}I", random.Random(0).randbytes(4 * count))
@@ -35,5 +42,5 @@ def repeating_columns(table: Any) -> list[str] | bool:
 def _repeats(sample: Any) -> bool:
     try:
         return len(sample) - len(sample.unique()) >= _LEAST_REPEATS
-    except pyarrow.ArrowNotImplementedError:  # as for extension types
+    except pyarrow.ArrowNotImplementedError:  # extension types, for example, don't support `unique`
         return True

@@ -1,4 +1,4 @@
-"""What a Parquet file says about its columns that their values don't tell."""
+"""Extracts from a Parquet file the type information that Python values would lose."""
 
 from collections.abc import Collection, Iterator
 from typing import Any
@@ -12,8 +12,9 @@ from mapreduce.data.formats.arrow.travelling_types import Line, line_for
 class FileTypes:
     """The known types (`mapreduce.api.known_types`) of a `pyarrow.parquet.ParquetFile`.
 
-    `row_type` has the columns that are read, and `texts` names those whose times become strings.
-    `unread` names the blanks. `is_whole` is True unless the user has chosen the columns.
+    `row_type` is a struct of the selected columns, and `texts` names those whose times become
+    strings. `unread` names the columns that are skipped and filled with None. `is_whole` is
+    True unless the user has chosen the columns.
     """
 
     def __init__(
@@ -34,22 +35,25 @@ class FileTypes:
         self._columns = exact_columns.line_for({**columns, **dict.fromkeys(unread, UNREAD)})
         self._text = f"{self._line}\n{self._columns}"
         self.of_tables = str(Line(losses=absent, in_utc=line.in_utc))
-        """The known types of its tables, which tell the rest themselves."""
+        """The known types to send with Arrow tables: only what their schema does not show."""
 
     def known(self, batch: Any = None) -> str:
-        """For the rows of a record batch, which may have ordered categories of its own."""
+        """Return the encoded known types, including the category orders found in `batch`."""
         own = {} if batch is None else categories.listings_in(batch)
         if not own:
             return self._text
         return f"{self._line._replace(orders={**self._line.orders, **own})}\n{self._columns}"
 
     def with_orders(self, batch: Any) -> Any:
-        """A record batch with the ordered categories that the footer lists."""
+        """Restore in a record batch the ordered categories that the file's footer lists."""
         return categories.restored(batch, self._line.orders)
 
 
 def _absent_indexes(schema: Any) -> Iterator[tuple[str, str]]:
-    """pandas stores an index of evenly spaced integers as a note, without a column."""
+    """Yield (name, warning) for each named pandas index that has no column in the file.
+
+    pandas stores an index of evenly spaced integers only as metadata.
+    """
     for index in (schema.pandas_metadata or {}).get("index_columns", ()):
         name = index.get("name") if isinstance(index, dict) else None
         if name is not None and name not in schema.names:

@@ -14,8 +14,10 @@ from mapreduce.errors import BadRecord
 
 @contextlib.contextmanager
 def explained(part: Slice, row: int = 0) -> Iterator[None]:
-    """Name the file in the errors of pyarrow's decoder. Others, such as those of the disk or the
-    network, say nothing about the file's content and are raised unchanged."""
+    """Convert pyarrow's decoding errors in this block to a `BadRecord` that names the file.
+
+    Disk and network errors say nothing about the file's content, so they are raised unchanged.
+    """
     try:
         yield
     except (OSError, ValueError, NotImplementedError) as error:
@@ -33,7 +35,7 @@ def explained(part: Slice, row: int = 0) -> Iterator[None]:
 
 
 class _RangeFile(io.RawIOBase):
-    """The file of a slice, of which only the needed ranges are read."""
+    """A seekable file object over a `Reader`, which fetches only the requested ranges."""
 
     def __init__(self, part: Slice, reader: Reader) -> None:
         self._part = part
@@ -56,7 +58,10 @@ class _RangeFile(io.RawIOBase):
 
 
 def source_of(part: Slice, reader: Reader) -> Callable[[], Any]:
-    """Opens the file. Without its size, its whole content is in memory."""
+    """Return a function that opens the slice's file for pyarrow.
+
+    If `part.file_bytes` is set, the file is read in ranges. Otherwise it is loaded into memory.
+    """
     import pyarrow
 
     if part.file_bytes:
@@ -66,7 +71,7 @@ def source_of(part: Slice, reader: Reader) -> Callable[[], Any]:
 
 
 def local_rows(path: Path, columns: list[str]) -> Iterator[dict[str, Any]]:
-    """The rows of a local file as pyarrow converts them. `columns` may name fields, as in a.b."""
+    """Yield a local file's rows as dicts. `columns` may name nested fields, as in a.b."""
     from pyarrow.parquet import ParquetFile
 
     with ParquetFile(path, page_checksum_verification=True) as file:
@@ -75,8 +80,11 @@ def local_rows(path: Path, columns: list[str]) -> Iterator[dict[str, Any]]:
 
 
 def empty_file(arrow_schema: Any, partition_columns: Iterable[str]) -> bytes:
-    """A file without rows. Its partition columns are as if folders had given them: the last ones,
-    and integers or strings."""
+    """Return the bytes of a Parquet file with this schema and no rows.
+
+    Partition columns are moved to the end and typed as integers or strings, as they would be
+    if they came from folder names.
+    """
     import pyarrow
     from pyarrow.parquet import ParquetWriter
 
@@ -89,7 +97,7 @@ def empty_file(arrow_schema: Any, partition_columns: Iterable[str]) -> bytes:
 
 
 def groups_in(file: Any, part: Slice) -> Iterator[tuple[int, range]]:
-    """The row groups that begin in a slice, each with the numbers of its rows in the file."""
+    """Yield (index, range of row numbers) for each row group that begins in a slice."""
     number = 0
     for group in range(file.num_row_groups):
         metadata = file.metadata.row_group(group)
@@ -102,7 +110,7 @@ def groups_in(file: Any, part: Slice) -> Iterator[tuple[int, range]]:
 
 
 def group_ranges(file: Any, part: Slice) -> list[tuple[int, int]]:
-    """The start and stop of each row group that begins in a slice."""
+    """Return the byte range of each row group that begins in a slice."""
     groups = map(file.metadata.row_group, range(file.num_row_groups))
     starts = sorted({_start(group) for group in groups if group.num_rows})
     ranges = pairwise([*starts, part.file_bytes - file.metadata.serialized_size])
@@ -110,8 +118,8 @@ def group_ranges(file: Any, part: Slice) -> list[tuple[int, int]]:
 
 
 def _start(row_group: Any) -> Any:
-    """The position of a row group in its file."""
+    """Return the byte offset of a row group's first page."""
     columns = map(row_group.column, range(row_group.num_columns))
     pages = ((column.dictionary_page_offset, column.data_page_offset) for column in columns)
-    # Not all columns have a dictionary.
+    # A column that is not dictionary-encoded has no dictionary page offset.
     return min((start for starts in pages for start in starts if start), default=0)

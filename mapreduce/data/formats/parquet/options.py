@@ -17,7 +17,7 @@ from mapreduce.errors import BadRecord
 
 @dataclass(frozen=True, kw_only=True)
 class ParquetOptions:
-    """`mapreduce.data.formats.parquet` describes them."""
+    """The options of a Parquet output, as described in `mapreduce.data.formats.parquet`."""
 
     columns: str = ""
     types: str = ""
@@ -41,7 +41,7 @@ class ParquetOptions:
 
     @cached_property
     def value_names(self) -> list[str]:
-        """The names of the columns after those of the key."""
+        """The names of the columns that hold a pair's value, rather than its key."""
         return self.names[self.key_fields if self.keys else 0 :]
 
     @property
@@ -59,14 +59,14 @@ class ParquetOptions:
 
     @cached_property
     def spreads_dicts(self) -> bool:
-        """True if a value that is a dict has the columns by name, False if it is one column."""
+        """True if a dict value is spread over columns by name, not stored in one column."""
         if len(self.value_names) != 1:
             return True
         is_one_value = not self.columns and self.types.lstrip().startswith(("struct<", "map<"))
         return not self.keys and not is_one_value
 
     def declared_schema(self) -> Mapping[str, Any]:
-        """Column -> the type that the user has set; empty if there are none."""
+        """Return the Arrow type of each column from the `types` option, or {} if unset."""
         if not self.declares_types:
             return {}
         from mapreduce.data.formats.arrow.column_types import parse_types
@@ -83,7 +83,7 @@ class ParquetOptions:
         return dict(zip(self.names, types))
 
     def fields(self, pair: Pair) -> tuple[Any, ...]:
-        """The values of a pair for each of `names`. Raises `BadRecord` if it has others."""
+        """Split a pair into one value per column. Raises `BadRecord` if it does not fit."""
         if self.keys and self.key_fields == 1 and len(self.names) == 2:
             return pair
         fields = (fields_of_key(pair, self.key_fields) if self.keys else ()) + self._spread(pair)

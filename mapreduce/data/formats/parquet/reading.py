@@ -21,14 +21,14 @@ from mapreduce.errors import BadRecord
 BATCH_ROWS = 4096
 TABLE_ROWS = 1 << 18
 TABLE_BYTES = 16 << 20
-"""The limits of a table. Folding many smaller ones takes a third longer."""
+"""The size limit of a table read from a file. Aggregating smaller tables is a third slower."""
 BUFFER_BYTES = 8 << 20
-"""The size of each read from a column, if the columns of a row group are much larger."""
+"""The read buffer for each column, used when column chunks are too large to fetch whole."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class ReadParquet(ReadFormat):
-    """(number of the row, dict)."""
+    """Reads each row of a Parquet file as (row number, dict of columns)."""
 
     pairs: bool = False
     key_fields: int = 1
@@ -65,13 +65,16 @@ class ReadParquet(ReadFormat):
         return some_columns.read(self, part, reader, wanted)
 
     def read_all(self, part: Slice, reader: Reader, wanted: Wanted) -> Iterator[Batch]:
-        """`read_wanted` with all columns of the file, or of the option `columns`. Some may be
-        blank."""
+        """Read a slice with all of the file's columns, or those in the option `columns`.
+
+        With `wanted.keeps_names`, columns that are not wanted are filled with None, not read.
+        """
         from mapreduce.data.formats.parquet.times import check_zones, text_columns
 
         file, selection = self._opened(part, reader, wanted, as_tables=False)
         if file.metadata.num_rows and not any(groups_in(file, part)):
-            # A slice within a large row group. To decide the form of times may read many pages.
+            # No row group begins in this slice. Return early, because deciding how to
+            # represent times may read many pages.
             if not self.pairs:
                 yield Batch([]).with_types(self._file_types(file, selection, set()).known())
             return
@@ -93,7 +96,7 @@ class ReadParquet(ReadFormat):
                 yield self._records(part, batch, texts, rows).with_types(own_types)
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[Batch]:
-        """The records as tables with the columns of the file, or those of the option `columns`."""
+        """Read a slice as Arrow tables, limited to the option `columns` if that is set."""
         import pyarrow
 
         file, selection = self._opened(part, reader, as_tables=True)
@@ -104,8 +107,11 @@ class ReadParquet(ReadFormat):
             yield TableBatch(table, rows.__iter__).with_types(types.of_tables)
 
     def row_type(self, part: Slice, reader: Reader) -> Any:
-        """A struct type with the columns that `read` returns. With times=text, the type of columns
-        with times is left open: it is null. Times that are `naive_utc` have their mark."""
+        """Return an Arrow struct type with the columns that `read` returns.
+
+        With times=text, columns that contain times have the null type, which leaves their
+        type open. Naive timestamps that stand for UTC have the marker zone `NAIVE_UTC`.
+        """
         return self._row_type(*self._opened(part, reader, as_tables=False))
 
     def _row_type(self, file: Any, selection: "_Selection") -> Any:
@@ -133,9 +139,12 @@ class ReadParquet(ReadFormat):
     def _opened(
         self, part: Slice, reader: Reader, wanted: Wanted = ALL, *, as_tables: bool
     ) -> tuple[Any, "_Selection"]:
-        """The file, and the columns to return. INT96 times, as written by Spark and Hive, are read
-        as nanoseconds, or as microseconds if any in these columns is outside the range of
-        nanoseconds. By default pyarrow would silently return wrong times for those."""
+        """Open the slice's `ParquetFile`, and return it with the selection of columns.
+
+        INT96 timestamps, which Spark and Hive write, are read as nanoseconds unless a
+        selected value is out of that range. They are then read as microseconds, because
+        pyarrow would silently return wrong times.
+        """
         from pyarrow.parquet import ParquetFile
 
         from mapreduce.data.formats.parquet.times import has_int96_for_nanoseconds, in_utc
@@ -156,7 +165,7 @@ class ReadParquet(ReadFormat):
     def _items(
         self, part: Slice, batch: Any, texts: set[str], rows: range, wanted: Wanted
     ) -> Iterator[Batch]:
-        """A large record batch as one table of items, or else as rows."""
+        """Convert a record batch to one `ItemBatch` if possible, or else to batches of rows."""
         from mapreduce.data.formats.arrow.table_sizes import object_bytes
 
         try:
@@ -189,7 +198,8 @@ class ReadParquet(ReadFormat):
             ) from None
 
     def _selection(self, part: Slice, stored: list[str], *, as_tables: bool) -> "_Selection":
-        # Pairs have their fields by position, which a further column would change.
+        # Pairs identify fields by position, so adding partition columns would change their
+        # values.
         by_name = as_tables or self.columns or not self.pairs
         in_path = hive.values(part) if self.hive and by_name else {}
         added = {name: value for name, value in in_path.items() if name not in stored}
@@ -199,16 +209,16 @@ class ReadParquet(ReadFormat):
 
 
 class _Selection(NamedTuple):
-    """The columns to return of one file."""
+    """The columns that a reader returns for one file."""
 
     names: list[str] | None
-    """None: all."""
+    """The selected column names, or None for all columns."""
     in_path: dict[str, tuple[Any, str]]
     """The value and type of each partition column."""
     in_utc: dict[str, Any]
-    """The marked types of the columns with times that are `naive_utc`."""
+    """The types of columns whose naive timestamps stand for UTC; see `naive_utc`."""
     unread: frozenset[str] = frozenset()
-    """Those of the `names` that are blank."""
+    """The selected columns that are filled with None instead of being read."""
 
     def with_blanks(self, stored: list[str], wanted: Wanted) -> "_Selection":
         names = self.names or [*stored, *self.in_path]
@@ -220,12 +230,12 @@ class _Selection(NamedTuple):
 
     @property
     def stored(self) -> list[str] | None:
-        """The columns to read from the file; None: all."""
+        """The columns to read from the file itself, or None for all."""
         made = self.unread.union(self.in_path)
         return self.names and [name for name in self.names if name not in made]
 
     def of(self, batch: Any) -> Any:
-        """The selected columns, for a batch of the stored ones."""
+        """Turn a batch of stored columns into the selection, adding those not in the file."""
         from mapreduce.data.formats.arrow import naive_utc  # these need pyarrow
         from mapreduce.data.formats.arrow.tables import with_blanks, with_constants
 
@@ -236,15 +246,18 @@ class _Selection(NamedTuple):
 
 
 def _buffering(part: Slice, metadata: Any) -> dict[str, Any]:
-    """The options with which pyarrow reads a file. By default it fetches all of a row group before
-    its first row. That needs the fewest requests, but a row group may have gigabytes."""
+    """Return pyarrow options that stream very large row groups instead of prefetching them.
+
+    By default pyarrow fetches a whole row group at once. That needs the fewest requests, but
+    a row group may be gigabytes in size.
+    """
     chunks = max(1, metadata.num_row_groups * metadata.num_columns)
     is_large = part.file_bytes / chunks > 2 * BUFFER_BYTES
     return {"buffer_size": BUFFER_BYTES, "pre_buffer": False} if is_large else {}
 
 
 def _chosen(part: Slice, names: list[str], columns: str) -> list[str] | None:
-    """The columns to read; None for all."""
+    """Validate the option `columns` and return its names, or None if it is not set."""
     if not columns:
         return None
     chosen = columns.split(",")
@@ -263,7 +276,7 @@ def _chosen(part: Slice, names: list[str], columns: str) -> list[str] | None:
 def _batches(
     file: Any, part: Slice, selection: _Selection, *, as_tables: bool
 ) -> Iterator[tuple[range, Any]]:
-    """The rows of a slice, each batch with the numbers of its rows in the file."""
+    """Yield (range of row numbers, record batch) for the row groups of a slice."""
     from mapreduce.data.formats.parquet.row_groups import RowGroups  # it needs pyarrow
 
     row_groups = RowGroups(file, selection.stored, as_tables=as_tables)
@@ -277,12 +290,12 @@ def _batches(
 
 
 def _table_rows(row_group: Any) -> int:
-    """The number of rows in a table."""
+    """Return how many rows of this row group to put in each table."""
     return min(TABLE_ROWS, fitting(row_group.num_rows, row_group.total_byte_size, TABLE_BYTES))
 
 
 def _rows(batch: Any, texts: set[str], times: str) -> list[Any]:
-    """The rows of a batch. The columns `texts` have their times as texts."""
+    """Convert a record batch to tuples. Times in the columns `texts` become strings."""
     from mapreduce.data.formats.arrow.columns import values
 
     named = zip(batch.schema.names, batch.columns)

@@ -1,7 +1,7 @@
 """Reads the row groups of a Parquet file in batches that fit the batcher's budget.
 
-The file's index has the size of a row group only as it is encoded: a picture that a thousand rows
-share counts once. So the rows are measured while they are read, at first a few at a time.
+The footer records only the encoded size of a row group, in which a picture shared by a
+thousand rows is counted once. So rows are measured while they are read, starting with a few.
 """
 
 from collections.abc import Iterator, Sequence
@@ -14,14 +14,16 @@ from mapreduce.data.formats.arrow.table_sizes import decoded_bytes, object_bytes
 
 FIRST_ROWS = 4
 GROWTH = 32
-"""A read has at most so many times the rows that were measured before it."""
+"""A read may be at most this many times as long as all the rows measured so far."""
 TABLE_BUDGET_BYTES = 2 * batching.BATCH_BYTES
-"""Tables are cut by the index first. This holds where that says much too little."""
+"""A limit on a table's decoded size, for files whose footer greatly understates that size."""
 
 
 class RowGroups:
-    """Reads the columns `names` of a `ParquetFile`; None: all. `as_tables` is False if the rows
-    will become Python objects."""
+    """Reads the columns `names` (None for all) of a `ParquetFile` within a memory budget.
+
+    `as_tables` is False if the rows will become Python objects, which are measured differently.
+    """
 
     def __init__(self, file: Any, names: Sequence[str] | None, *, as_tables: bool) -> None:
         self._file = file
@@ -32,8 +34,9 @@ class RowGroups:
         self._next_rows = FIRST_ROWS
 
     def batches(self, group: int, count: int) -> Iterator[Any]:
-        """The rows of a row group, in record batches of `count` rows; fewer if they are large."""
-        if self._names is not None and not self._names:  # pyarrow would keep the first length
+        """Yield a row group in record batches of `count` rows, or fewer if rows are large."""
+        # With no columns selected, pyarrow ignores later changes of the batch size.
+        if self._names is not None and not self._names:
             yield from self._file.iter_batches(count, [group], [])
             return
         held: list[Any] = []
@@ -53,7 +56,7 @@ class RowGroups:
         yield from _joined(held)
 
     def _noted(self, read: Any) -> int:
-        """Measure rows, and choose the length of the next read. Returns their size."""
+        """Return the size of the rows just read, and choose the length of the next read."""
         size_bytes = self._measure(read)
         self._measured_rows += read.num_rows
         fitting = batching.fitting(read.num_rows, size_bytes, self._budget_bytes)

@@ -1,4 +1,4 @@
-"""The description of a Parquet file's schema that a task reports, and the common schema of files.
+"""Describes the schemas of Parquet parts as strings, and unifies them across an output.
 
     description = fields LF fields          `fields` as in `column_types`
 
@@ -33,27 +33,30 @@ REMEDY = (
 )
 TABLE_REMEDY = "convert the new values, or write the whole table again with overwrite=True"
 NO_COLUMNS = "value:null\n"
-"""The description of a file without rows whose task knew no column."""
+"""The schema description of an empty part whose task did not know any column names."""
 
 
 def describe(schema: Schema, guessed: Collection[str] = ()) -> str:
-    """The description of a file, in which the columns `guessed` have only nulls."""
+    """Encode a schema as a description. `guessed` names the columns that hold only nulls."""
     return f"{schema_text(schema)}\n{schema_text({name: schema[name] for name in guessed})}"
 
 
 def described(description: str) -> Schema:
-    """The schema of a file with this description."""
+    """Parse the schema from a description that `describe` returned."""
     return parse_schema(description.partition("\n")[0])
 
 
 def are_equal(one: str, other: str) -> bool:
-    """True if the files with these descriptions have the same schema."""
+    """Return whether two descriptions have the same schema, ignoring which types are guessed."""
     return one.partition("\n")[0] == other.partition("\n")[0]
 
 
 def common(descriptions: Mapping[str, str], table: str = "") -> Schema:
-    """The schema for the values of all files, given by name. Raises JobError if there is none. If
-    the files are added to a `table`, its columns come first, and keep their types."""
+    """Return a schema that fits all files, or raise JobError if there is none.
+
+    `descriptions` maps file names to schema descriptions. `table` describes an existing table
+    to which the files are appended: its columns come first and keep their types.
+    """
     first_files: dict[str, str] = {}
     for file, description in descriptions.items():
         first_files.setdefault(description, file)
@@ -80,7 +83,7 @@ def common(descriptions: Mapping[str, str], table: str = "") -> Schema:
 
 
 def with_guesses(schema: Schema, guesses: Schema) -> Schema:
-    """A schema in which the columns without a type have the one in `guesses`."""
+    """Return `schema` with each null-typed column given its type from `guesses`, if any."""
     return {
         name: guesses.get(name, kind) if pyarrow.types.is_null(kind) else kind
         for name, kind in schema.items()
@@ -88,7 +91,7 @@ def with_guesses(schema: Schema, guesses: Schema) -> Schema:
 
 
 def as_options(schema: Schema) -> str:
-    """The options of the output format that set a schema."""
+    """Return the `columns=...:types=...` output options that declare this schema."""
     return f"columns={','.join(schema)}:types={','.join(map(type_name, schema.values()))}"
 
 
@@ -96,7 +99,7 @@ def as_options(schema: Schema) -> str:
 
 
 def of_file(file: IO[bytes], name: str) -> str:
-    """The description of a stored file; "" if it has no rows."""
+    """Return the schema description of a stored file, or "" if it has no rows."""
     try:
         metadata = pyarrow.parquet.read_metadata(file)
         fields = metadata.schema.to_arrow_schema()
@@ -108,7 +111,7 @@ def of_file(file: IO[bytes], name: str) -> str:
 
 
 def of_table(descriptions: Iterable[str], without: Collection[str] = ()) -> str:
-    """The description of a table whose files have these. A column has its earliest type."""
+    """Combine the schema descriptions of a table's files. A column keeps its earliest type."""
     schema: Schema = {}
     for description in descriptions:
         schema = _grown(schema, _columns(description))
@@ -129,14 +132,17 @@ def _columns(description: str) -> Schema:
 
 
 def _grown(table: Schema, new: Schema, within: str = "") -> Schema:
-    """The columns of a table, and then the further ones of new rows."""
+    """Return a table's schema, extended by the additional columns of new rows."""
     added = {name: _kept(within + name, table.get(name, kind), kind) for name, kind in new.items()}
     return {**table, **added}
 
 
 def _kept(name: str, old: Any, new: Any) -> Any:
-    """The type of a table's column that gets new values. The older files stay as they are, and
-    other programs take one file's type for all, so only what had no type yet may change."""
+    """Return the type of a table's column after values of type `new` are appended.
+
+    Existing files are not rewritten, and other programs apply one file's type to all files.
+    So null types may be filled in and structs may gain fields, but no other type changes.
+    """
     if types.is_null(old) or old == new:
         return new
     if types.is_null(new):

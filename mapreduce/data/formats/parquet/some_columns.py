@@ -15,7 +15,10 @@ from mapreduce.data.slices import Reader, Slice
 
 
 def read(form: Any, part: Slice, reader: Reader, wanted: Wanted) -> Iterator[Batch]:
-    """The records of a slice whose file can be read in ranges. `form` is a `ReadParquet`."""
+    """Read only the wanted columns of a slice if possible, using the `ReadParquet` `form`.
+
+    The slice's file must be readable in ranges.
+    """
     with explained(part):
         file = ParquetFile(source_of(part, reader)())
     stored = file.schema_arrow.names
@@ -34,7 +37,7 @@ def read(form: Any, part: Slice, reader: Reader, wanted: Wanted) -> Iterator[Bat
 
 
 def _from_footer(file: Any, part: Slice, *, as_tables: bool) -> Iterator[Batch]:
-    """Rows without any field."""
+    """Yield an empty dict for each row, using only the row counts in the file's footer."""
     for _, rows in groups_in(file, part):
         if as_tables and rows:
             yield ItemBatch(ItemTable.of((Same(None), {}), len(rows)), rows.__iter__)

@@ -1,8 +1,8 @@
-"""Decides the types of the times in a Parquet file, from as few of its pages as possible.
+"""Decides which time columns of a Parquet file Python's types can represent exactly.
 
-A column has one type in all of its file (`mapreduce.data.formats.arrow.columns`), so the last row
-can decide that of the first. Mostly the statistics in the file's index settle it. A row group is
-read only for the columns that they leave open, and only until a value settles it.
+A column has one Python type throughout a file (`mapreduce.data.formats.arrow.columns`), so a
+value in the last row can determine the type of the first. Usually the statistics in the
+footer suffice. Otherwise the undecided columns are scanned, until an inexact value is found.
 """
 
 import functools
@@ -18,17 +18,17 @@ SCAN_ROWS = 1 << 16
 
 
 class _Leaf(NamedTuple):
-    """Times as Parquet stores them: a column, or one field of a nested column."""
+    """A physical Parquet column of times: a whole column, or one field of a nested column."""
 
     column: str
     place: int
-    """Its number among all leaves of the file."""
+    """The index of this leaf among all physical columns of the file."""
     kind: Any
     is_int96: bool
 
 
 def text_columns(file: Any, times: str, chosen: Sequence[str] | None) -> set[str]:
-    """Of the `chosen` columns (None: all), those whose times are read as texts."""
+    """Return which of the `chosen` columns (None for all) have their times read as strings."""
     leaves = _leaves(file, chosen)
     if times == "text":
         return {leaf.column for leaf in leaves}
@@ -46,8 +46,10 @@ def text_columns(file: Any, times: str, chosen: Sequence[str] | None) -> set[str
 
 
 def check_zones(path: str, file: Any, chosen: Sequence[str] | None) -> None:
-    """Raise BadRecord if this machine doesn't know a time zone of the `chosen` columns. It would
-    read them as texts in UTC, and other machines as local times."""
+    """Raise BadRecord if this machine doesn't know a time zone of the `chosen` columns.
+
+    Otherwise this machine would read UTC strings where other machines read local times.
+    """
     for leaf in _leaves(file, chosen):
         zone = getattr(leaf.kind, "tz", None)
         if zone and not columns.is_known_zone(zone):
@@ -58,8 +60,11 @@ def check_zones(path: str, file: Any, chosen: Sequence[str] | None) -> None:
 
 
 def has_int96_for_nanoseconds(file: Any, chosen: Sequence[str] | None) -> bool:
-    """True if the `chosen` columns have INT96 times, and all are in the range of nanoseconds.
-    `file` reads them as microseconds. INT96 has no statistics that could tell."""
+    """Return whether the `chosen` columns have INT96 times that all fit in nanoseconds.
+
+    `file` must be opened to read INT96 as microseconds. The values are scanned, because INT96
+    columns have no statistics.
+    """
     leaves = [leaf for leaf in _leaves(file, chosen) if leaf.is_int96]
     groups = range(file.num_row_groups)
     too_far = (name for group in groups for name in _failing(_fits, file, group, leaves))
@@ -67,8 +72,10 @@ def has_int96_for_nanoseconds(file: Any, chosen: Sequence[str] | None) -> bool:
 
 
 def in_utc(file: Any) -> dict[str, Any]:
-    """The marked types of the columns with times that are `naive_utc`: those in INT96, and those
-    that our footer names."""
+    """Return the types, marked as in `naive_utc`, of columns whose naive times mean UTC.
+
+    These are INT96 columns, and columns that our own writer has listed in the footer.
+    """
     schema = file.schema_arrow
     marked = naive_utc.noted(file.metadata.metadata, schema)
     leaves = [leaf for leaf in _leaves(file, None) if pyarrow.types.is_timestamp(leaf.kind)]
@@ -89,7 +96,10 @@ def _leaves(file: Any, chosen: Sequence[str] | None) -> list[_Leaf]:
 
 
 def _leaf_types(kind: Any) -> list[Any]:
-    """In the order of the file. An extension type converts its leaves itself, so they have it."""
+    """List the leaf types of an Arrow type, in file order.
+
+    The leaves of an extension type are reported as that type, because it converts them itself.
+    """
     if isinstance(kind, pyarrow.BaseExtensionType):
         return [kind] * len(_leaf_types(kind.storage_type))
     fields = map(kind.field, range(kind.num_fields))
@@ -99,11 +109,11 @@ def _leaf_types(kind: Any) -> list[Any]:
 # Statistics --------------------------------------------------------------------------------------
 
 _Ends = tuple[int, ...] | None
-"""The least and the greatest time of a leaf in a row group; () if it has none, None if unknown."""
+"""The minimum and maximum of a leaf in a row group; () if all are null, None if unknown."""
 
 
 def _statistics(file: Any, leaf: _Leaf) -> list[_Ends]:
-    """For each row group."""
+    """Return a leaf's minimum and maximum in each row group."""
     groups = map(file.metadata.row_group, range(file.num_row_groups))
     return [_ends(leaf, group.column(leaf.place)) for group in groups]
 
@@ -124,8 +134,10 @@ def _all_ends(leaf: _Leaf, statistics: Sequence[_Ends]) -> Any:
 
 
 def _ends_decide(leaf: _Leaf, ends: _Ends) -> bool:
-    """True if all times of a row group are exact if its ends are. Between two whole microseconds
-    there may be nanoseconds."""
+    """Return whether an exact minimum and maximum imply that all values are exact.
+
+    They don't for nanosecond columns, where values between them may not be whole microseconds.
+    """
     return ends is not None and (getattr(leaf.kind, "unit", "") != "ns" or len(set(ends)) < 2)
 
 
@@ -135,7 +147,7 @@ def _ends_decide(leaf: _Leaf, ends: _Ends) -> bool:
 def _failing(
     passes: Callable[[Any], bool], file: Any, group: int, leaves: Sequence[_Leaf]
 ) -> Iterator[str]:
-    """The columns that fail a check of their `leaves` in a row group, each once."""
+    """Scan a row group, and yield once each column with a leaf that fails `passes`."""
     passing = {leaf.column for leaf in leaves}
     if not passing:
         return
@@ -150,7 +162,7 @@ def _failing(
 
 
 def _fits(times: Any) -> bool:
-    """True if timestamps are in the range of nanoseconds."""
+    """Return whether timestamps are within the range of Arrow's nanosecond type."""
     try:
         times.cast(pyarrow.timestamp("ns", times.type.tz))
     except pyarrow.ArrowInvalid:

@@ -43,13 +43,15 @@ Columns = Mapping[str, Any]
 
 
 class ParquetEncoder:
-    """Encodes one file: row groups, and at the end their index.
+    """Encodes pairs as one Parquet file: row groups followed by a footer.
 
-    Unless the format has types, the schema widens with the values. A column gets its `known`
-    type if that holds the values exactly. Known types may grow while rows are added.
+    Unless the format declares types, the schema widens to fit the values. A column has its
+    type from `known` if that type holds the values exactly. `known` may grow while rows are
+    added.
 
-    Row groups that are written can't widen. So the encoder then ends its file and begins another:
-    if there are `restarts`, its bytes are several files, and `rewritten` makes one of them.
+    Row groups that are already written can't be widened, so the encoder then closes the file
+    and begins another in the same byte stream. `restarts` records where, and `rewritten`
+    merges the files into one.
     """
 
     def __init__(self, form: ParquetOptions, known: KnownTypes) -> None:
@@ -67,11 +69,11 @@ class ParquetEncoder:
 
     @property
     def restarts(self) -> Sequence[int]:
-        """The positions in its bytes at which further files begin."""
+        """The byte offsets in the output at which a new file with a wider schema begins."""
         return self._file.restarts
 
     def rewritten(self, blocks: Iterable[bytes]) -> Iterator[tuple[bytes, int]]:
-        """All its bytes as one file: see the function `rewritten`."""
+        """Rewrite this encoder's output, which may be several files, as a single file."""
         try:
             yield from rewritten(blocks, self._file.schema, self._form.compress, self.restarts)
         except BadRecord as error:
@@ -94,8 +96,11 @@ class ParquetEncoder:
         return self._file.take()
 
     def add_batch(self, batch: Any) -> bytes | None:
-        """Like `add`, for a `pyarrow.RecordBatch` of keys and values, which keep their types.
-        Returns None and adds nothing if it has to be added as pairs."""
+        """Add a `pyarrow.RecordBatch` of keys and values, keeping their types.
+
+        Returns the output that is ready, or None if the caller must add the rows as pairs
+        instead.
+        """
         self._prefer_known()
         try:
             columns = self._columns_of(*(cast(one, canonical(one.type)) for one in batch.columns))
@@ -104,12 +109,15 @@ class ParquetEncoder:
             marked = {name: self._marked(name, column) for name, column in columns.items()}
             self._file.add(marked, batch.num_rows)
         except UNFIT:
-            return None  # `add` converts more, and names the pair in its errors
+            return None  # `add` supports more conversions, and its errors name the pair
         return self._file.take()
 
     def add_rows(self, row: Columns, rows: int) -> bytes | None:
-        """Like `add`, for dicts without keys that are in columns. They get the types that the dicts
-        would get. Returns None and adds nothing if they have to be added as pairs."""
+        """Add dict rows held as Arrow columns, with the types that `add` would give them.
+
+        Returns the output that is ready, or None if the caller must add the rows as pairs
+        instead.
+        """
         self._prefer_known()
         names = list(row if self._form.has_open_columns else self._form.names)
         if not (names and self._form.spreads_dicts and row.keys() >= set(names)):
@@ -129,6 +137,7 @@ class ParquetEncoder:
         return self._file.finish()
 
     def _prefer_known(self) -> None:
+        """Refresh the preferred column types from the types that the task knows by now."""
         self._preferred = known = merged(text := self._known.text)
         in_utc = known.schema.keys() & known.in_utc.keys()
         marked = {name: self._marked(name, pyarrow.nulls(0, known.schema[name])) for name in in_utc}
@@ -137,14 +146,14 @@ class ParquetEncoder:
         self._file.orders = known.orders
 
     def _fields(self, pairs: list[Pair]) -> Iterable[tuple[str, Sequence[Any]]]:
-        """The name and the values of each column."""
+        """Transpose pairs into (column name, values)."""
         if not self._form.has_open_columns:
             return zip(self._form.names, zip(*map(self._form.fields, pairs)))
         rows = [value if isinstance(value, dict) else {"value": value} for _, value in pairs]
         return _columns(rows).items()
 
     def _columns_of(self, keys: Any, values: Any) -> Columns:
-        """Like `_fields`, for Arrow arrays; empty if they must be taken apart row by row."""
+        """Split Arrow keys and values into columns; return {} if that must be done by row."""
         form = self._form
         names = self._form.value_names
         if form.keys and form.key_fields > 1:
@@ -165,7 +174,7 @@ class ParquetEncoder:
         return self._marked(name, self._preferred.array(name, values))
 
     def _retype(self, name: str, column: Any) -> Any:
-        """`_array` for values that are in a column already."""
+        """Convert an Arrow column to the type that `_array` would choose for its values."""
         if not self._declared:
             return self._marked(name, self._preferred.retype(name, column))
         if column.type == self._declared[name]:
@@ -173,11 +182,12 @@ class ParquetEncoder:
         return self._array(name, python_values(column))
 
     def _marked(self, name: str, column: Any) -> Any:
+        """Mark a column's naive timestamps as UTC if they were so marked in the input."""
         model = None if self._declared else self._preferred.in_utc.get(name)
         return column if model is None else naive_utc.marked_like(column, model)
 
     def _unfit(self, pairs: list[Pair], error: Exception) -> BadRecord:
-        """An error that names the pair that does not fit its column, if one pair is the cause."""
+        """Return an error that names the pair or column that does not fit the schema."""
         for pair in pairs:
             name = "value"
             try:
@@ -199,24 +209,26 @@ class ParquetEncoder:
 
 
 def _columns(rows: list[dict[str, Any]]) -> dict[str, list[Any]]:
-    """The values of each field, with None where a row lacks it."""
+    """Transpose dict rows into columns, with None where a row lacks a field."""
     if columns := alike_columns(rows, field_names(rows[:1])):
         return columns
     return {name: [row.get(name) for row in rows] for name in field_names(rows)}
 
 
 class _File:
-    """Collects columns in row groups, and returns the bytes of the file as they become ready. An
-    empty `schema` widens with the columns. Those that have only nulls in the first row group get
-    their types from `guesses`."""
+    """Buffers columns into row groups, and hands out the file's bytes as they become ready.
+
+    If `schema` is empty, it is inferred and widens as columns are added. Columns that are all
+    null in the first row group take their types from `guesses`.
+    """
 
     def __init__(self, compress: str, schema: Schema) -> None:
         self.schema = schema
         self.guessed: list[str] = []
-        """The columns that have a type from `guesses`, and still only nulls."""
+        """The columns whose type came from `guesses`, and which still hold only nulls."""
         self.guesses: Schema = {}
         self.orders: categories.Listings = {}
-        """For the footer. A column with a value that is not listed is left out there."""
+        """Category orders to store in the footer, except for columns with an unlisted value."""
         self._unlisted: set[str] = set()
         self.rows = 0
         self.restarts: list[int] = []
@@ -226,7 +238,7 @@ class _File:
         self._sink = io.BytesIO()
         self._writer: Any = None
         self._pending: list[tuple[Columns, int]] = []
-        """Columns of the types in `schema`, and their length."""
+        """The buffered batches as (columns, row count), already cast to `schema`."""
         self._pending_bytes = 0
 
     def add(self, columns: Columns, rows: int) -> None:
@@ -242,7 +254,7 @@ class _File:
         self._pending_bytes += sum(column.nbytes for column in columns.values())
 
     def _fitted(self, columns: Columns, rows: int) -> tuple[Schema, Columns]:
-        """The schema that holds the columns too, and the columns with its types."""
+        """Return the schema, widened for `columns` if needed, and the columns cast to it."""
         if self._is_declared:
             return self.schema, cast_fields(columns, self.schema, rows)
         if self._writer is not None:
@@ -277,7 +289,7 @@ class _File:
         return data
 
     def finish(self) -> bytes:
-        """The rest of the file."""
+        """Write the last row group and the footer, and return the remaining bytes."""
         if self._pending or self._writer is None:
             self._write()
         listed = (name for name in self.schema if name not in self._unlisted)
@@ -325,7 +337,7 @@ class _File:
 
 
 def _refused(name: str, column: Any) -> str:
-    """How to name a column if Parquet can't store it; else ""."""
+    """Return a phrase naming the column if Parquet can't store it, or else ""."""
     try:
         pyarrow.parquet.write_table(pyarrow.table({name: column}), pyarrow.MockOutputStream())
     except pyarrow.ArrowException:
@@ -336,9 +348,11 @@ def _refused(name: str, column: Any) -> str:
 def rewritten(
     blocks: Iterable[bytes], schema: Schema, compress: str, restarts: Sequence[int] = ()
 ) -> Iterator[tuple[bytes, int]]:
-    """The rows of a file as one with a wider schema, in blocks with their numbers of rows. Without
-    `blocks` it has no rows. At each of `restarts` a further file begins in the blocks. Raises
-    `BadRecord` if a value would change."""
+    """Rewrite Parquet data as one file with a wider schema, yielding (block, row count).
+
+    `restarts` are the offsets in `blocks` at which further files begin. Empty `blocks`
+    produce a file without rows. Raises `BadRecord` if the new schema would change a value.
+    """
     file = _File(compress, schema)
     for batch, file.orders in _batches(blocks, restarts):
         try:
@@ -352,9 +366,10 @@ def rewritten(
 def _batches(
     blocks: Iterable[bytes], restarts: Sequence[int]
 ) -> Iterator[tuple[Any, categories.Listings]]:
-    """The rows, with the orders of categories that their file lists."""
+    """Yield each record batch of concatenated files, with its file's category orders."""
     for content in _files(blocks, restarts):
-        with tempfile.TemporaryFile() as copy:  # the index is at the end, and the file may be large
+        # Spool to disk, because the footer is at the end and the file may be large.
+        with tempfile.TemporaryFile() as copy:
             copy.writelines(content)
             if copy.tell():
                 file = pyarrow.parquet.ParquetFile(copy)
@@ -367,7 +382,7 @@ def _batches(
 
 
 def _files(blocks: Iterable[bytes], restarts: Sequence[int]) -> Iterator[Iterator[bytes]]:
-    """The blocks of each file. Read them before the next file."""
+    """Split a stream into files at `restarts`. Consume each file before taking the next."""
 
     def numbered() -> Iterator[tuple[int, bytes]]:
         number = position = 0

@@ -33,7 +33,7 @@ _SAMPLE_BYTES = 256
 
 
 def is_binary(beginning: bytes) -> bool:
-    """True if a file begins as one of the known binary formats does."""
+    """Return whether a file begins with the signature of a known binary format."""
     return bool(_kind(beginning))
 
 

@@ -61,7 +61,7 @@ def detect_mark(beginning: bytes) -> tuple[str, int]:
 
 @functools.cache
 def has_plain_newlines(encoding: str) -> bool:
-    """True if every byte LF is a newline, so that a file can be split after it.
+    """Return whether the byte LF always means a newline, so that files can be split there.
 
     >>> [has_plain_newlines(name) for name in ("utf-8", "cp932", "utf-16-le", "cp037")]
     [True, True, False, False]
