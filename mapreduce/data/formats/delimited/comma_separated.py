@@ -124,19 +124,21 @@ class ReadCsv(ReadRows):
     def rows(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
         state = _LineState()
         lines = itertools.chain.from_iterable(_lines(blocks, state))
-        of_lines = Batcher()
-        of_rows = Batcher()
-        while some := of_lines.take(lines, BATCH_ROWS):
-            if not (self.trim or state.has_lone_cr) and (plain := plain_rows(some, self.separator)):
-                yield plain, state.starts[: len(some)]
-                del state.starts[: len(some)]
+        line_batcher = Batcher()
+        row_batcher = Batcher()
+        while chunk := line_batcher.take(lines, BATCH_ROWS):
+            if not (self.trim or state.has_lone_cr) and (
+                plain := plain_rows(chunk, self.separator)
+            ):
+                yield plain, state.starts[: len(chunk)]
+                del state.starts[: len(chunk)]
                 continue
-            unparsed = iter(some)
+            unparsed = iter(chunk)
             while operator.length_hint(unparsed):
                 # The parser may read past this chunk of lines, because a row can span lines.
-                both = itertools.chain(unparsed, lines)
-                parsed = self._csv_reader(both, self.separator, strict=True)
-                rows, positions = self._next_rows(part, parsed, state, of_rows)
+                remaining = itertools.chain(unparsed, lines)
+                parsed = self._csv_reader(remaining, self.separator, strict=True)
+                rows, positions = self._next_rows(part, parsed, state, row_batcher)
                 if [] in rows:  # blank lines
                     positions = [at for at, row in zip(positions, rows) if row]
                     rows = [row for row in rows if row]
@@ -165,22 +167,22 @@ class ReadCsv(ReadRows):
             return self, max(first, 1)
         if self.delimiter is not None or not self.header_line:
             return self, first
-        found = [delimiter_name(one) for one in self._delimiters_in(lines[first:])]
-        if len(found) > 1:
+        detected = [delimiter_name(char) for char in self._delimiters_in(lines[first:])]
+        if len(detected) > 1:
             raise BadRecord(
                 f"the header and the rows of {part.path!r} fit several delimiters: read it with "
-                + " or ".join(self.advice(part, delimiter=name) for name in found)
+                + " or ".join(self.advice(part, delimiter=name) for name in detected)
             )
-        return dataclasses.replace(self, delimiter=found[0]) if found else self, first
+        return dataclasses.replace(self, delimiter=detected[0]) if detected else self, first
 
     def _delimiters_in(self, lines: list[str]) -> list[str]:
         text = "".join(lines)
         present = [NAMES[name] for name in OTHERS if NAMES[name] in text]
         if present == [","]:
             return []
-        samples = {one: list(self._sample(lines, one).values()) for one in present}
+        samples = {char: list(self._sample(lines, char).values()) for char in present}
         return best_delimiters(
-            Reading(one, rows, self.header_in(rows)) for one, rows in samples.items() if rows
+            Reading(char, rows, self.header_in(rows)) for char, rows in samples.items() if rows
         )
 
     def sample(self, lines: list[str]) -> dict[int, Row]:

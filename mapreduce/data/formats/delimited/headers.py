@@ -20,9 +20,10 @@ TITLE_ROWS = 20
 """The maximum number of title rows above a header."""
 _ROWS_WITHOUT_GAP = 2
 """The maximum number of title rows if no blank row follows them: a heading and a subtitle."""
-_LEAST_FIT, _LEAST_TITLED_FIT = 0.5, 0.8
-"""With fewer fitting rows a character is no delimiter; with more, the other rows are errors. It
-takes more if the first line lacks the character, and may be the name of the only column."""
+_LEAST_FIT = 0.5
+"""The fraction of rows that must match the header's width for a delimiter to be accepted."""
+_LEAST_TITLED_FIT = 0.8
+"""The stricter fraction if the first line lacks the delimiter, and so may name a lone column."""
 _NUMBER = re.compile(r"\W*\d[\d\W]*")
 """Matches a cell with digits and no letters: a number, amount, date or time."""
 _PERIOD = re.compile(r"(19|20)\d\d([-/.]\d\d?){0,2}")
@@ -158,5 +159,5 @@ def best_delimiters(readings: Iterable[Reading]) -> list[str]:
     tables = [reading for reading in readings if reading.is_table]
     top = max((table.rank for table in tables), default=None)
     best = [table for table in tables if table.rank == top]
-    winners = [one for one in best if all(one is other or one.beats(other) for other in best)]
+    winners = [r for r in best if all(r is other or r.beats(other) for other in best)]
     return [table.delimiter for table in winners or best]

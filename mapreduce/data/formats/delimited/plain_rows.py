@@ -41,8 +41,12 @@ def plain_rows(lines: list[str], separator: str) -> PlainRows | None:
     ([['a', 'b'], ['', 'd']], None)
     """
     text = "".join(lines)
-    if '"' in text or ("\r" in text and "\r" in (text := text.replace("\r\n", "\n"))):
+    if '"' in text:
         return None
+    if "\r" in text:
+        text = text.replace("\r\n", "\n")
+        if "\r" in text:
+            return None
     bare = text.removesuffix("\n").split("\n")
     if len(bare) != len(lines) or not all(bare) or max(map(len, bare)) > csv.field_size_limit():
         return None

@@ -87,23 +87,23 @@ def blocks_of_rows(
 
     def lines(start: int, stop: int) -> Iterator[TextBlock]:
         stop = min(stop, part.file_bytes)
-        some = replace(part, start=start, stop=stop, starts_record=not start, splittable=True)
-        return lines_of(some) if start < stop else iter(())
+        section = replace(part, start=start, stop=stop, starts_record=not start, splittable=True)
+        return lines_of(section) if start < stop else iter(())
 
     start, stop = map(_next_cell, (part.start, part.stop))
-    border = None if start else 0
-    while border is None:
+    boundary = None if start else 0
+    while boundary is None:
         if start >= stop:
             return
         cell = list(lines(start, start + CELL_BYTES))
         start += CELL_BYTES
-        if (border := _border(cell, quoting)) is not None:
-            yield from _divided(cell, border)[1]
+        if (boundary := _border(cell, quoting)) is not None:
+            yield from _divided(cell, boundary)[1]
     yield from lines(start, stop)
     for start in range(stop, part.file_bytes, CELL_BYTES):
         cell = list(lines(start, start + CELL_BYTES))
-        if (border := _border(cell, quoting)) is not None:
-            yield from _divided(cell, border)[0]
+        if (boundary := _border(cell, quoting)) is not None:
+            yield from _divided(cell, boundary)[0]
             return
         yield from cell
 
@@ -126,12 +126,12 @@ def _border(cell: Sequence[TextBlock], quoting: Quoting) -> int | None:
     return cell[-1].position + len(cell[-1].data) if readings == {False} else None
 
 
-def _divided(cell: Sequence[TextBlock], border: int) -> tuple[list[TextBlock], list[TextBlock]]:
+def _divided(cell: Sequence[TextBlock], boundary: int) -> tuple[list[TextBlock], list[TextBlock]]:
     """Split a cell's blocks into those before and those after a byte offset."""
     before = []
     after = []
     for block in cell:
-        cut = max(0, border - block.position)
+        cut = max(0, boundary - block.position)
         if head := block.data[:cut]:
             before.append(block._replace(data=head))
         if tail := block.data[cut:]:

@@ -85,8 +85,8 @@ class _DictEncoder(_RowEncoder):
         missing = columnar.arrays.nulls(rows)
         return self.add_columns([row.get(name, missing) for name in self._columns.names])
 
-    def _set_names(self, given: Iterable[str]) -> None:
-        self._columns.names = names = dict.fromkeys(given)
+    def _set_names(self, field_names: Iterable[str]) -> None:
+        self._columns.names = names = dict.fromkeys(field_names)
         if names and self._form.has_header:
             line = self._form.header_line(self._form.escaped(names))
             self._head = encoded([line], [(None, names)], self._form.errors)
@@ -148,9 +148,9 @@ class WriteRows(BlockFormat, ABC):
         empty = dict.fromkeys(names)
         decoded = self.decode(blocks, part_name) if blocks else ()
         # Use the schema's names, because those in the header row may be formula-escaped.
-        own = json.loads(schema)
+        old_names = json.loads(schema)
         rows = (row.values() if self.has_header else row for _, row in decoded)
-        pairs = ((None, empty | dict(zip(own, row))) for row in rows)
+        pairs = ((None, empty | dict(zip(old_names, row))) for row in rows)
         for batch in blocks_for(encoder, pairs):
             yield encoder.add(batch), len(batch)
         yield encoder.finish(), 0

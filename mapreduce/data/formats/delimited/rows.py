@@ -350,7 +350,7 @@ class ReadRows(LineFormat):
         Returns this format with the detected options, and the offset of the header or first row.
         """
         head = ahead.head() if self.header or self.has_delimiter_line else b""
-        found = self.as_written() if part.is_output else self
+        detected = self.as_written() if part.is_output else self
         lines = sampled_lines(self, part.path, head)
         if self.header and lines.texts and not part.is_output:
             binary_files.check_not_utf16(part.path, lines.texts[0].encode())
@@ -360,13 +360,13 @@ class ReadRows(LineFormat):
                     "a file, for example to ask for a login"
                 )
             if lines.end_with_cr(has_quoting=self.has_quoting):
-                found = dataclasses.replace(self, ends="cr")
-                lines = sampled_lines(found, part.path, head)
+                detected = dataclasses.replace(self, ends="cr")
+                lines = sampled_lines(detected, part.path, head)
         texts = [text.removesuffix("\r") for text in lines.texts]
-        found, first = found.with_delimiter(part, texts)
+        detected, first = detected.with_delimiter(part, texts)
         if self.header_line:
-            first = found._find_header(part, texts, first)
-        return found, lines.positions[first] if self.header_line <= 1 else 0
+            first = detected._find_header(part, texts, first)
+        return detected, lines.positions[first] if self.header_line <= 1 else 0
 
     def as_written(self) -> Self:
         """Return this format adjusted for a job's own output, which has no title rows."""

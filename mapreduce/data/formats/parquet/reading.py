@@ -225,7 +225,7 @@ class _Selection(NamedTuple):
         unread = frozenset(name for name in names if not wanted.includes(name))
         if not unread or len(set(names)) < len(names):
             return self
-        in_path = {name: one for name, one in self.in_path.items() if name not in unread}
+        in_path = {name: entry for name, entry in self.in_path.items() if name not in unread}
         return self._replace(names=names, in_path=in_path, unread=unread)
 
     @property
@@ -300,7 +300,7 @@ def _rows(batch: Any, texts: set[str], times: str) -> list[Any]:
 
     named = zip(batch.schema.names, batch.columns)
     in_pandas = times == "pandas"
-    columns = [values(one, times_as_text=name in texts, in_pandas=in_pandas) for name, one in named]
+    columns = [values(col, times_as_text=name in texts, in_pandas=in_pandas) for name, col in named]
     return list(zip(*columns)) if columns else [()] * batch.num_rows
 
 

@@ -39,21 +39,21 @@ class RowGroups:
         if self._names is not None and not self._names:
             yield from self._file.iter_batches(count, [group], [])
             return
-        held: list[Any] = []
+        pending: list[Any] = []
         rows = size_bytes = 0
         for read in self._file.iter_batches(min(count, self._next_rows), [group], self._names):
-            held.append(read)
+            pending.append(read)
             rows = rows + read.num_rows
             size_bytes = size_bytes + self._noted(read)
-            room = rows * self._budget_bytes // max(1, size_bytes) - rows
-            if rows >= count or room <= 0:
-                yield from _joined(held)
-                held = []
+            spare_rows = rows * self._budget_bytes // max(1, size_bytes) - rows
+            if rows >= count or spare_rows <= 0:
+                yield from _joined(pending)
+                pending = []
                 rows = 0
                 size_bytes = 0
-                room = count
-            self._file.reader.set_batch_size(min(count - rows, room, self._next_rows))
-        yield from _joined(held)
+                spare_rows = count
+            self._file.reader.set_batch_size(min(count - rows, spare_rows, self._next_rows))
+        yield from _joined(pending)
 
     def _noted(self, read: Any) -> int:
         """Return the size of the rows just read, and choose the length of the next read."""

@@ -46,9 +46,9 @@ def described(description: str) -> Schema:
     return parse_schema(description.partition("\n")[0])
 
 
-def are_equal(one: str, other: str) -> bool:
+def are_equal(first: str, second: str) -> bool:
     """Return whether two descriptions have the same schema, ignoring which types are guessed."""
-    return one.partition("\n")[0] == other.partition("\n")[0]
+    return first.partition("\n")[0] == second.partition("\n")[0]
 
 
 def common(descriptions: Mapping[str, str], table: str = "") -> Schema:

@@ -27,7 +27,9 @@ def read(form: Any, part: Slice, reader: Reader, wanted: Wanted) -> Iterator[Bat
     ordered = dict.fromkeys(present if wanted.any_case else named)
     names = [name for name in ordered if name in present and wanted.includes(name)]
     has_all = set(named) <= set(names)
-    can_be_named = len(set(stored)) == len(stored) and all(one and "," not in one for one in names)
+    can_be_named = len(set(stored)) == len(stored) and all(
+        name and "," not in name for name in names
+    )
     if not (can_be_named and (has_all or wanted.may_lack)):
         yield from form.read_all(part, reader, wanted)
     elif names:

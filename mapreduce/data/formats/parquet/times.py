@@ -119,13 +119,13 @@ def _statistics(file: Any, leaf: _Leaf) -> list[_Ends]:
 
 
 def _ends(leaf: _Leaf, chunk: Any) -> _Ends:
-    found = chunk.statistics
-    if found is None:
+    stats = chunk.statistics
+    if stats is None:
         return None
-    if found.has_null_count and found.null_count == chunk.num_values:
+    if stats.has_null_count and stats.null_count == chunk.num_values:
         return ()
     has_arrows_integers = chunk.physical_type == f"INT{leaf.kind.bit_width}"
-    return (found.min_raw, found.max_raw) if found.has_min_max and has_arrows_integers else None
+    return (stats.min_raw, stats.max_raw) if stats.has_min_max and has_arrows_integers else None
 
 
 def _all_ends(leaf: _Leaf, statistics: Sequence[_Ends]) -> Any:

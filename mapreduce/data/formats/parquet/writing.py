@@ -92,7 +92,7 @@ class ParquetEncoder:
             raise
         except UNFIT as error:
             raise self._unfit(pairs, error) from None
-        self.next_pairs = fitting_pairs(len(pairs), sum(one.nbytes for one in columns.values()))
+        self.next_pairs = fitting_pairs(len(pairs), sum(col.nbytes for col in columns.values()))
         return self._file.take()
 
     def add_batch(self, batch: Any) -> bytes | None:
@@ -103,7 +103,7 @@ class ParquetEncoder:
         """
         self._prefer_known()
         try:
-            columns = self._columns_of(*(cast(one, canonical(one.type)) for one in batch.columns))
+            columns = self._columns_of(*(cast(col, canonical(col.type)) for col in batch.columns))
             if not columns:
                 return None
             marked = {name: self._marked(name, column) for name, column in columns.items()}
@@ -261,7 +261,7 @@ class _File:
             with contextlib.suppress(*UNFIT):
                 return self.schema, cast_fields(columns, self.schema, rows)
         certain = {**self.schema, **dict.fromkeys(self.guessed, pyarrow.null())}
-        wider = common_schema(certain, {name: one.type for name, one in columns.items()})
+        wider = common_schema(certain, {name: col.type for name, col in columns.items()})
         schema = with_guesses(wider, self.schema)
         return schema, cast_fields(columns, schema, rows)
 
@@ -397,5 +397,5 @@ def _files(blocks: Iterable[bytes], restarts: Sequence[int]) -> Iterator[Iterato
                 number = number + 1
             yield number, block
 
-    for _, own in itertools.groupby(numbered(), lambda one: one[0]):
-        yield (block for _, block in own)
+    for _, group in itertools.groupby(numbered(), lambda entry: entry[0]):
+        yield (block for _, block in group)
