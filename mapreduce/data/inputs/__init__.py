@@ -1,6 +1,7 @@
 """Inputs: finding the files that a job's inputs name, planning splits, and reading them.
 
-This package uses the formats. They know only `mapreduce.data.slices`.
+Start with `splits`, which plans, and `reader`, which reads. This package imports the
+formats; the formats see inputs only through `mapreduce.data.slices`.
 """
 
 from mapreduce.data.inputs.reader import files_of, open_reader, reading

@@ -33,7 +33,7 @@ Contents = Iterator[tuple[str, Iterable[bytes]]]
 
 BLOCK_BYTES = 1 << 20
 COPIED_BYTES = 4 << 20
-"""A zip archive of up to this size inside another is copied: a request for its index costs more."""
+"""A nested zip archive up to this size is copied, which is cheaper than seeking to its index."""
 errors: Any = tarfile
 """`tarfile` without its type hints, which lack some error classes."""
 _UNREADABLE = (
@@ -45,12 +45,13 @@ _UNREADABLE = (
 def unpacked(
     kind: Archive, path: str, content: Iterable[bytes], warn: Callable[[str], None]
 ) -> Contents:
-    """The files in the archive at `path` that are not hidden. `content` is a `SeekableFile` or
-    just blocks. It is already decompressed, except for short suffixes such as .tgz. `warn` is
-    told of hidden files that look like data.
+    """Yield the path and content of each file in an archive, except hidden files.
 
-    Raises `BadRecord` if the archive is corrupt or cut off. An empty file counts as an archive
-    without files.
+    `content` is a `SeekableFile` or an iterable of blocks. It is already decompressed, except
+    for short suffixes such as .tgz. `warn` is called if hidden files look like data.
+
+    Raises `BadRecord` if the archive is corrupt or truncated, or contains only hidden files.
+    An empty file is treated as an empty archive.
     """
     if codec := SHORT_TARS.get(Path(path.lower()).suffix):
         content = decompress(codec, content, path)
@@ -83,7 +84,7 @@ def _read(path: str, opened: Callable[[], IO[bytes]]) -> Iterator[bytes]:
 
 @contextlib.contextmanager
 def _unpack_errors(path: str) -> Iterator[None]:
-    """Turn the errors of all libraries into `BadRecord`."""
+    """Convert the errors of the archive and compression libraries to `BadRecord`."""
     try:
         yield
     except _UNREADABLE as error:
@@ -93,7 +94,8 @@ def _unpack_errors(path: str) -> Iterator[None]:
 
 
 def _normalized(name: str) -> str:
-    """
+    """Remove empty, "." and ".." components from an archive member's name.
+
     >>> _normalized("./logs/a.txt")
     'logs/a.txt'
     """
@@ -101,7 +103,7 @@ def _normalized(name: str) -> str:
 
 
 Members = Iterator[tuple[str, Callable[[], IO[bytes]] | Window]]
-"""The name of each file, and a function that opens it or the window in which it is read."""
+"""Each archive member's name, with a function that opens it or a `Window` on its bytes."""
 
 
 def _in_zip(content: Iterable[bytes]) -> Members:
@@ -131,8 +133,10 @@ def _seekable(content: Iterable[bytes]) -> Iterator[SeekableFile]:
 
 
 def _stream_stops(members: Sequence[zipfile.ZipInfo], size_bytes: int) -> list[int]:
-    """For each member of an index, how far the archive is read from there without a jump. Mostly
-    that is to its end, but an index may have any order."""
+    """Return, for each zip member, the offset up to which reading continues without a seek.
+
+    This is usually the archive's end, but a zip index may list its members in any order.
+    """
     starts = sorted(member.header_offset for member in members)
     ends = dict(itertools.pairwise([*starts, size_bytes]))
     stops = []
@@ -156,11 +160,14 @@ def _is_read_in_place(member: zipfile.ZipInfo) -> bool:
 
 
 def _in_place(archive: zipfile.ZipFile, member: zipfile.ZipInfo, file: SeekableFile) -> Members:
-    """A member as a window, as `zipfile` would seek in it by reading all before the position."""
-    with archive.open(member):  # it checks the header, and stops at the content
+    """Yield an uncompressed zip member as a seekable `Window`, then verify its checksum.
+
+    `zipfile`'s own file object would seek by reading everything before the new position.
+    """
+    with archive.open(member):  # checks the header and leaves `file` at the member's content
         window = Window(file, member.compress_size)
     yield member.filename, window
-    # The files in it have checksums of their own, but its index has only this one.
+    # The nested archive's files have their own checksums, but only this CRC covers its index.
     if window.crc32() != member.CRC:
         raise zipfile.BadZipFile(f"Bad CRC-32 for file {member.filename!r}")
 
@@ -188,7 +195,7 @@ _READERS: Mapping[Archive, Callable[[Iterable[bytes]], Members]] = {"zip": _in_z
 
 
 class _Header(tarfile.TarInfo):
-    """Raises errors for headers that `tarfile` would take for the end: corrupt or missing ones."""
+    """A tar header that raises if it is corrupt or missing, where `tarfile` would just stop."""
 
     @classmethod
     def fromtarfile(cls, archive: tarfile.TarFile) -> "_Header":

@@ -1,4 +1,4 @@
-"""Measures the content of small compressed files, which may be thousands of times as large."""
+"""Measures the decompressed size of small files, which may expand thousands of times."""
 
 import contextlib
 from collections.abc import Iterator, Sequence
@@ -17,8 +17,11 @@ def is_compressed(part: Slice, input_format: str) -> bool:
 
 
 def measured(parts: Sequence[Slice], input_format: str, store: Store, most_bytes: float) -> int:
-    """The bytes in whole files. Counting stops above `most_bytes`, and at an error, which the task
-    that reads the file will report."""
+    """Return the total decompressed size of some whole files.
+
+    Counting stops once it exceeds `max_bytes`. It also stops silently at an error, because the
+    task that reads the file will report that error.
+    """
     size_bytes = 0
     with contextlib.suppress(DynamoError, OSError):
         for block_bytes in _sizes(parts, input_format, store):

@@ -1,11 +1,11 @@
-"""The files of the current version of a Delta table, from its log.
+"""Reads a Delta table's log to find the data files of its current version.
 
     _delta_log/VERSION.json                        a commit: a line of JSON for each action
-    _delta_log/VERSION.checkpoint[.I.N].parquet    the actions that count at that version
+    _delta_log/VERSION.checkpoint[.I.N].parquet    all actions in effect at that version
 
-Source: PROTOCOL.md of github.com/delta-io/delta. The package deltalake replays the log. It gets a
-local copy, so a table may be wherever we can read, and needs no further credentials. Without the
-package we follow only a log in which no file was ever removed.
+Source: PROTOCOL.md of github.com/delta-io/delta. The deltalake package replays a local copy
+of the log, so a table may be anywhere we can read, and needs no further credentials.
+Without deltalake, only logs that never removed a file are supported.
 """
 
 import importlib
@@ -28,19 +28,23 @@ Log = Mapping[str, Callable[[], Iterable[bytes]]]
 """The name of each file in the folder `_delta_log` -> a function that reads it."""
 
 SIDECARS = "_sidecars"
-"""The folder in the log for further files of checkpoints."""
+"""The log's subfolder for sidecar files, which hold some of a checkpoint's actions."""
 _COMMIT = re.compile(r"\d{20}\.json")
 _CHECKPOINT = re.compile(r"(\d{20})\.checkpoint(?:\.\d{10}\.(\d{10})|\.[-\w]{36})?\.(parquet|json)")
 _READER_VERSION = 3
 _KNOWN_FEATURES = frozenset(
     ["timestampNtz", "v2Checkpoint", "vacuumProtocolCheck", "variantType", "variantType-preview"]
 ) | {"columnMapping", "deletionVectors"}
-"""The first ones don't change what a data file means. The others do only if the table uses them."""
+"""Delta reader features that a table may declare.
+
+Column mapping and deletion vectors change what a data file means, so `_unmet_need` refuses
+a table that actually uses them. The other features are harmless.
+"""
 _COPY = "have Spark or deltalake write its rows as plain Parquet files, and read those"
 
 
 class _File(NamedTuple):
-    """A data file, as the last action that adds it describes it."""
+    """A data file, as described by its latest `add` action in the Delta log."""
 
     uri: str
     partition_values: Mapping[str, str | None]
@@ -53,12 +57,12 @@ class _File(NamedTuple):
 
     @property
     def path(self) -> str:
-        """Relative to the table's folder, unless the file is elsewhere."""
+        """The decoded path, which is relative to the table's folder if the file is inside it."""
         return unquote(self.uri)
 
 
 class _Version(NamedTuple):
-    """What the log says of a table."""
+    """A Delta table's files, protocol and metadata after its log has been replayed."""
 
     files: Collection[_File]
     reader_version: int
@@ -73,18 +77,23 @@ class Current(NamedTuple):
     """The current version of a table."""
 
     files: set[str]
-    """Relative to the table's folder."""
+    """The paths of the data files, relative to the table's folder."""
     columns: tuple[str, ...]
-    """As in `Slice.delta_columns`."""
+    """The table's columns whose names begin with _; see `Slice.delta_columns`."""
     stand_in: bytes
-    """As in `Slice`; b"" if the table has files, or without the package."""
+    """An empty Parquet file with the table's schema, to read if it has no data files.
+
+    It is b"" if the table has data files or deltalake is not installed.
+    """
     last_entry: str
     """The name of the log's last file."""
 
 
 def current(table: str, log: Log) -> Current | None:
-    """The data files of the table in the folder `table`; None if the log has no version. Raises
-    `JobError` if these files, read as plain Parquet, would not give the table's rows."""
+    """Return the current version of the Delta table in folder `table`, or None for an empty log.
+
+    Raises `JobError` if reading its files as plain Parquet would not give the table's rows.
+    """
     entries = [name for name in log if _COMMIT.fullmatch(name) or _CHECKPOINT.fullmatch(name)]
     if not entries:
         return None
@@ -102,6 +111,7 @@ def current(table: str, log: Log) -> Current | None:
 
 
 def _unmet_need(version: _Version) -> str:
+    """Describe an unsupported feature that the table uses, or return "" if there is none."""
     if version.reader_version > _READER_VERSION:
         return f"the reader version {version.reader_version}"
     if unknown := sorted(set(version.features) - _KNOWN_FEATURES):
@@ -119,7 +129,10 @@ def _unmet_need(version: _Version) -> str:
 
 
 def _is_in_its_partition(file: _File, columns: Iterable[str]) -> bool:
-    """False also if a value is encoded twice in the name of its folder, as deltalake 1.0 does."""
+    """Return whether a file's folder names encode all of its partition values.
+
+    A value that is percent-encoded twice, as deltalake 1.0 writes it, is not accepted.
+    """
     texts = {name: text for name, (text, _) in hive.values(Slice(file.path, 0, 0)).items()}
     return all(name in texts for name in columns) and not any(
         texts.get(name) != value and unquote(str(texts.get(name))) == value
@@ -139,10 +152,11 @@ def _actions(blocks: Iterable[bytes]) -> Iterator[dict[str, Any]]:
     return (json.loads(line) for line in b"".join(blocks).splitlines() if line.strip())
 
 
-# Without the package -----------------------------------------------------------------------------
+# Replaying the log without deltalake -------------------------------------------------------------
 
 
 def _only_added(table: str, log: Log) -> _Version:
+    """Replay a complete log that never removes a file; raise `JobError` for any other log."""
     refusal = JobError(
         f"{table!r} is a Delta table, whose folder may have deleted and replaced rows. To read its "
         "current version: pip install deltalake pyarrow (for a table in the store or at a URL of a "
@@ -171,7 +185,7 @@ def _only_added(table: str, log: Log) -> _Version:
     )
 
 
-# With the package --------------------------------------------------------------------------------
+# Replaying the log with deltalake ----------------------------------------------------------------
 
 
 def _replayed(table: str, log: Log) -> _Version:
@@ -183,10 +197,11 @@ def _replayed(table: str, log: Log) -> _Version:
             protocol, metadata = opened.protocol(), opened.metadata()
             columns = [field.name for field in opened.schema().fields]
             paths = opened.get_add_actions().column("path").to_pylist()
-        except Exception as error:  # its errors have no common class
+        except Exception as error:  # deltalake's errors have no common base class
             raise _unreadable(table, error) from None
         added = {file.uri: file for copy in copies for file in _added_in(copy)}
-        added = {file.path: file for file in added.values()} | added  # older releases decode paths
+        # Older releases of deltalake return decoded paths, so index the files by both forms.
+        added = {file.path: file for file in added.values()} | added
         return _Version(
             [added[path] for path in paths],
             protocol.min_reader_version,
@@ -205,8 +220,10 @@ def _without_rows(schema: Any, partition_columns: Collection[str]) -> bytes:
 
 
 def _copied(log: Log, folder: Path) -> list[Path]:
-    """Copy the log from its last checkpoint on. Returns the copies, the oldest first, without the
-    sidecars: those of earlier checkpoints are among them."""
+    """Copy the log from its last checkpoint on to `folder`, and return the copies, oldest first.
+
+    Sidecar files are copied but not returned, because some belong to earlier checkpoints.
+    """
     start = _last_checkpoint(log)
     names = sorted(name for name in log if name.startswith(f"{SIDECARS}/"))
     own = (name for name in log if _COMMIT.fullmatch(name) or _CHECKPOINT.fullmatch(name))
@@ -220,14 +237,14 @@ def _copied(log: Log, folder: Path) -> list[Path]:
 
 
 def _last_checkpoint(names: Iterable[str]) -> int:
-    """The version of the last one that has all its parts, or 0."""
+    """Return the version of the newest checkpoint whose files are all present, or 0."""
     matches = filter(None, map(_CHECKPOINT.fullmatch, names))
     found = Counter((int(match[1]), int(match[2] or 1)) for match in matches)
     return max((version for (version, parts), count in found.items() if count >= parts), default=0)
 
 
 def _added_in(path: Path) -> Iterator[_File]:
-    """The files that a commit adds, or a checkpoint with the sidecars that it names."""
+    """Yield the data files added by a commit, or by a checkpoint and its sidecar files."""
     if path.suffix == ".json":
         actions: Iterable[dict[str, Any]] = _actions([path.read_bytes()])
     else:

@@ -13,7 +13,7 @@ from mapreduce.errors import InputChanged, InputMissing, JobError
 
 WINDOW_BYTES = 8 << 20
 WINDOW_KEYS = 1000
-"""A window is read in one call. It has about this size and at most this many keys."""
+"""Limits on the bytes and keys of a window: a batch of keys read with one `multi_get`."""
 
 
 class KeySource:
@@ -50,7 +50,7 @@ class KeySource:
         return iter([block] if block else [])
 
     def _input_files(self, first: Sequence[str], rest: Iterator[str]) -> Iterator[InputFile]:
-        """The keys as files. The values must be read to determine their sizes."""
+        """Yield an `InputFile` for each key, reading its value to learn its size."""
         window = list(first)
         while window:
             largest = 1
@@ -75,7 +75,7 @@ class KeySource:
 
 
 def _windows(slices: Sequence[Slice]) -> Iterator[list[Slice]]:
-    """Divide slices into windows of adjacent ones."""
+    """Group adjacent slices into batches that are each fetched with one call."""
     window: list[Slice] = []
     size_bytes = 0
     for part in slices:
@@ -90,7 +90,7 @@ def _windows(slices: Sequence[Slice]) -> Iterator[list[Slice]]:
 
 
 def _only_value(key: str, reading: Reading) -> bytes | None:
-    """The value of a key. Raises if it has siblings, which only the user can resolve."""
+    """Return a key's value, or raise if it has siblings, which only the user can resolve."""
     if len(reading.values) > 1:
         raise InputChanged(
             f"the key {key!r} has {len(reading.values)} values, which were written concurrently: "
@@ -101,5 +101,6 @@ def _only_value(key: str, reading: Reading) -> bytes | None:
 
 
 def _version(value: bytes) -> str:
-    """Not a CRC-32, which another writer could keep."""
+    """Return a digest that identifies a value."""
+    # A CRC-32 would not do, because a writer could change the value and keep its checksum.
     return hashlib.sha256(value).hexdigest()[:32]

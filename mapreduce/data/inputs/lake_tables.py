@@ -1,12 +1,13 @@
 """Tables whose folders keep the files of older versions: Delta Lake, Apache Iceberg and Hudi.
 
-Of a Delta table, a folder or a glob names only the files of the current version (`delta_log`).
-The files of the other two are all read, with a warning. A file that is named alone is just a file.
-A Delta table without data files is an input without rows: see `Slice.stand_in`.
+In a Delta table, a folder or glob selects only the current version's files (`delta_log`).
+All files of Iceberg and Hudi tables are read, with a warning. An input that names a single
+file is read as a plain file. A Delta table without data files is an input without rows:
+see `Slice.stand_in`.
 
-A table is recognized by its metadata, which we look for in the folder that the input names and in
-the folders of its Parquet files. A folder such as tenant=north may be a partition or a table, so we
-look there and above.
+A table is recognized by its metadata, which we look for in the input's folder and in the
+folders of its Parquet files. A folder such as tenant=north may be a partition or a table,
+so we check both that folder and its parents.
 """
 
 import functools
@@ -29,8 +30,10 @@ _UNCUT_BYTES = 1 << 62
 def find(
     source: InputSource, kind: Source, path: str, split_bytes: int, *, is_parquet: bool
 ) -> list[InputFile]:
-    """Like `InputSource.find`, without the files that a Delta table has dropped. `is_parquet` is
-    True if files may be Parquet whatever their names are."""
+    """List an input's files, leaving out those that a Delta table has removed.
+
+    `is_parquet` means that any file may be Parquet, whatever its extension.
+    """
     try:
         files = _current_files(source, kind, path, split_bytes, is_parquet)
     except InputMissing:
@@ -41,14 +44,17 @@ def find(
 
 
 def empty_table(source: InputSource, kind: Source, path: str) -> list[InputFile] | None:
-    """What there is to read if `path` is a Delta table without data files; else None."""
+    """Return the input files for a Delta table without data files; None for any other path.
+
+    The list contains a stand-in file with the table's schema if one is available.
+    """
     if not _may_have_tables(kind, path):
         return None
     try:
         log = {
             one.name: one for one in source.find(f"{path.rstrip('/')}/_delta_log/", _UNCUT_BYTES)
         }
-    except JobError:  # a web server may refuse what it lacks
+    except JobError:  # a web server may answer "forbidden" for a missing path
         return None
     table = log and _Tables(source, kind, next(iter(log.values()))).delta(f"{path.rstrip('/')}/")
     if not table or table.files:
@@ -71,16 +77,15 @@ def _current_files(
         return files
     tables = _Tables(source, kind, data[0])
     folders = {tables.top, *(_without_partitions(tables.folder_of(one)) for one in data)}
-    if deltas := tables.deltas(
-        folders, data
-    ):  # a commit may have added files since they were listed
+    if deltas := tables.deltas(folders, data):
+        # List again, because a commit may have added files since the first listing.
         return tables.current(path, list(source.find(path, split_bytes)), deltas)
     other = tables.other_format(folders)
     return [file._replace(table_format=other) for file in files] if other else files
 
 
 def warning(table_format: str) -> str:
-    """For the files of a table with this `InputFile.table_format`."""
+    """Return the warning that an Iceberg or Hudi table's obsolete files are read too."""
     return (
         f"the input is in a table of Apache {table_format}, and all its files are read, so deleted "
         "and replaced rows may be among the records: have Spark write the current rows as plain "
@@ -89,7 +94,8 @@ def warning(table_format: str) -> str:
 
 
 def _without_partitions(folder: str) -> str:
-    """
+    """Strip trailing partition folders from a path.
+
     >>> _without_partitions("s3://lake/sales/year=2024/town=Rome/")
     's3://lake/sales/'
     """
@@ -97,7 +103,8 @@ def _without_partitions(folder: str) -> str:
 
 
 def _partitions_around(folder: str) -> Iterator[str]:
-    """
+    """Yield `folder` and its parents for as long as they are partition folders.
+
     >>> list(_partitions_around("/lake/a=1/b=2/"))
     ['/lake/a=1/b=2/', '/lake/a=1/']
     """
@@ -107,7 +114,10 @@ def _partitions_around(folder: str) -> Iterator[str]:
 
 
 class _Tables:
-    """Looks for tables around an input, one of whose files is `file`. Folders end with a slash."""
+    """Finds Delta, Iceberg and Hudi tables in and above an input's folders.
+
+    `file` is any file of the input. All folder paths end with a slash.
+    """
 
     def __init__(self, source: InputSource, kind: Source, file: InputFile) -> None:
         self._source = source
@@ -127,7 +137,7 @@ class _Tables:
     def deltas(
         self, folders: Collection[str], data: Sequence[InputFile]
     ) -> dict[str, delta_log.Current]:
-        """The Delta tables in `folders`, or in the partition folders around the `data`."""
+        """Return the Delta tables in `folders` or in partition folders of the `data` files."""
         found = {one: own for one in sorted(folders) if (own := self.delta(one))}
         for folder in sorted(self._partitions_to_try(data, tuple(found))):
             if not folder.startswith(tuple(found)) and (own := self.delta(folder)):
@@ -135,7 +145,9 @@ class _Tables:
         return found
 
     def _partitions_to_try(self, data: Sequence[InputFile], known: tuple[str, ...]) -> set[str]:
-        """Each try is a request to a server, so one glob searches all partitions there."""
+        """Return the partition folders that may be Delta tables, outside the `known` tables."""
+        # Probing a remote folder costs a request, so remote partitions below the input's
+        # folder are searched with a glob instead.
         own = {one for one in map(self.folder_of, data) if not one.startswith(known)}
         around = {one for folder in own for one in _partitions_around(folder)}
         below = {one for one in around if len(one) > len(self._named) and self._kind != "local"}
@@ -154,7 +166,7 @@ class _Tables:
     def current(
         self, given: str, files: Sequence[InputFile], deltas: Mapping[str, delta_log.Current]
     ) -> list[InputFile]:
-        """The `files` of the input `given`, without the old ones of some Delta tables."""
+        """Filter an input's `files`, dropping those not in their Delta table's current version."""
         tables = tuple(map(file_name, deltas))
         wanted = {
             table + name: own.columns
@@ -177,7 +189,7 @@ class _Tables:
         ]
 
     def other_format(self, folders: Collection[str]) -> str:
-        """The format of a table that we can't follow, if there is one."""
+        """Return "Hudi" or "Iceberg" if the input is in such a table, and otherwise ""."""
         marks = (self.top, ".hoodie/"), (self.folder_of(self._file), ".hoodie_partition_metadata")
         if any(self._find(folder, name) for folder, name in marks):
             return "Hudi"
@@ -191,7 +203,8 @@ class _Tables:
         except InputMissing:
             return []
         except JobError:
-            # A web server may refuse what it lacks, and a user may not see above the input.
+            # A web server may answer "forbidden" for a missing path, and the user may lack
+            # permission to list the input's parent folders.
             if folder.startswith(("http://", "https://")) or not folder.startswith(self._named):
                 return []
             raise

@@ -58,14 +58,14 @@ def open_unchanged(part: Slice, folder: str) -> io.BufferedReader:
 
 
 class _PlannedFile(io.FileIO):
-    """Checks its version after each read, so no byte of another version reaches a mapper."""
+    """A file that checks after each read that it has not changed since the job was planned."""
 
     def __init__(self, part: Slice, folder: str) -> None:
         super().__init__(Path(folder, part.path))
         self._part = part
 
     def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
-        self._check()  # the reader of a zip archive asks for its size in this way
+        self._check()  # a zip archive's size is found by seeking, before anything is read
         return super().seek(offset, whence)
 
     def readinto(self, buffer: Any) -> int:
@@ -78,12 +78,12 @@ class _PlannedFile(io.FileIO):
 
 
 def _input_file(path: Path, named: Path, name: str) -> InputFile:
-    """The file at `path`, which has this `name` below the path that the user has `named`."""
+    """Describe the file at `path`, whose `name` is relative to the user's input path `named`."""
     status = path.stat()
     extents = (Extent(0, status.st_size),) if status.st_size else ()
     return InputFile(str(named / name), name, _version(status), extents, real_path=real_path(path))
 
 
 def _version(status: os.stat_result) -> str:
-    """A string that changes when the file does."""
+    """Return a version string made of the file's size and modification time."""
     return f"{status.st_size}:{status.st_mtime_ns}"

@@ -24,11 +24,12 @@ _Parts = tuple[str, ...]
 def files_below(
     given: str, root: Path, pattern: str, look_up: Callable[[Path], File]
 ) -> list[File]:
-    """The files below `root` that match `pattern`, sorted; for "" all that are not hidden.
-    Each is the result of `look_up`, and no commit comes between the first and the last.
+    """Return `look_up(file)` for each file below `root` that matches `pattern`, in path order.
 
-    `given` is the input, for errors. Raises `InputMissing` if there are none, and `JobError` for a
-    folder or a link that can't be read, or a folder that is being published.
+    An empty pattern matches all files that are not hidden. `input_path` is used in messages.
+
+    Raises `InputMissing` if nothing matches, and `JobError` if a folder or link can't be read
+    or a job commits to one of the folders meanwhile.
     """
     parts = tuple((pattern or "**").split("/"))
     if parts[-1] == "**":
@@ -36,19 +37,22 @@ def files_below(
     with watching(given) as enter:
         for output in above(os.path.realpath(root)):
             enter(output)
-        # The second walk finds only hidden files, which the error of `select` mentions.
+        # If nothing matches, look for hidden files too, so that the error can mention them.
         names = _walk(root, parts, fits_unless_hidden, enter)
         names = names or _walk(root, parts, fnmatchcase, enter)
         return [look_up(root / name) for name in select(given, names, pattern)]
 
 
 def real_path(file: Path) -> str:
-    """The same for all paths that lead to a file through linked folders."""
+    """Return a file's path with the symbolic links among its folders resolved."""
     return f"{os.path.realpath(file.parent)}/{file.name}"
 
 
 def _walk(root: Path, pattern: _Parts, fits: Fits, enter: Callable[[str], None]) -> list[str]:
-    """The paths of the matching files, relative to `root`, and of those that `select` warns of."""
+    """Return the paths of the matching files, relative to `root`.
+
+    Hidden files that look like data are included, so that `select` can warn about them.
+    """
     files: list[str] = []
     seen: set[tuple[str, _Parts]] = set()
     waiting = deque([("", pattern)])
@@ -62,7 +66,7 @@ def _walk(root: Path, pattern: _Parts, fits: Fits, enter: Callable[[str], None])
         first = parts[0]
         rest = parts[1:]
         if first == "**":
-            waiting.appendleft((prefix, rest))  # it also matches no folder
+            waiting.appendleft((prefix, rest))  # ** also matches zero folders
             first = "*"
             rest = parts
         for name in _matching(folder, first, fnmatchcase):
@@ -82,7 +86,7 @@ def _walk(root: Path, pattern: _Parts, fits: Fits, enter: Callable[[str], None])
 
 
 def _matching(folder: Path, part: str, fits: Fits) -> Iterator[str]:
-    """The names in a folder that one part of a glob may mean."""
+    """Yield the names in a folder that match one component of a glob."""
     try:
         if set(part).isdisjoint(WILDCARDS):
             (folder / part).lstat()
@@ -99,8 +103,10 @@ def _matching(folder: Path, part: str, fits: Fits) -> Iterator[str]:
 
 
 def _check_link(link: Path, root: Path, *, is_recursive: bool) -> None:
-    """Refuse a broken link, whose disk may not be mounted, and one that would add everything around
-    the input to it."""
+    """Raise `JobError` for a broken link, or for a link that would recurse into a parent of `root`.
+
+    A broken link is not skipped, because it may point to data on an unmounted disk.
+    """
     try:
         link.stat()
     except OSError as error:

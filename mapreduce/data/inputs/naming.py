@@ -1,4 +1,4 @@
-"""The files that an input names. The rules are the same in the store, for local files and for URLs.
+"""Rules for which files an input path selects, in the store, on local disk and at URLs.
 
     a file      that file, whatever its name is
     a folder    all files below it that are not hidden
@@ -23,15 +23,17 @@ from mapreduce.errors import InputMissing
 
 WILDCARDS = "*?["
 Fits = Callable[[str, str], bool]
-"""Returns True if a name matches one part of a glob."""
+"""A function that tests whether a name matches one component of a glob."""
 _HIDDEN = re.compile(r"(^|/)(\.|_(?!_\w+__\.py$|[^/]*=))")
 _MARKER = "_$folder$"
-"""Ends the name of the empty object with which Hadoop marks a folder in a bucket. It hides only
-files: a partition value may end with it too."""
+"""The suffix of the empty objects with which Hadoop marks folders in a bucket.
+
+Only files with this suffix are hidden, because a partition folder's name may end with it too.
+"""
 
 
 def is_hidden(path: str) -> bool:
-    """True if the file or a folder in its path is hidden.
+    """Return whether the file, or any folder in its path, is hidden.
 
     >>> [is_hidden(name) for name in ("a/_SUCCESS", ".x/a", "a_b", "_year=2024/a", "__init__.py")]
     [True, True, False, False, False]
@@ -40,8 +42,9 @@ def is_hidden(path: str) -> bool:
 
 
 def split_glob(path: str, exists: Callable[[str], bool]) -> tuple[str, str]:
-    """Split `path` into a literal path and the glob after it, if any. `exists` is called for names
-    that may be either.
+    """Split `path` into a literal prefix and the glob after it, if any.
+
+    A component with wildcard characters is taken literally if `exists` finds that path.
 
     >>> split_glob("/logs/year [2024]/*.txt", {"/logs/year [2024]"}.__contains__)
     ('/logs/year [2024]', '*.txt')
@@ -61,8 +64,10 @@ def select(
     pattern: str,
     remedy: str = "give a file, a folder that holds files, or a glob that matches",
 ) -> list[str]:
-    """The files of a folder that the input `path` names, sorted. `names` are all files, relative to
-    the folder. Without a `pattern` it names those that are not hidden.
+    """Return the sorted `names` that the input `path` selects.
+
+    `names` are all files in the input's folder, relative to it. An empty `pattern` selects
+    every file that is not hidden.
 
     Raises `InputMissing` with a remedy if there are none, unless the folder is the complete output
     of a job that had no rows.
@@ -96,19 +101,19 @@ def select(
 
 
 def may_be_overlooked(path: str, pattern: Sequence[str] = ("**",)) -> bool:
-    """True if a hidden file looks like data, and only its name keeps a glob from matching it."""
+    """Return whether a hidden file looks like data and would match the glob if not hidden."""
     names = path.split("/")
     return overlooked.looks_like_data(names[-1]) and _matches(names, pattern, fits_as_data)
 
 
 def fits_as_data(name: str, part: str) -> bool:
-    """Like `fits_unless_hidden`, but a name that looks like data does not count as hidden."""
+    """Match like `fits_unless_hidden`, but accept hidden names that look like data."""
     fits = fnmatchcase if overlooked.looks_like_data(name) else fits_unless_hidden
     return fits(name, part)
 
 
 def may_name(pattern: str, name: str) -> bool:
-    """True if a glob matches `name`, or could match a file below it.
+    """Return whether a glob matches `name`, or could match a file below it.
 
     >>> may_name("*/*.txt", "may"), may_name("*.txt", "may"), may_name("", "may")
     (True, False, True)
@@ -119,7 +124,7 @@ def may_name(pattern: str, name: str) -> bool:
 
 
 def _matches(names: Sequence[str], pattern: Sequence[str], fits: Fits) -> bool:
-    """True if the parts of a path match those of a glob. ** matches any number of folders."""
+    """Return whether a path's components match a glob's; ** matches any number of folders."""
     if not names or not pattern:
         return not names and not pattern
     first = pattern[0]
@@ -133,8 +138,9 @@ def _matches(names: Sequence[str], pattern: Sequence[str], fits: Fits) -> bool:
 
 
 def fits_unless_hidden(name: str, part: str) -> bool:
-    """True if a name matches a part of a glob. For a hidden name, that must contain its first
-    character.
+    """Return whether a name matches one component of a glob.
+
+    A hidden name matches only if the glob spells out its leading . or _.
 
     >>> [fits_unless_hidden("_logs", part) for part in ("_*", "[._]*", "*", "?logs", "[!a]*")]
     [True, True, False, False, False]

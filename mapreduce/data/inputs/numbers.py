@@ -28,7 +28,7 @@ _ITEMS = re.compile(r"items:(?P<count>\d+):each=(?P<each>[1-9]\d*):(?P<digest>[0
 
 
 class Numbers(NamedTuple):
-    """A range: its size, the numbers for each task, and the digest of its items if it has any."""
+    """A parsed range input: its size, the numbers per task, and for `Items` their digest."""
 
     size: int
     each: int
@@ -52,10 +52,10 @@ class RangeSource:
         return [InputFile(path, "items" if digest else "", digest, extents)]
 
     def prepare(self, slices: Sequence[Slice]) -> None:
-        """Nothing to look up."""
+        """Do nothing, because a range has no files to look up."""
 
     def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
-        """No bytes: `ReadRange` creates the numbers."""
+        """Return no bytes, because `ReadRange` generates the numbers."""
         return iter(())
 
 
@@ -64,7 +64,7 @@ def path_of(items: Items, number: int) -> str:
 
 
 def parsed(path: str) -> Numbers:
-    """The range that a path names. Raises `JobError`.
+    """Parse a `range:` or `items:` path, or raise `JobError`.
 
     >>> parsed("range:10000").each, parsed("range:10000:each=100")
     (1, Numbers(size=10000, each=100, digest=''))
@@ -81,7 +81,7 @@ def parsed(path: str) -> Numbers:
 
 
 class ReadRange(ReadFormat):
-    """Returns the numbers of a range as records. It replaces the format that the job sets."""
+    """The format that yields a range's numbers as records, whatever the job's input format."""
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
         for start in range(part.start, part.stop, BATCH_NUMBERS):

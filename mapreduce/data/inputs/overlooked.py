@@ -1,8 +1,8 @@
 """Warns of hidden files that look like data, such as a camera's `_DSC0042.jpg`.
 
-Their names begin with _ and have an extension, which the markers of jobs lack: `_SUCCESS`,
-Parquet's `_metadata`. All sources choose their files with `naming.select`, which calls `note`.
-Only the task that unpacks an archive sees its members.
+Such names begin with _ and have an extension, unlike markers such as `_SUCCESS` and
+Parquet's `_metadata`. Listings report these files through `naming.select`, which calls
+`note`. Hidden members of an archive are reported by the task that unpacks it.
 """
 
 import contextlib
@@ -16,25 +16,28 @@ from mapreduce.data.outputs.parts import is_part
 
 _DATA = re.compile(r"_(?!(lock|backup|temporary)-|SUCCESS\.).*\.\w+")
 _OF_NOTES = frozenset([".txt", ".md", ".rst", ".log", ".json", ".yaml", ".yml", ".toml", ".xml"])
-"""The extensions of files that often describe the data beside them."""
+"""Typical extensions of documentation and metadata files, such as `_README.txt`."""
 
 
 def looks_like_data(name: str) -> bool:
-    """
-    >>> [looks_like_data(one) for one in ("_DSC1.jpg", "._a.jpg", "_SUCCESS", "_a-m-00000.csv")]
+    """Return whether a name begins with _ but looks like a user's data file.
+
+    >>> [looks_like_data(name) for name in ("_DSC1.jpg", "._a.jpg", "_SUCCESS", "_a-m-00000.csv")]
     [True, False, False, False]
     """
     return _DATA.fullmatch(name) is not None and not is_part(name)
 
 
 def extension(path: str) -> str:
-    """In lower case, and without that of a codec."""
+    """Return a file's extension in lower case, ignoring a compression suffix such as .gz."""
     plain = posixpath.splitext(path)[0] if codec_of(path) else path
     return posixpath.splitext(plain)[1].lower()
 
 
 def without_notes(names: Sequence[str], read: Iterable[str]) -> list[str]:
-    """The hidden files that are worth a warning, given the extensions of those that are `read`.
+    """Drop the hidden files that are probably documentation, and so deserve no warning.
+
+    A file is kept if its extension is in `read`, the extensions of the files that the job reads.
 
     >>> without_notes(["_README.txt", "_1.JSON.gz", "_DSC1.nef"], [".json"])
     ['_1.JSON.gz', '_DSC1.nef']
@@ -44,7 +47,7 @@ def without_notes(names: Sequence[str], read: Iterable[str]) -> list[str]:
 
 
 def in_archive(path: str, names: Sequence[str]) -> str:
-    """The warning for members of an archive."""
+    """Return the warning that hidden members of an archive were skipped."""
     return (
         f"in the archive {path!r} the job {_leaves_out(names)}: to read such members, also of "
         "other archives, rename them, or unpack them and give a glob such as _*"
@@ -57,11 +60,13 @@ def _leaves_out(names: Sequence[str]) -> str:
 
 
 class Overlooked(dict[tuple[str, str], list[str]]):
-    """An input and its glob -> the files that it would name if they were not hidden."""
+    """Maps an input's path and glob to the hidden files it skipped that look like data."""
 
     def warnings(self, read: Iterable[str]) -> Iterator[str]:
-        """One for each input. `read` has the paths of all files that are read: another input may
-        name the hidden ones."""
+        """Yield a warning for each input that skipped hidden data files.
+
+        Files among `read`, the paths that the job reads through any input, cause no warning.
+        """
         paths = (path.split("/") for path in read if self and "/_" in f"/{path}")
         ends = {"/".join(parts[start:]) for parts in paths for start in range(len(parts))}
         for (given, pattern), names in self.items():
@@ -71,7 +76,8 @@ class Overlooked(dict[tuple[str, str], list[str]]):
 
 
 def _glob_for(given: str, pattern: str, name: str) -> str:
-    """
+    """Suggest a glob that would match the hidden file `name`.
+
     >>> _glob_for("in/*/*.jpg", "*/*.jpg", "a/_1.jpg"), _glob_for("in", "", "a/_1.jpg")
     ('in/*/_*.jpg', 'in/**/_*.jpg')
     """
@@ -84,7 +90,7 @@ _current: ContextVar[Overlooked] = ContextVar("overlooked")
 
 @contextlib.contextmanager
 def collected() -> Iterator[Overlooked]:
-    """What the listings of this thread leave out during the block."""
+    """Collect the hidden data files that this thread's listings skip during the block."""
     token = _current.set(found := Overlooked())
     try:
         yield found
@@ -93,5 +99,6 @@ def collected() -> Iterator[Overlooked]:
 
 
 def note(given: str, pattern: str, names: list[str]) -> None:
+    """Record an input's skipped files, if a `collected` block is active."""
     if names:
         _current.get(Overlooked())[given, pattern] = names

@@ -1,8 +1,8 @@
 """Recognizes the CSV and TSV files that a job has written.
 
-Such a file does not say how it was saved, so its reader looks for signs of other programs: a title,
-another delimiter, quotes. Our own values may look like these. A file is ours if it has the name of
-a part, and its output has `_SUCCESS`.
+A CSV file does not declare its dialect, so the reader looks for signs of a title line,
+another delimiter or quoting. Values in a job's output could be mistaken for such signs. A
+file is taken as a job's output if it is named like a part and its folder has `_SUCCESS`.
 """
 
 import functools
@@ -19,21 +19,21 @@ from mapreduce.data.slices import Slice, Source
 from mapreduce.errors import JobError
 
 _DELIMITED = re.compile(r"\.[ct]sv(\.\w+)?\Z")
-"""The last suffix is that of a codec."""
+"""Matches a .csv or .tsv ending, optionally followed by a compression suffix."""
 
 
 def marked(slices: Iterable[Slice], sources: Sources) -> Iterator[Slice]:
-    """The slices, with `is_output`. Each output is looked up once."""
+    """Yield the slices, setting `is_output` on CSV and TSV files that a job wrote."""
 
     @functools.cache
     def is_in_output(source: Source, folder: str) -> bool:
-        """True also for a partition folder of an output."""
+        """Return whether `folder` is a job's output, or a partition folder within one."""
         above, name = posixpath.split(folder)
         if "=" in name and is_in_output(source, above):
             return True
         try:
             return any(sources[source].find(posixpath.join(folder, SUCCESS), 1 << 62))
-        except JobError:  # a web server may refuse what it lacks
+        except JobError:  # a web server may answer "forbidden" for a missing path
             return False
 
     for part in slices:
@@ -43,7 +43,7 @@ def marked(slices: Iterable[Slice], sources: Sources) -> Iterator[Slice]:
 
 
 def _folder_of(part: Slice) -> str | None:
-    """The folder of a file that has the name of such a part; None for others."""
+    """Return the folder of a CSV or TSV file that is named like a part; None for other files."""
     if not _DELIMITED.search(part.path) or part.source in ("key", "scan"):
         return None
     folder, name = posixpath.split(part.path)

@@ -1,8 +1,8 @@
-"""Keeps readers away from an output that is being published, of which they would get only a part.
+"""Prevents a job from reading an incomplete set of files while another job commits them.
 
-`dynamo.files.publishing` has the rule; here it is applied to the inputs of jobs, in any file
-system. A listing takes time, so it may miss the mark and yet lack parts. Readers therefore look
-afterwards whether a commit came in between, and list again if one did.
+This applies the rule in `dynamo.files.publishing` to inputs on any file system. A listing
+is not atomic, so it may miss both the `_PUBLISHING` marker and some parts. Readers therefore
+check afterwards whether a commit happened meanwhile, and list again if so.
 """
 
 import contextlib
@@ -28,17 +28,17 @@ from mapreduce.data.outputs.parts import is_part
 from mapreduce.errors import JobError
 
 LEAST_TRIES = 3
-"""One listing of a large table may take all of `WAIT_S`."""
+"""Listings are tried at least this often, because a single slow one may use up `WAIT_S`."""
 
 Listing = TypeVar("Listing")
 
 
 class InCommit(JobError):
-    """A listing has met a commit."""
+    """Raised when a listing overlaps a commit to the listed folder."""
 
 
 def between_commits(list_once: Callable[[], Listing]) -> Listing:
-    """Repeat a listing for a short time while it meets commits. Then raise `JobError`."""
+    """Retry a listing until no commit overlaps it; raise `JobError` after a short time."""
     deadline = time.monotonic() + WAIT_S
     tries = 0
     while True:
@@ -53,8 +53,11 @@ def between_commits(list_once: Callable[[], Listing]) -> Listing:
 
 @contextlib.contextmanager
 def watching(given: str) -> Iterator[Callable[[str], None]]:
-    """A block that lists the local input `given`, and calls the function before it enters a folder.
-    Raises `InCommit` if one of these folders had a commit, also in the place of another error."""
+    """Detect commits to the local folders that are listed during the block.
+
+    Yields a function to call before listing each folder. If a job committed to any of them,
+    `InCommit` is raised on exit, replacing any other exception.
+    """
     seen: dict[str, object] = {}
 
     def enter(folder: str) -> None:
@@ -69,7 +72,8 @@ def watching(given: str) -> Iterator[Callable[[str], None]]:
 
 
 def _last_commit(folder: str) -> object:
-    """A commit that is undone moves the old `_SUCCESS` back, which changes its ctime."""
+    """Return a value that changes with each commit to a local folder."""
+    # A rolled-back commit restores the old `_SUCCESS`: the same inode, but with a new ctime.
     check_folder(folder, os.path.exists)
     with contextlib.suppress(OSError):
         status = Path(folder, SUCCESS).stat()
@@ -84,14 +88,16 @@ def check_folder(folder: str, exists: Callable[[str], bool]) -> None:
 
 
 def check_above(folder: str, exists: Callable[[str], bool]) -> None:
-    """The same for the output to which `folder` belongs, if it is a partition folder."""
+    """Raise `JobError` if `folder` is a partition folder of an output that is being published."""
     for output in above(folder):
         check_folder(output, exists)
 
 
 def check_listing(folder: str, names: Collection[str], pattern: str = "") -> None:
-    """The same for `folder`, and for those below it in which the glob `pattern` can match files.
-    `names` are all files, relative to `folder`."""
+    """Raise `JobError` if `folder`, or a subfolder that `pattern` reaches, is being published.
+
+    `names` are all files in the listing, relative to `folder`.
+    """
     is_recursive = not pattern or "**" in pattern
     for below in (posixpath.dirname(name) for name in names if name.endswith(PUBLISHING)):
         is_reached = is_recursive or below.count("/") < pattern.count("/")
@@ -103,8 +109,10 @@ def check_listing(folder: str, names: Collection[str], pattern: str = "") -> Non
 def check_same(
     given: str, first: Iterable[str], second: Iterable[str], listed: Iterable[str] = ()
 ) -> None:
-    """Raise `InCommit` if two listings of the input `given` have different parts, or different
-    files in the folders `listed`, where any name may be that of a part."""
+    """Raise `InCommit` if two listings of an input contain different part files.
+
+    In the folders `listed`, parts may have any name, so every file is compared.
+    """
     differing = set(first) ^ set(second)
     folders = tuple(f"{one}/" for one in listed)
     if parts_among(differing) or any(path.startswith(folders) for path in differing):

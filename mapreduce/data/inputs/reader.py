@@ -1,4 +1,4 @@
-"""Reads the slices of all sources."""
+"""Reads slices of input files from any source, decompressing them and unpacking archives."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
@@ -17,16 +17,16 @@ from mapreduce.data.slices import NUMBERED, Reader, Slice, Source
 from mapreduce.errors import BadRecord
 
 ARCHIVE_DEPTH = 16
-"""The most archives inside each other. An archive can even contain itself."""
+"""The maximum nesting depth of archives. A limit is needed, as an archive can contain itself."""
 
 
 def open_reader(store: Store, folder: str = "") -> "AnyReader":
-    """A reader for slices of all sources. Local paths are relative to `folder`."""
+    """Return a reader for slices of any source. Local paths are relative to `folder`."""
     return AnyReader(Sources(store, folder))
 
 
 def reading(part: Slice, name: str) -> ReadFormat:
-    """The format that reads a slice of an input, whose format is `name`."""
+    """Return the `ReadFormat` for a slice, given the name of its input's format."""
     if part.source == "range":
         from mapreduce.data.inputs.numbers import ReadRange
 
@@ -43,9 +43,11 @@ def files_of(
     folder: str = "",
     warn: Callable[[str], None] = lambda text: None,
 ) -> Iterator[tuple[Slice, Reader]]:
-    """The slice itself, or for an archive a slice for each file in it. Read these in order, each
-    before the next. Their paths begin with that of the archive. `folder` is that of the reader.
-    `warn` is told of hidden files in an archive."""
+    """Yield a slice and reader for each file in an archive, or else the slice itself.
+
+    Read each file before asking for the next. A member's path begins with the archive's.
+    Local paths are relative to `folder`. `warn` is called about hidden archive members.
+    """
     kind = None if part.source in NUMBERED else archive_of(file_name(part.path))
     if part.stand_in:
         path = f"{part.path}/empty.parquet"
@@ -87,7 +89,7 @@ def _files_in(
         path = f"{part.path}/{name}"
         member = msgspec.structs.replace(part, path=path, start=0, stop=0, splittable=False)
         inner = archive_of(name)
-        if inner == "zip":  # it may be seekable
+        if inner == "zip":  # pass `stored` unwrapped, because it may be seekable
             yield from _files_in(inner, member, stored, warn, depth + 1)
         elif inner:
             yield from _files_in(inner, member, decompressed(name, stored), warn, depth + 1)
@@ -140,7 +142,7 @@ class AnyReader:
     def __init__(self, sources: Sources) -> None:
         self._sources = sources
         self.read_bytes = 0
-        """Bytes read from the sources so far; compressed files count as they are stored."""
+        """Bytes read from the sources so far, before decompression."""
 
     def prepare(self, slices: Sequence[Slice]) -> None:
         for source in {part.source for part in slices}:
@@ -160,8 +162,11 @@ class AnyReader:
 
 
 def _even_blocks(blocks: Iterable[bytes]) -> Iterator[bytes]:
-    """The same bytes in blocks of `BLOCK_BYTES`. Blocks become the batches of `map_batch` and
-    `map_table`, so they must not depend on how a source has stored a file."""
+    """Regroup a byte stream into blocks of `BLOCK_BYTES`.
+
+    Blocks become the batches of `map_batch` and `map_table`, so their sizes must not depend
+    on how a source has stored a file.
+    """
     held: list[memoryview] = []
     missing = BLOCK_BYTES
     for block in blocks:
@@ -182,9 +187,11 @@ def _even_blocks(blocks: Iterable[bytes]) -> Iterator[bytes]:
 
 
 class Fetched:
-    """Serves reads inside `slices` from memory, because the store always transfers chunks of 1 MiB.
-    The first read in a slice fetches all of it, and replaces the slice before. The beginnings of
-    files are cached too, as formats read headers and byte-order marks there."""
+    """A reader that caches one whole slice at a time, to serve small reads from memory.
+
+    The store always transfers chunks of 1 MiB, so small reads would be wasteful. The
+    beginnings of files are cached too, as formats read headers and byte-order marks there.
+    """
 
     def __init__(self, reader: Reader, slices: Sequence[Slice]) -> None:
         self._reader = reader
@@ -208,7 +215,7 @@ class Fetched:
 
     def _content(self, whole: Slice) -> bytes:
         if whole != self._cached[0]:
-            self._cached = None, b""  # free it first, so that only one is in memory
+            self._cached = None, b""  # free the old slice before fetching the new one
             content = b"".join(self._reader.read(whole, whole.start, whole.stop))
             self._cached = whole, content
         return self._cached[1]

@@ -1,7 +1,7 @@
-"""Finds the planned versions of files in the store, also if they were replaced or deleted since.
+"""Finds the file versions that a job was planned with, even if since replaced or deleted.
 
-Such a file is kept as a deleted one. While a commit replaces it, it is in the commit's backup
-instead, from which it goes back to its path or to the deleted files. A task waits for that.
+The store keeps such versions in its trash. During a commit, a replaced file is in the
+commit's backup instead, so a task waits until it returns to its path or reaches the trash.
 """
 
 import time
@@ -20,17 +20,17 @@ from mapreduce.data.slices import Slice
 from mapreduce.errors import InputChanged
 
 COMMIT_WAIT_S = 120.0
-"""Enough for another master to take a commit over."""
+"""How long a task waits for a commit to end; long enough for another master to take over."""
 POLL_S = 0.2
 
 
 def is_temporary(path: str) -> bool:
-    """True for data between steps, which only its own run writes."""
+    """Return whether a path holds data between steps, which only its own run writes."""
     return path.startswith(f"/{RUNS}/")
 
 
 def planned(store: Store, slices: Sequence[Slice]) -> dict[str, Manifest]:
-    """The manifests of the slices, by path. Raises `InputChanged` if one is gone."""
+    """Return the planned manifest of each slice's file by path, or raise `InputChanged`."""
     found = _at_their_paths(store, slices)
     for part in slices:
         if part.path not in found:
@@ -62,7 +62,7 @@ def _replaced(store: Store, part: Slice) -> Manifest:
                 f"the input {part.path!r} is being replaced by a commit that has not ended in "
                 f"{COMMIT_WAIT_S:.0f} s; run the job again when it has"
             )
-        # One more look follows in any case, as the commit may have ended just now.
+        # Look for the file once more even without a commit, as one may have ended just now.
         if may_come := any(_has_commit(store, one) for one in outputs_of([part.path]) - {"/"}):
             time.sleep(POLL_S)
     return found
@@ -76,10 +76,11 @@ def _anywhere(store: Store, part: Slice) -> Manifest | None:
 
 
 def _has_commit(store: Store, folder: str) -> bool:
-    """The backup of a whole output outlasts its marks."""
+    """Return whether a commit to `folder` is in progress."""
     output = open_output("store", folder, store)
     if output.exists(PUBLISHING) or output.exists(UPDATE):
         return True
+    # A commit deletes its backup after its markers, so check for a backup too.
     try:
         run = (output.summary() or {}).get("run")
     except FileMissing:  # the next commit has just begun

@@ -1,7 +1,7 @@
 """The input scan:PREFIX: the keys of a live store, read where they are.
 
 Each partition of the ring is one split, so planning reads no key. A record is a key and its newest
-value. `dynamo.store.scan` says which keys come if an application writes meanwhile.
+value. See `dynamo.store.scan` for which keys are returned during concurrent writes.
 """
 
 from collections import Counter
@@ -20,7 +20,7 @@ OWN_KEYS_COUNTER = "scan_own_keys_left_out"
 
 
 class ScanSource:
-    """Divides a scan into tasks: it is like a file with one extent for each partition."""
+    """Presents a key scan as a file with one extent, and so one task, per ring partition."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -37,15 +37,15 @@ class ScanSource:
         return [InputFile(path, "", "", tuple(Extent(at, at + 1, nodes) for at, nodes in owners))]
 
     def prepare(self, slices: Sequence[Slice]) -> None:
-        """Nothing to look up."""
+        """Do nothing, because a scan has no files to look up."""
 
     def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
-        """No bytes: `ReadScan` asks the store for records."""
+        """Return no bytes, because `ReadScan` fetches records from the store itself."""
         return iter(())
 
 
 class ReadScan(ReadFormat):
-    """Returns the records of a partition. It replaces the format that the job sets."""
+    """The format that yields a ring partition's keys and values, whatever the job's format."""
 
     def __init__(self, store: Store, counters: Counter[str]) -> None:
         self._store = store

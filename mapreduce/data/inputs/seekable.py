@@ -1,7 +1,7 @@
-"""Files for a library that seeks, made of sources that only stream ranges.
+"""Seekable file objects, as `zipfile` needs, on top of sources that stream byte ranges.
 
-A request costs a round trip, and a source fetches several MiB ahead up to the end of the range. So
-`SeekableFile` is told how far reading will go on, and `BlockCache` combines small ranges.
+Each request costs a round trip, and a source prefetches several MiB within the range. So
+callers tell `SeekableFile` how far they will read, and `BlockCache` combines small ranges.
 """
 
 import contextlib
@@ -16,19 +16,24 @@ from dynamo.crc import crc32
 from mapreduce.data.slices import Reader, Slice
 
 Ranges = Callable[[int, int], Iterator[bytes]]
-"""Streams the bytes of a file from a start up to a stop."""
+"""A function that streams a file's bytes between a start and a stop offset."""
 
 CACHED_BYTES = 4 << 20
-"""The size of a cached block. It is several of the store's chunks, because the chunk at a border is
-fetched for both neighbours."""
+"""The size of a cached block.
+
+A block spans several store chunks, because a chunk that straddles two blocks is fetched twice.
+"""
 SKIP_BYTES = 1 << 20
-"""To read and drop so much is cheaper than a new request."""
+"""A forward seek of less than this reads and discards bytes, which beats a new request."""
 DISK_BYTES = 256 << 10
 """The size of each read from a local file."""
 
 
 class SeekableFile:
-    """Each jump requests a range: up to the file's end, or as far as `read_ahead_to` says."""
+    """A read-only file that requests a new byte range after a seek.
+
+    The range extends to the file's end, or to the offset given to `read_ahead_to`.
+    """
 
     def __init__(self, ranges: Ranges, size_bytes: int) -> None:
         self.ranges = ranges
@@ -36,13 +41,13 @@ class SeekableFile:
         self._at = 0
         self._ahead_to = size_bytes
         self._start, self._block = 0, b""
-        """The block that arrived last, and its position."""
+        """The most recently received block, which begins at offset `_start`."""
         self._following: Iterator[bytes] = iter(())
         self._stop = 0
-        """The blocks that are requested after it, and where they end."""
+        """The end offset of the current request, whose remaining blocks are `_following`."""
 
     def __iter__(self) -> Iterator[bytes]:
-        """All blocks, from the beginning."""
+        """Iterate over the whole file in blocks, regardless of the current position."""
         return self.ranges(0, self.size_bytes)
 
     def read_ahead_to(self, stop: int) -> None:
@@ -73,7 +78,7 @@ class SeekableFile:
         return b"".join(pieces)
 
     def _fetch(self, stop: int) -> None:
-        """Get the next block on the way to the current position, for a read up to `stop`."""
+        """Load the next block, starting a new request unless the position is just ahead."""
         self._start += len(self._block)
         if not self._start <= self._at < min(self._stop, self._start + SKIP_BYTES):
             self._start, self._stop = self._at, max(stop, self._ahead_to)
@@ -82,17 +87,17 @@ class SeekableFile:
 
 
 class Window(SeekableFile):
-    """The next `size_bytes` of another file, as a file."""
+    """A file-like view of `size_bytes` of another file, from that file's current position."""
 
     def __init__(self, file: SeekableFile, size_bytes: int) -> None:
         super().__init__(self._read, min(size_bytes, file.size_bytes - file.tell()))
         self._file = file
         self._offset = file.tell()
         self._crc32, self._summed_bytes = 0, 0
-        """The checksum of the longest beginning that was read in order, and its size."""
+        """The number of leading bytes that `_crc32` covers so far."""
 
     def crc32(self) -> int:
-        """The checksum of all bytes. Reads those that have not been read in order yet."""
+        """Return the window's checksum, first reading any bytes that it does not cover yet."""
         for _ in self._read(self._summed_bytes, self.size_bytes):
             pass
         return self._crc32
@@ -107,31 +112,34 @@ class Window(SeekableFile):
 
 
 class BlockCache:
-    """Reads ranges of a slice that has all of a file. A block that a range covers only in part is
-    fetched whole and kept in `kept`, as other ranges will need its rest. So ranges that don't
-    overlap fetch each byte about once, however small they are and in whichever order they come."""
+    """Reads byte ranges of a whole-file slice, caching partly read blocks in the file `kept`.
+
+    A block that a range covers only in part is fetched whole, because other ranges will need
+    the rest. So disjoint ranges fetch each byte about once, whatever their size and order.
+    """
 
     def __init__(self, part: Slice, reader: Reader, kept: IO[bytes]) -> None:
         self._part = part
         self._reader = reader
         self._kept = kept
         self._shifts: dict[int, int] = {}
-        """By the start of each kept block, what to add to a position to get that in `kept`."""
-        # A block must not fail because of missing bytes that nobody has asked for.
+        """A cached block's start -> its offset in `kept` minus its offset in the source file."""
+        # Blocks also end at a range that was not uploaded, so reads next to it don't fail.
         self._borders = sorted({*range(0, part.stop, CACHED_BYTES), *part.missing, part.stop})
 
     def read(self, start: int, stop: int) -> Iterator[bytes]:
         whole_start = min(self._borders[bisect_left(self._borders, start)], stop)
         whole_stop = max(self._borders[bisect_right(self._borders, stop) - 1], whole_start)
         if stop == self._part.stop and self._block_at(start)[0] not in self._shifts:
-            whole_start = start  # an index at the end of the file may be all that is needed there
+            # Bypass the cache: of the file's last block, only the zip index may be needed.
+            whole_start = start
         yield from self._part_of_block(start, whole_start)
         if whole_start < whole_stop:
             yield from self._reader.read(self._part, whole_start, whole_stop)
         yield from self._part_of_block(whole_stop, stop)
 
     def _block_at(self, position: int) -> list[int]:
-        """The start and stop of the block that has a position."""
+        """Return the start and stop of the block that contains a position."""
         after = bisect_right(self._borders, position)
         return self._borders[after - 1 : after + 1]
 
@@ -150,13 +158,13 @@ class BlockCache:
 
 @contextlib.contextmanager
 def of_slice(part: Slice, reader: Reader) -> Iterator[SeekableFile]:
-    """A slice that has all of a file, whose source can read ranges."""
+    """Open a whole-file slice as a `SeekableFile`. Its source must support range reads."""
     with tempfile.SpooledTemporaryFile(CACHED_BYTES, prefix="archive-") as kept:
         yield SeekableFile(BlockCache(part, reader, kept).read, part.stop)
 
 
 def of_file(file: IO[bytes]) -> SeekableFile:
-    """An open local file."""
+    """Wrap an open local file in a `SeekableFile`."""
     return SeekableFile(partial(_read_range, file), file.seek(0, io.SEEK_END))
 
 

@@ -11,7 +11,7 @@ from mapreduce.errors import InputChanged
 
 BLOCK_BYTES = 1 << 20
 SPLITS_LIMIT = 100_000
-"""The most map tasks of a job. With more, it would spend its time on managing tasks."""
+"""The maximum number of map tasks. With more, scheduling overhead would dominate a job."""
 
 
 class Extent(NamedTuple):
@@ -41,14 +41,14 @@ class InputFile(NamedTuple):
     table_format: str = ""
     delta_columns: tuple[str, ...] | None = None
     stand_in: bytes = b""
-    """These three are as in `Slice`."""
+    """An empty Parquet file to read in place of a Delta table without data; see `Slice`."""
 
     @property
     def size_bytes(self) -> int:
         return self.extents[-1].stop if self.extents else 0
 
     def nodes_between(self, start: int, stop: int) -> tuple[str, ...]:
-        """The nodes that have the most of this range, as many as an extent has."""
+        """Return the N nodes that store most of a byte range, where N is the replica count."""
         first = bisect_right(self.extents, start, key=attrgetter("stop"))
         end = bisect_left(self.extents, stop, key=attrgetter("start"))
         covered = [(min(stop, to) - max(start, at), on) for at, to, on in self.extents[first:end]]
@@ -63,18 +63,22 @@ class InputSource(Protocol):
     """Finds and reads the files of one kind of location."""
 
     def find(self, path: str, split_bytes: int) -> Iterable[InputFile]:
-        """The files that an input names, in order. Raises `InputMissing` if there are none.
+        """Return the files that an input names, in order, or raise `InputMissing`.
 
         `in_ranges` has to be correct only for files larger than `split_bytes`.
         """
 
     def prepare(self, slices: Sequence[Slice]) -> None:
-        """Look up the files of all slices before they are read. Raises `JobError` if a file was
-        changed or removed after planning."""
+        """Look up the files of all slices before they are read.
+
+        Raises `JobError` if a file was changed or removed after planning.
+        """
 
     def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
-        """As in `Reader`, but without decompression. Raises `JobError` rather than complete a read
-        with bytes of another version of the file."""
+        """Yield a byte range of a slice's file, without decompressing it.
+
+        Raises `JobError` rather than complete a read with bytes of another version of the file.
+        """
 
 
 def check_version(part: Slice, version: str) -> None:

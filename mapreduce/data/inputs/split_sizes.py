@@ -1,10 +1,10 @@
 """Decides where one split ends and the next begins, from the names and sizes of files alone.
 
-A map task's borders show in results: in its random numbers, in `setup` and `cleanup`, in sums of
-floats. So they must not depend on replicas, slots or folders. They should also stay when a file is
-added. Filling one split after the other would move all borders behind the new file. Instead each
-possible border has a hash of its place, and borders are removed in the order of these hashes, so a
-change rarely reaches beyond its neighbours.
+Split boundaries affect results, through random numbers, `setup` and `cleanup`, and float
+sums. So they must not depend on replicas, slots or folders. They should also survive the
+addition of a file, but filling splits in order would move every later boundary. Instead,
+each candidate boundary has a *rank*, a hash of its file name and offset. Boundaries are
+removed in order of rank, so a change rarely affects more than the neighbouring splits.
 """
 
 import hashlib
@@ -13,25 +13,36 @@ from itertools import pairwise
 from typing import NamedTuple
 
 MOST_BYTES = 16 << 20
-"""The largest default size, unless the input is large. It is that of an extent in the store, which
-is on the same nodes."""
+"""The maximum default split size for inputs up to `LARGE_INPUT_BYTES`.
+
+It equals the size of an extent, a range of a stored file whose chunks are on the same nodes.
+"""
 LARGE_INPUT_BYTES = 8 << 30
-"""Above this size splits grow with the input. Each stores a piece for every partition, so the
-number of pieces would otherwise grow with the square of the input."""
+"""The input size above which the maximum split size grows with the input.
+
+Each map task stores a piece per partition, so pieces would otherwise multiply quadratically.
+"""
 SMALL_BYTES = 128 << 10
-"""By default an input of this size is one task: sharing it would cost about as much as it saves."""
+"""By default an input up to this size is one task, as dividing it would not save time."""
 SPLITS = 12
-"""By default an input between these sizes gets about this many splits, and one of many small
-files a few times as many. More would cost time: each task combines only its own pairs."""
+"""The approximate default number of splits for a medium-sized input.
+
+An input of many small files gets a few times as many. More splits would cost time, because
+each task combines only its own pairs.
+"""
 FREE_BYTES = 3 << 20
-"""So much input does not make splits larger. In a small input, each new file would do so."""
+"""The amount of input that is ignored when the default split size is computed.
+
+Otherwise each file added to a small input would change the split size.
+"""
 ALONE = 3, 8
-"""By default two neighbours stay apart if each fills 1/3 to 1/8 of a split, depending on the rank
-of their border: together they would rarely be on one node. Nor is a split of a large input, so
-there they join."""
+"""By default, adjacent slices are not merged if each fills 1/3 to 1/8 of a split.
+
+The fraction depends on the rank of their boundary. A merged split would rarely be local to
+one node. Large inputs are exempt, because their splits span nodes anyway.
+"""
 FEW_SLICES = 200
-"""By default an input of fewer than about so many slices keeps each border that outranks both of
-its neighbours: see `_fixed_borders`."""
+"""The approximate slice count below which `_fixed_boundaries` pins some split boundaries."""
 
 
 class Sizes(NamedTuple):
@@ -40,14 +51,18 @@ class Sizes(NamedTuple):
     split_bytes: int
     least_bytes: int = 0
     input_bytes: int | None = None
-    """The size of all input, if the job leaves the size of splits open. Then they may be smaller
-    than `split_bytes`."""
+    """The total input size, or None if the job sets its own split size.
+
+    When it is set, splits may be smaller than `split_bytes`.
+    """
     is_growing: bool = False
-    """True if `split_bytes` is the `most_bytes` of the input."""
+    """True if `split_bytes` was derived from the input's size."""
 
     def limit(self, rank: float) -> float:
-        """The size above which the border of this rank is needed. It differs between borders, so
-        that they disappear one by one while the input grows, and not all at once."""
+        """Return the maximum size of a split that spans a candidate boundary of this rank.
+
+        The limit varies with the rank, so boundaries disappear gradually as the input grows.
+        """
         if self.input_bytes is None:
             return self.split_bytes
         wanted = (self.input_bytes - FREE_BYTES) / SPLITS * (2 - rank)
@@ -55,12 +70,12 @@ class Sizes(NamedTuple):
 
 
 def doublings(input_bytes: int) -> int:
-    """How often `LARGE_INPUT_BYTES` has to be doubled to hold the input."""
+    """Return how often `LARGE_INPUT_BYTES` must be doubled to reach the input's size."""
     return (max(0, input_bytes - 1) // LARGE_INPUT_BYTES).bit_length()
 
 
 def most_bytes(input_bytes: int) -> int:
-    """The largest default size of a split. It doubles when a large input has grown fourfold.
+    """Return the maximum default split size, which doubles when a large input grows fourfold.
 
     >>> [most_bytes(size * 10**9) >> 20 for size in (8, 10, 100, 1000, 5000)]
     [16, 32, 64, 256, 512]
@@ -69,13 +84,15 @@ def most_bytes(input_bytes: int) -> int:
 
 
 def rank_of(name: str, position: int) -> float:
-    """A number from 0 to 1 for a place in a file, the same in every process."""
+    """Hash a position in a file to a number from 0 to 1, the same in every process."""
     place = f"{name} {position}".encode(errors="surrogatepass")
     return int.from_bytes(hashlib.blake2b(place, digest_size=6).digest()) / (1 << 48)
 
 
 def cut(name: str, size_bytes: int, sizes: Sizes) -> Iterator[tuple[int, int]]:
-    """The start and stop of each range of a file. A rest below `least_bytes` joins the last one.
+    """Cut a file into slices, and yield the start and stop of each.
+
+    A remainder smaller than `least_bytes` is added to the last slice.
 
     >>> list(cut("a.txt", 25, Sizes(10))), list(cut("a.txt", 25, Sizes(10, least_bytes=6)))
     ([(0, 10), (10, 20), (20, 25)], [(0, 10), (10, 25)])
@@ -88,8 +105,9 @@ def cut(name: str, size_bytes: int, sizes: Sizes) -> Iterator[tuple[int, int]]:
 
 
 def _halve(name: str, start: int, stop: int, sizes: Sizes) -> Iterator[tuple[int, int]]:
-    """Cut near the middle, at a multiple of a power of two: such a place stays while the file grows
-    a little, and is near the end of a chunk in the store."""
+    """Halve a byte range recursively until each part is within the size limit."""
+    # Cut at a multiple of a power of two: that offset does not move when the file grows a
+    # little, and is near the end of a chunk in the store.
     step = 1 << ((stop - start) // 4).bit_length()
     middle = ((start + stop + step) // 2) // step * step
     if stop - start <= SMALL_BYTES or stop - start <= sizes.limit(rank_of(name, middle)):
@@ -102,9 +120,10 @@ def _halve(name: str, start: int, stop: int, sizes: Sizes) -> Iterator[tuple[int
 def cut_stably(
     number: int, offset: int, size_bytes: int, sizes: Sizes
 ) -> Iterator[tuple[int, int]]:
-    """The ranges of an input's file with this number, after files of `offset` bytes. They begin at
-    the same places if the input ends earlier. They grow, so that a small input has several and a
-    large one not too many.
+    """Cut a file into ranges whose starts don't depend on how much input follows.
+
+    `number` is the file's index in its input, and `offset` the total size of earlier files.
+    The ranges grow, so that a small input has several and a large one not too many.
 
     >>> [start >> 10 for start, _ in cut_stably(0, 0, 1 << 20, Sizes(MOST_BYTES))]
     [0, 128, 256, 384, 512, 640, 800, 1000]
@@ -121,9 +140,10 @@ def cut_stably(
 
 
 def combine_stably(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Sizes) -> list[range]:
-    """Like `combine`, but a border depends only on what comes before it, so splits grow as in
-    `cut_stably`. One that is large enough ends at the next low rank, as in content-defined
-    chunking: after an added slice, the borders soon are the old ones again.
+    """Group adjacent slices into splits whose boundaries depend only on earlier slices.
+
+    Splits grow as in `cut_stably`. A split that is large enough ends at the next low rank, as
+    in content-defined chunking, so the old boundaries resume soon after an inserted slice.
 
     >>> combine_stably([SMALL_BYTES // 2] * 5, [0.1, 0.1, 0.9, 0.1, 0.1], Sizes(MOST_BYTES))
     [range(0, 3), range(3, 5)]
@@ -144,9 +164,9 @@ def combine_stably(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Siz
 
 
 def combine(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Sizes) -> list[range]:
-    """Group adjacent slices into splits. `ranks` are those of the places where the slices begin.
+    """Group adjacent slices into splits, given each slice's size and the rank of its start.
 
-    A split exceeds `split_bytes` only to take in neighbours of less than `least_bytes`.
+    A split exceeds `split_bytes` only to absorb neighbours smaller than `least_bytes`.
 
     >>> combine([4, 4, 4, 4], [0.5, 0.7, 0.1, 0.9], Sizes(10))
     [range(0, 1), range(1, 3), range(3, 4)]
@@ -166,17 +186,19 @@ def combine(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Sizes) -> 
 
     groups = _Groups(size_bytes, ranks)
     groups.join(fit)
-    if sizes.least_bytes:  # small ones join each other first, or one split might take in all
+    if sizes.least_bytes:
+        # Merge small groups with each other first, or one split might absorb them all.
         groups.join(lambda left, right, _: max(left, right) < sizes.least_bytes)
         groups.join(lambda left, right, _: min(left, right) < sizes.least_bytes)
     return groups.ranges()
 
 
 def _fixed_borders(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Sizes) -> set[int]:
-    """The borders that no change reaches beyond. They are about three slices apart.
+    """Return split boundaries to pin, so that a changed file affects only nearby splits.
 
-    With 100 files a split by size alone may have a tenth of them, and one new file may change two
-    such splits. Whether a border is fixed depends on the four slices around it.
+    With 100 files, a split chosen by size alone may hold a tenth of them, and one new file may
+    change two such splits. A pinned boundary outranks both of its neighbours, so there is one
+    about every three slices, and it depends on the four slices around it.
     """
     if sizes.input_bytes is None:
         return set()
@@ -190,18 +212,18 @@ def _fixed_borders(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Siz
 
 
 class _Groups:
-    """Runs of adjacent slices. At first each slice is one. Border N is before slice N."""
+    """Groups of adjacent slices, initially one per slice. Boundary N is before slice N."""
 
     def __init__(self, size_bytes: Sequence[int], ranks: Sequence[float]) -> None:
         count = len(size_bytes)
         self._borders = sorted(range(1, count), key=ranks.__getitem__)
         self._bytes = list(size_bytes)
-        """The size of each group, at the border where it begins."""
+        """The size of each group, indexed by its first slice."""
         self._before = list(range(-1, count))
         self._after = list(range(1, count + 1))
 
     def join(self, belong_together: Callable[[int, int, int], bool]) -> None:
-        """Remove borders, by rank. The function gets the sizes on both sides, and the border."""
+        """Merge groups, in rank order, if `belong_together(left_bytes, right_bytes, boundary)`."""
         kept = []
         for border in self._borders:
             start = self._before[border]

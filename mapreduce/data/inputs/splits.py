@@ -40,20 +40,23 @@ _SURROGATE = re.compile("[\ud800-\udfff]")
 
 
 class _Found(NamedTuple):
-    """A file of the step's input number `input`."""
+    """A file chosen for reading, with the index of the step's input that it belongs to."""
 
     file: InputFile
     name: str
-    """Unique in the step, and the same wherever the input is; "" if the step names one file."""
+    """A name that is unique in the step and independent of the input's location.
+
+    It is "" if the step's only input is a single file.
+    """
     source: Source
     input: int
     splittable: bool
     is_divided: bool
-    """See `ReadFormat.divides`."""
+    """True if the format can divide the file among tasks; see `ReadFormat.divides`."""
     number: int
-    """Its place among the files of its input."""
+    """The file's index among the files of its input."""
     offset: int
-    """The size of those before it."""
+    """The total size of the input's earlier files."""
 
 
 class _TooManySplits(JobError):
@@ -75,21 +78,27 @@ def plan(
     stable_inputs: Collection[int] = (),
     whole_inputs: Collection[int] = (),
 ) -> list[Split]:
-    """The splits of all `inputs`, at least one. Raises `InputMissing` before anything is read.
+    """Divide a step's inputs into splits, and return at least one.
 
-    `kind` says where plain paths are. A file that several inputs name with the same format and
-    mapper is read once. A split has at most `split_bytes`, plus rests of less than
-    `least_split_bytes`; with None the size follows from that of the input. With `task_per_file`
-    each file is one split, even an empty one. Small files are combined unless `combine_files` is
-    False; then an empty file is a split, too. A split of a range has at least `least_numbers`, if
-    so many are left. With `prefers_small`, the splits of a large input grow only if there would be
-    too many otherwise.
+    A file that several inputs name with the same format and mapper is read once.
 
-    The inputs with the indexes `stable_inputs` may end anywhere without a change to the splits
-    before that place: their sizes don't count, and of their files only portions are combined. Each
-    file of the `whole_inputs` is one split.
+    Args:
+        kind: Where plain paths are looked up.
+        inputs: The step's inputs.
+        store: The store for inputs that are stored files or keys.
+        split_bytes: The maximum split size, or None to derive it from the input's size.
+        listed: Results of `find` by path. These paths are not listed again.
+        least_split_bytes: Smaller remainders join a neighbour, even beyond `split_bytes`.
+        task_per_file: Make each file one split, even an empty file.
+        combine_files: Let small files share a split. If False, an empty file is a split too.
+        least_numbers: The minimum count of numbers in a range's splits, except the last.
+        prefers_small: Enlarge a large input's splits only if there would be too many.
+        stable_inputs: Indexes of inputs whose splits must not depend on where the input
+            ends. Their total size is ignored, and only files that are portions are combined.
+        whole_inputs: Indexes of inputs in which each file is one split.
 
-    `listed` has the result of `find` for some paths, which are not listed again.
+    Raises:
+        InputMissing: An input names no files.
     """
     sizes = _check_sizes(MOST_BYTES if split_bytes is None else split_bytes, least_split_bytes)
     if not inputs:
@@ -104,7 +113,8 @@ def plan(
     )
     left_out: dict[int, list[str]] = {}
     files = list(_choose_files(kind, inputs, listings, left_out))
-    if len(files) == 1 and not files[0].file.name:  # so a copy may have any name, or be a pipe
+    if len(files) == 1 and not files[0].file.name:
+        # Ignore a single file's name, so that a renamed copy or a pipe gets the same splits.
         files = [files[0]._replace(name="")]
     if split_bytes is None:
         counted = (
@@ -158,7 +168,7 @@ def plan(
 def find(
     kind: Files, given: InputSpec, store: Store, split_bytes: int | None, task_per_file: bool
 ) -> list[InputFile]:
-    """List the files that an input names now, in all partitions. The options are as in `plan`."""
+    """List an input's files, before any partition filter. The options are as in `plan`."""
     uncut_bytes = 1 << 62 if task_per_file else split_bytes or SMALL_BYTES
     source = source_for(kind, given)
     is_parquet = given.format.startswith("parquet")
@@ -188,7 +198,7 @@ def check(kind: Files, inputs: Sequence[InputSpec], store: Store) -> None:
 
 
 def _sources(store: Store, inputs: Sequence[InputSpec]) -> Sources:
-    """Those inputs of a job that have a folder all have the same."""
+    # Each input's base folder is either "" or the job's one folder, so `max` finds the latter.
     return Sources(store, max(given.folder for given in inputs))
 
 
@@ -222,8 +232,10 @@ def _choose_files(
     listings: Iterable[Sequence[InputFile]],
     left_out: dict[int, list[str]],
 ) -> Iterator[_Found]:
-    """The files of all inputs. Each occurs once for each format and mapper. The paths in
-    partitions that are not read go to `left_out`."""
+    """Yield the files of all inputs, each once per format and mapper.
+
+    Paths that a partition filter excludes are added to `left_out`, by input index.
+    """
     seen: set[tuple[str, Source, str, int]] = set()
     names: Counter[str] = Counter()
     for index, (spec, files) in enumerate(zip(inputs, listings)):
@@ -243,7 +255,8 @@ def _choose_files(
             if identity in seen:
                 continue
             seen.add(identity)
-            # Namesakes are counted, as the number of an input changes when another is added.
+            # Files with the same name are told apart by a counter. The input's index would
+            # not do, because it changes when another input is added.
             plain = file_name(file.path)
             name = portion_id(file.name) or file.name or plain.rpartition("/")[2]
             names[name] += 1
@@ -260,7 +273,7 @@ def _choose_files(
 def _cut_file(
     found: _Found, sizes: Sizes | None, keeps_empty: bool, is_stable: bool
 ) -> Iterable[tuple[int, int]]:
-    """The start and stop of each slice of a file. Without `sizes` it is not cut."""
+    """Return the start and stop of each slice of a file. Without `sizes` it is not cut."""
     size_bytes = found.file.size_bytes
     if found.source in NUMBERED and size_bytes:
         return ((extent.start, extent.stop) for extent in found.file.extents)
@@ -304,7 +317,7 @@ def _combine_slices(
     least_numbers: int,
     stable_inputs: Collection[int],
 ) -> Iterator[Split]:
-    """The splits of adjacent slices, each with its file's name."""
+    """Group adjacent slices of one input, given as (file name, slice) pairs, into splits."""
     names, slices = zip(*named, strict=True)
     is_stable = slices[0].input in stable_inputs
     if slices[0].source == "range":

@@ -1,4 +1,4 @@
-"""Input from files in the store, whose extents have the nodes that store them."""
+"""Input from files in the store, including which nodes hold each range of a file."""
 
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -28,7 +28,7 @@ class StoreSource:
         self._store = store
         self._manifests: dict[str, files.Manifest] = {}
         self._ahead: tuple[str, int, bytes] = "", 0, b""
-        """The path, position and bytes of what follows the slice that was read last."""
+        """The path, offset and content of the bytes prefetched after the last slice read."""
 
     def find(self, path: str, split_bytes: int) -> Iterable[InputFile]:
         if is_open_file(path):
@@ -43,7 +43,10 @@ class StoreSource:
         return publishing.between_commits(lambda: self._of_one_commit(path))
 
     def _of_one_commit(self, path: str) -> list[InputFile]:
-        """Tasks can read replaced files, so nothing else would notice those of two commits."""
+        """List an input's files, and raise if a commit changes them meanwhile.
+
+        Tasks can still read replaced files, so they would not notice a mix of two commits.
+        """
         folder, exact, names, listed = _found(self._store, path)
         parts = publishing.parts_among(names)
         if replaced_files.is_temporary(path) or ((exact or names) and not (parts or listed)):
@@ -61,7 +64,7 @@ class StoreSource:
     ) -> list[InputFile]:
         manifests = {name: files.manifests_in(name, reading)[0] for name, reading in exact.items()}
         found = [self._input_file(one[len(folder) + 1 :], one, manifests[one]) for one in manifests]
-        for batch in calls.in_batches(names):  # manifests have the contents of small files
+        for batch in calls.in_batches(names):  # manifests can be large: they embed small files
             stated = files.stat_many(self._store, batch)
             found += (self._input_file(one[len(folder) + 1 :], one, stated[one]) for one in stated)
         return found
@@ -75,12 +78,15 @@ class StoreSource:
         try:
             yield from filter(None, read(part, start, stop))
         except DynamoError:
-            self.prepare([part])  # chunks never change, but those of a purged file are deleted
+            self.prepare([part])  # raises `InputChanged` instead if the file has been purged
             raise
 
     def _read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
-        """Formats read on after a slice, to the end of its last record. These bytes are mostly in
-        the chunk that was just fetched, so they are kept."""
+        """Yield a byte range, prefetching a little more at the end of a slice.
+
+        Formats read past a slice to finish its last record. Those bytes are usually in the
+        chunk that was just fetched, so keeping them saves a request.
+        """
         path, position, ahead = self._ahead
         if (path, position) == (part.path, start) and stop <= start + READ_ON_BYTES:
             yield ahead[: stop - start]
@@ -100,7 +106,7 @@ class StoreSource:
             self._ahead = part.path, stop, ahead
 
     def _read_excerpt(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
-        """Raises `NotUploaded` when the reader comes to a missing byte."""
+        """Read from a partly uploaded file, raising `NotUploaded` at the first missing byte."""
         gap_start, gap_stop = part.missing
         if uploads.is_stored(part.missing):
             manifest = self._manifests[part.path]
@@ -139,7 +145,7 @@ class StoreSource:
 
 
 def paths_of(store: Store, path: str) -> list[str]:
-    """The files in the store that an input names. Raises `InputMissing` if there are none.
+    """Return the paths of the stored files that an input names, or raise `InputMissing`.
 
     >>> import io
     >>> from dynamo.store import MemoryStore
@@ -154,8 +160,11 @@ def paths_of(store: Store, path: str) -> list[str]:
 
 
 def _found(store: Store, path: str) -> tuple[str, dict[str, Reading], list[str], set[str]]:
-    """The path without its glob, the file at that path, if any, the other files that an input
-    names, and their outputs of the format "files". Raises `InputMissing`."""
+    """List an input in the store, or raise `InputMissing`.
+
+    Returns the path without its glob; the file at exactly that path, if any; the selected
+    paths below it; and those of their folders that a job wrote in the "files" format.
+    """
 
     def exists(name: str) -> bool:
         return bool(store.get(name).values) or any(store.list(name + "/", limit=1))

@@ -1,14 +1,14 @@
 """The copies that `mapreduce submit` and `Cluster.submit` make of local inputs.
 
-    /uploads/DIGEST/books/emma.txt   one file; DIGEST follows from its name and contents
-    /uploads/lists/DIGEST/books      a folder or a glob: JSON with the path of each file, by its
-                                     name below the folder; DIGEST follows from that JSON
+    /uploads/DIGEST/books/emma.txt   one file; DIGEST is a hash of its name and contents
+    /uploads/lists/DIGEST/books      an upload list, for a folder or glob: JSON that maps each
+                                     relative name to a stored path; DIGEST is its hash
 
-As an input, a list stands for its files. So a file keeps its path and its version when others in
-its folder change, and nothing that a job reads is ever replaced.
+As an input, an upload list stands for its files. So a file keeps its path and version when
+others in its folder change, and nothing that a job reads is ever replaced.
 
-In the list of an excerpt (`mapreduce.runners.cluster.excerpts`) a file may lack a range of bytes.
-Its splits are planned as if it were complete, so tasks get the records that they would get then.
+In a partial upload (`mapreduce.runners.cluster.excerpts`) a file may lack a byte range. Its
+splits are planned as if it were complete, so tasks see the same records as in a full run.
 """
 
 import hashlib
@@ -28,17 +28,20 @@ DIGEST_DIGITS = 16
 
 
 class ListedFile(msgspec.Struct, frozen=True, array_like=True):
-    """A file in a list. The JSON of a complete, plain one is just its path."""
+    """An entry in an upload list. If all other fields are defaults, only the path is stored."""
 
     path: str
     missing: Missing = COMPLETE
     delta_columns: tuple[str, ...] | None = None
     stand_in: bytes = b""
-    """These two are as in `Slice`. The cluster does not replay the log of an uploaded table."""
+    """Like `delta_columns`, a `Slice` field that the uploader derives from a Delta log.
+
+    The cluster does not replay the log of an uploaded table.
+    """
 
 
 def is_stored(missing: Missing) -> bool:
-    """False for a file that lacks its beginning: nothing of it is uploaded."""
+    """Return whether any of a file was uploaded. None is if the missing range starts at 0."""
     return missing == COMPLETE or missing[0] > 0
 
 
@@ -51,8 +54,10 @@ def is_list(path: str) -> bool:
 
 
 def listed(store: Store, path: str) -> list[tuple[str, ListedFile, files.Manifest | None]]:
-    """The name, entry and manifest of each file of a list, in order. Raises `InputMissing` unless
-    all are there that were uploaded."""
+    """Return the name, entry and manifest of each file in an upload list, in order.
+
+    Raises `InputMissing` if the list or any uploaded file no longer exists.
+    """
     try:
         entries = read_list(store, path)
         stored = (one.path for one in entries.values() if is_stored(one.missing))
@@ -63,20 +68,21 @@ def listed(store: Store, path: str) -> list[tuple[str, ListedFile, files.Manifes
 
 
 def as_list(entries: Mapping[str, ListedFile]) -> bytes:
-    """The contents of a list. `entries` are by name."""
+    """Encode entries, keyed by file name, as an upload list."""
     return msgspec.json.encode(
         {name: one.path if one == ListedFile(one.path) else one for name, one in entries.items()}
     )
 
 
 def read_list(store: Store, path: str) -> dict[str, ListedFile]:
-    """The entry of each file, by its name. Raises `FileMissing` and `InputMissing`."""
+    """Return an upload list's entries by file name, or raise `FileMissing` or `InputMissing`."""
     listing = b"".join(files.read(store, path))
     try:
         found = msgspec.json.decode(listing, type=dict[str, str | ListedFile])
     except UNDECODABLE as error:
         raise InputMissing(path, f"it is not a list of uploaded files: {error}") from error
-    # Every user can write it, and for reuse its path stands for the names of its files.
+    # Verify the digest: any user can overwrite a list, and reuse trusts the list's path to
+    # identify the names of its files.
     if not f"{path}/".startswith(f"{LISTS}/{digest(listing)}/"):
         raise InputMissing(path, "the list was changed; `mapreduce submit` uploads it again")
     return {name: ListedFile(one) if isinstance(one, str) else one for name, one in found.items()}

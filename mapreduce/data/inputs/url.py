@@ -1,8 +1,8 @@
 """Input from fsspec URLs: files, folders and globs of remote file systems.
 
-What a server says about a file is a hint for planning; what arrives decides. A read that reaches
-the reported end goes on to the real one. A file that is not cut is read whole, however long it is.
-Any other difference fails the read, so that no job succeeds with a part of its input.
+The size that a server reports is only a hint for planning. A read that reaches the reported
+end continues to the real end, and a file that is not split is read whole, however long it
+is. Any other size mismatch fails the read, so that no job succeeds on partial input.
 """
 
 import contextlib
@@ -26,11 +26,11 @@ from mapreduce.errors import InputChanged, InputMissing, JobError
 RANGE_BYTES = 4 << 20
 """The size of each read."""
 SETTLE_S = 2.0
-"""After this time a file that was just written is no longer recent, but a generated page is."""
+"""How long to wait to tell a new file from a generated page, whose timestamp is always recent."""
 
 
 class File(NamedTuple):
-    """A file after its lookup. `size_bytes` is None if the server does not report it."""
+    """A remote file's metadata. `size_bytes` is None if the server does not report it."""
 
     fs: FileSystem
     path: str
@@ -81,7 +81,7 @@ class UrlSource:
         def in_ranges(file: File) -> bool:
             if file.is_encoded or versions.is_recent(file.version):
                 return False
-            if remote.is_http(fs):  # each web server decides for each file
+            if remote.is_http(fs):  # a web server may support ranges for some files only
                 return (file.size_bytes or 0) > split_bytes and _serves_ranges(file)
             return any_serves_ranges()
 
@@ -101,7 +101,8 @@ class UrlSource:
                 self._versions[outermost] = outer.version
 
     def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
-        # The last block waits for the check, as formats stop reading once they have all bytes.
+        # Hold back the last block until the file's version has been checked, because formats
+        # stop iterating once they have all their bytes.
         last = b""
         try:
             with remote.job_errors(part.path, "read", ""):
@@ -110,7 +111,7 @@ class UrlSource:
                         yield last
                     last = block
         except DynamoError:
-            self._check_unchanged(part)  # a change explains the error
+            self._check_unchanged(part)  # if the file has changed, report that instead
             raise
         self._check_unchanged(part)
         if last:
@@ -125,8 +126,11 @@ class UrlSource:
 
 
 def _settled(files: dict[str, File], split_bytes: int) -> dict[str, File]:
-    """A file with a recent version is not cut, because two requests may get two contents. Wait for
-    those that were only just written, so that their splits don't depend on the time."""
+    """Wait briefly for large, just-modified files, and return the files with fresh metadata.
+
+    A file with a recent timestamp is not split, because two requests might get different
+    contents. Waiting keeps the splits independent of when the job starts.
+    """
     recent = {
         name: file
         for name, file in files.items()
@@ -140,7 +144,6 @@ def _settled(files: dict[str, File], split_bytes: int) -> dict[str, File]:
 
 
 def _input_file(given: str, name: str, file: File, in_ranges: Callable[[File], bool]) -> InputFile:
-    """A file of the input `given`."""
     url = remote.url_of(given, file.path)
     with remote.job_errors(url, "read", ""):
         if file.size_bytes == 0 and _is_empty(file):
@@ -153,9 +156,12 @@ def _input_file(given: str, name: str, file: File, in_ranges: Callable[[File], b
 
 
 def _is_empty(file: File) -> bool:
-    """For a file of the reported size 0, which is also that of links and of generated content."""
+    """Return whether a file of reported size 0 is really empty.
+
+    Links and generated content also report size 0.
+    """
     if remote.has_buckets(file.fs) or remote.is_archive(file.fs) or remote.is_http(file.fs):
-        return True  # the lookup has seen the content
+        return True  # these file systems report the size of the actual content
     if remote.is_local(file.fs) and Path(file.path).is_fifo():
         raise JobError(f"{file.path!r} is a pipe: name it by its plain path, not by a URL")
     with file.fs.open(file.path, "rb") as stream:
@@ -163,7 +169,7 @@ def _is_empty(file: File) -> bool:
 
 
 def _serves_ranges(file: File) -> bool:
-    """True if a file can be read from the middle. Some servers always send all of it."""
+    """Return whether a file can be read from an offset. Some servers always send all of it."""
     if remote.is_archive(file.fs) or file.size_bytes is None:
         return False
     try:
@@ -176,7 +182,7 @@ def _serves_ranges(file: File) -> bool:
 
 
 def _look_up(part: Slice, url: str, *, refresh: bool = True) -> File:
-    """The file at `url`, which has the bytes of `part`."""
+    """Fetch the metadata of `url`, which is the slice's file or the archive that contains it."""
     with remote.job_errors(part.path, "read", ""):
         try:
             fs, inside = remote.opened(url, refresh=refresh)
@@ -186,7 +192,7 @@ def _look_up(part: Slice, url: str, *, refresh: bool = True) -> File:
 
 
 def _gone(part: Slice, error: FileNotFoundError) -> JobError:
-    """The error for a planned file that can't be found, or for another problem of a web server."""
+    """Return the error for a planned file that has vanished, or whose web server failed."""
     failure = remote.web_failure(error)
     return JobError(f"{part.path!r} can't be read: {failure}") if failure else changed(part)
 
@@ -206,7 +212,7 @@ def _read(file: File, part: Slice, start: int, stop: int) -> Iterator[bytes]:
     position = start
     for block in _resumed(file, part, start, stop if stop < size_bytes else None):
         position += len(block)
-        if position > size_bytes and part.in_ranges:  # no slice has the records there
+        if position > size_bytes and part.in_ranges:  # no slice covers the extra bytes
             raise JobError(
                 f"{part.path!r} is longer than the {size_bytes:,} bytes that its server reports; "
                 "run the job on a copy"
@@ -215,8 +221,10 @@ def _read(file: File, part: Slice, start: int, stop: int) -> Iterator[bytes]:
 
 
 def _resumed(file: File, part: Slice, start: int, stop: int | None) -> Iterator[bytes]:
-    """The bytes up to `stop` or the real end. Reading continues after a lost connection while it
-    makes progress: a server may close one that is idle because the mapper is slow."""
+    """Yield the bytes up to `stop` or the file's end, reconnecting while that makes progress.
+
+    A server may close a connection that is idle because the mapper is slow.
+    """
     position = start
     by_range = start > 0
     end = (file.size_bytes or 0) if stop is None else stop
@@ -240,7 +248,7 @@ def _resumed(file: File, part: Slice, start: int, stop: int | None) -> Iterator[
 
 
 def _can_resume(file: File) -> bool:
-    """False also for a page that has been generated again since."""
+    """Return whether a file supports range reads and has not changed or been regenerated."""
     if not _serves_ranges(file):
         return False
     now = file.looked_up_again().version
@@ -250,7 +258,7 @@ def _can_resume(file: File) -> bool:
 def _blocks(
     file: File, start: int, stop: int | None, *, by_range: bool, part: Slice | None = None
 ) -> Iterator[bytes]:
-    """What one request returns, up to `stop` or the real end."""
+    """Yield the blocks of a single request, up to `stop` or the file's end."""
     if not remote.is_http(file.fs):
         blocks = _stream(file, start, stop, part)
     elif by_range:
@@ -268,9 +276,9 @@ def _blocks(
 
 
 def _stream(file: File, start: int, stop: int | None, part: Slice | None) -> Generator[bytes]:
-    with file.fs.open(file.path, "rb", cache_type="none") as stream:  # it does not read ahead
-        # An open file of dynamo:// knows its version. A look before and after the read would miss
-        # one that was replaced and put back.
+    with file.fs.open(file.path, "rb", cache_type="none") as stream:  # no read-ahead
+        # An open dynamo:// file knows its version, so check that. Lookups before and after the
+        # read would miss a file that was replaced and then restored.
         if part and isinstance(own := getattr(stream, "manifest", None), Manifest):
             version = versions.version_of({"size": own.size_bytes, "etag": own.version})
             _check_version(part, part.version, version)

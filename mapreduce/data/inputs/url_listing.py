@@ -25,8 +25,10 @@ Infos = dict[str, tuple[str, dict[str, Any]]]
 
 
 def files_at(fs: FileSystem, inside: str, url: str) -> Infos:
-    """The files that the input `url` names. `inside` is its path in `fs`; for local files it may
-    also be percent-encoded, as in any URL."""
+    """List the files that the input `url` names.
+
+    `inside` is the URL's path within `fs`. For local files it may be percent-encoded.
+    """
 
     def afresh() -> Infos:
         fs.invalidate_cache()
@@ -80,28 +82,28 @@ def _infos(fs: FileSystem, inside: str, url: str) -> Infos:
 
 
 def _marks_folder(fs: FileSystem, path: str, info: dict[str, Any]) -> bool:
-    """Some tools mark a folder in a bucket with an empty object of the same name."""
+    """Return whether `path` is an empty object that marks a bucket folder of the same name."""
     if not remote.has_buckets(fs) or info["size"]:
         return False
     return any(name.startswith(f"{path}/") for name in fs.find(path))
 
 
 def _with_size(fs: FileSystem, path: str, info: dict[str, Any]) -> tuple[str, dict[str, Any]]:
-    """The listing of a web server has no sizes."""
+    """Return a file's path and info, fetching the size if the listing lacks it, as on the web."""
     if info.get("size") is None and (info := fs.info(path))["type"] == "directory":
         raise JobError(f"{path!r} is listed as a file, but is a folder: name it as an input")
     return path, info
 
 
 def _files_below(fs: FileSystem, folder: str, pattern: str) -> dict[str, dict[str, Any]]:
-    """All files in a folder, down to the depth that the pattern can match."""
+    """Return the info of each file in a folder, down to the depth that the pattern can match."""
     depth = pattern.count("/") + 1 if pattern and "**" not in pattern else None
     if depth is None and remote.has_buckets(fs):  # a single listing, however many folders there are
         return _only_files(fs.find(folder, detail=True))
     root = folder.rstrip("/") + "/" if remote.is_http(fs) else folder
 
     def walk(path: str, level: int) -> Iterator[dict[str, Any]]:
-        """fsspec's own recursion silently skips a folder that can't be listed."""
+        # Recurse by hand, because fsspec silently skips a subfolder that can't be listed.
         is_named = level == 1 or may_name(pattern, _name_below(folder, path).rstrip("/"))
         on_error = "raise" if is_named else "omit"
         for _, folders, files in fs.walk(path, maxdepth=1, detail=True, on_error=on_error):
@@ -121,7 +123,7 @@ def _files_below(fs: FileSystem, folder: str, pattern: str) -> dict[str, dict[st
 
 
 def _only_files(entries: dict[str, dict[str, Any]]) -> dict[str, dict[str, Any]]:
-    """Without folders, and without the empty objects that mark those with files."""
+    """Remove folders from a listing, and the empty objects that mark non-empty folders."""
     files = {path: info for path, info in entries.items() if info["type"] == "file"}
     empty = {path for path, info in files.items() if info.get("size") == 0}
     folders = {path[:at] for path in files if empty for at in _slashes(path)}
