@@ -56,14 +56,14 @@ def unpacked(
     if codec := SHORT_TARS.get(Path(path.lower()).suffix):
         content = decompress(codec, content, path)
     hidden = ""
-    data = []
+    hidden_data = []
     extensions = set()
     with _unpack_errors(path):
         for name, opened in _READERS[kind](content):
             if is_hidden(inside := _normalized(name)):
                 hidden = inside
                 if may_be_overlooked(inside):
-                    data.append(inside)
+                    hidden_data.append(inside)
                 continue
             extensions.add(overlooked.extension(inside))
             yield inside, _read(f"{path}/{inside}", opened) if callable(opened) else opened
@@ -72,8 +72,8 @@ def unpacked(
             f"everything in {path!r} is hidden, such as {hidden!r}: names that begin with . or _ "
             "are skipped; rename the files and pack them again"
         )
-    if data := overlooked.without_notes(data, extensions):
-        warn(overlooked.in_archive(path, data))
+    if hidden_data := overlooked.without_notes(hidden_data, extensions):
+        warn(overlooked.in_archive(path, hidden_data))
 
 
 def _read(path: str, opened: Callable[[], IO[bytes]]) -> Iterator[bytes]:

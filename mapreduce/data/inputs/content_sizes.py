@@ -16,7 +16,7 @@ def is_compressed(part: Slice, input_format: str) -> bool:
     return bool(codec_of(part.path) or archive_of(part.path) or _is_parquet(part, input_format))
 
 
-def measured(parts: Sequence[Slice], input_format: str, store: Store, most_bytes: float) -> int:
+def measured(parts: Sequence[Slice], input_format: str, store: Store, max_bytes: float) -> int:
     """Return the total decompressed size of some whole files.
 
     Counting stops once it exceeds `max_bytes`. It also stops silently at an error, because the
@@ -25,7 +25,7 @@ def measured(parts: Sequence[Slice], input_format: str, store: Store, most_bytes
     size_bytes = 0
     with contextlib.suppress(DynamoError, OSError):
         for block_bytes in _sizes(parts, input_format, store):
-            if (size_bytes := size_bytes + block_bytes) > most_bytes:
+            if (size_bytes := size_bytes + block_bytes) > max_bytes:
                 break
     return size_bytes
 
@@ -35,14 +35,14 @@ def _sizes(parts: Sequence[Slice], input_format: str, store: Store) -> Iterator[
     read_format = formats.reading(input_format)
     reader.prepare(parts)
     for part in parts:
-        for file, its_reader in files_of(part, reader, read_format):
+        for file, file_reader in files_of(part, reader, read_format):
             if _is_parquet(file, input_format):
                 read = formats.table_reader(read_format)
                 from mapreduce.data.formats.arrow.table_sizes import decoded_bytes  # needs pyarrow
 
-                yield from (decoded_bytes(batch.table) for batch in read(file, its_reader))
+                yield from (decoded_bytes(batch.table) for batch in read(file, file_reader))
             else:
-                yield from map(len, its_reader.read(file, 0, file.stop))
+                yield from map(len, file_reader.read(file, 0, file.stop))
 
 
 def _is_parquet(part: Slice, input_format: str) -> bool:

@@ -51,7 +51,7 @@ class _File(NamedTuple):
     has_deletion_vector: bool
 
     @classmethod
-    def of(cls, add: Mapping[str, Any]) -> "_File":
+    def from_action(cls, add: Mapping[str, Any]) -> "_File":
         values = dict(add.get("partitionValues") or ())
         return cls(add["path"], values, bool(add.get("deletionVector")))
 
@@ -133,9 +133,9 @@ def _is_in_its_partition(file: _File, columns: Iterable[str]) -> bool:
 
     A value that is percent-encoded twice, as deltalake 1.0 writes it, is not accepted.
     """
-    texts = {name: text for name, (text, _) in hive.values(Slice(file.path, 0, 0)).items()}
-    return all(name in texts for name in columns) and not any(
-        texts.get(name) != value and unquote(str(texts.get(name))) == value
+    in_path = {name: text for name, (text, _) in hive.values(Slice(file.path, 0, 0)).items()}
+    return all(name in in_path for name in columns) and not any(
+        in_path.get(name) != value and unquote(str(in_path.get(name))) == value
         for name, value in file.partition_values.items()
     )
 
@@ -172,7 +172,7 @@ def _only_added(table: str, log: Log) -> _Version:
         if action.get("remove"):
             raise refusal
         if add := action.get("add"):
-            added[add["path"]] = _File.of(add)
+            added[add["path"]] = _File.from_action(add)
         latest |= {kind: action[kind] for kind in latest if action.get(kind)}
     schema = json.loads(latest["metaData"].get("schemaString") or "{}")
     return _Version(
@@ -226,8 +226,8 @@ def _copied(log: Log, folder: Path) -> list[Path]:
     """
     start = _last_checkpoint(log)
     names = sorted(name for name in log if name.startswith(f"{SIDECARS}/"))
-    own = (name for name in log if _COMMIT.fullmatch(name) or _CHECKPOINT.fullmatch(name))
-    names += sorted(name for name in own if int(name[:20]) >= start)
+    entries = (name for name in log if _COMMIT.fullmatch(name) or _CHECKPOINT.fullmatch(name))
+    names += sorted(name for name in entries if int(name[:20]) >= start)
     (folder / SIDECARS).mkdir(parents=True)
     copies = [folder / (SIDECARS if "/" in name else "") / Path(name).name for name in names]
     for name, copy in zip(names, copies):
@@ -239,8 +239,8 @@ def _copied(log: Log, folder: Path) -> list[Path]:
 def _last_checkpoint(names: Iterable[str]) -> int:
     """Return the version of the newest checkpoint whose files are all present, or 0."""
     matches = filter(None, map(_CHECKPOINT.fullmatch, names))
-    found = Counter((int(match[1]), int(match[2] or 1)) for match in matches)
-    return max((version for (version, parts), count in found.items() if count >= parts), default=0)
+    counts = Counter((int(match[1]), int(match[2] or 1)) for match in matches)
+    return max((version for (version, parts), count in counts.items() if count >= parts), default=0)
 
 
 def _added_in(path: Path) -> Iterator[_File]:
@@ -254,6 +254,6 @@ def _added_in(path: Path) -> Iterator[_File]:
         actions = local_rows(path, columns)
     for action in actions:
         if add := action.get("add"):
-            yield _File.of(add)
+            yield _File.from_action(add)
         elif sidecar := action.get("sidecar"):
             yield from _added_in(path.parent / SIDECARS / Path(unquote(sidecar["path"])).name)

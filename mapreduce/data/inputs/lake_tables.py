@@ -52,7 +52,7 @@ def empty_table(source: InputSource, kind: Source, path: str) -> list[InputFile]
         return None
     try:
         log = {
-            one.name: one for one in source.find(f"{path.rstrip('/')}/_delta_log/", _UNCUT_BYTES)
+            file.name: file for file in source.find(f"{path.rstrip('/')}/_delta_log/", _UNCUT_BYTES)
         }
     except JobError:  # a web server may answer "forbidden" for a missing path
         return None
@@ -72,11 +72,11 @@ def _current_files(
     source: InputSource, kind: Source, path: str, split_bytes: int, is_parquet: bool
 ) -> list[InputFile]:
     files = list(source.find(path, split_bytes))
-    data = [one for one in files if one.name and (is_parquet or one.name.endswith(".parquet"))]
+    data = [file for file in files if file.name and (is_parquet or file.name.endswith(".parquet"))]
     if not data or not _may_have_tables(kind, path):
         return files
     tables = _Tables(source, kind, data[0])
-    folders = {tables.top, *(_without_partitions(tables.folder_of(one)) for one in data)}
+    folders = {tables.top, *(_without_partitions(tables.folder_of(file)) for file in data)}
     if deltas := tables.deltas(folders, data):
         # List again, because a commit may have added files since the first listing.
         return tables.current(path, list(source.find(path, split_bytes)), deltas)
@@ -138,44 +138,44 @@ class _Tables:
         self, folders: Collection[str], data: Sequence[InputFile]
     ) -> dict[str, delta_log.Current]:
         """Return the Delta tables in `folders` or in partition folders of the `data` files."""
-        found = {one: own for one in sorted(folders) if (own := self.delta(one))}
-        for folder in sorted(self._partitions_to_try(data, tuple(found))):
-            if not folder.startswith(tuple(found)) and (own := self.delta(folder)):
-                found[folder] = own
-        return found
+        tables = {folder: table for folder in sorted(folders) if (table := self.delta(folder))}
+        for folder in sorted(self._partitions_to_try(data, tuple(tables))):
+            if not folder.startswith(tuple(tables)) and (table := self.delta(folder)):
+                tables[folder] = table
+        return tables
 
     def _partitions_to_try(self, data: Sequence[InputFile], known: tuple[str, ...]) -> set[str]:
         """Return the partition folders that may be Delta tables, outside the `known` tables."""
         # Probing a remote folder costs a request, so remote partitions below the input's
         # folder are searched with a glob instead.
-        own = {one for one in map(self.folder_of, data) if not one.startswith(known)}
-        around = {one for folder in own for one in _partitions_around(folder)}
-        below = {one for one in around if len(one) > len(self._named) and self._kind != "local"}
-        roots = {max(_without_partitions(one), self._named, key=len) for one in below}
-        logs = (one for root in roots for one in self._find(root, "**/_delta_log/*"))
-        return (around - below) | {self.folder_of(one).removesuffix("_delta_log/") for one in logs}
+        folders = {path for path in map(self.folder_of, data) if not path.startswith(known)}
+        around = {path for folder in folders for path in _partitions_around(folder)}
+        below = {path for path in around if len(path) > len(self._named) and self._kind != "local"}
+        roots = {max(_without_partitions(path), self._named, key=len) for path in below}
+        logs = (log for root in roots for log in self._find(root, "**/_delta_log/*"))
+        return (around - below) | {self.folder_of(log).removesuffix("_delta_log/") for log in logs}
 
     def delta(self, folder: str) -> delta_log.Current | None:
-        found = {one.name: one for one in self._find(folder, "_delta_log/")}
-        if any(".checkpoint." in name for name in found):
+        files = {file.name: file for file in self._find(folder, "_delta_log/")}
+        if any(".checkpoint." in name for name in files):
             sidecars = self._find(folder, f"_delta_log/{delta_log.SIDECARS}/")
-            found |= {f"{delta_log.SIDECARS}/{one.name}": one for one in sidecars}
-        log = {name: functools.partial(self._read, file) for name, file in found.items()}
+            files |= {f"{delta_log.SIDECARS}/{file.name}": file for file in sidecars}
+        log = {name: functools.partial(self._read, file) for name, file in files.items()}
         return delta_log.current(folder.rstrip("/"), log)
 
     def current(
-        self, given: str, files: Sequence[InputFile], deltas: Mapping[str, delta_log.Current]
+        self, input_path: str, files: Sequence[InputFile], deltas: Mapping[str, delta_log.Current]
     ) -> list[InputFile]:
         """Filter an input's `files`, dropping those not in their Delta table's current version."""
         tables = tuple(map(file_name, deltas))
         wanted = {
-            table + name: own.columns
-            for table, own in zip(tables, deltas.values())
-            for name in own.files
+            table + name: version.columns
+            for table, version in zip(tables, deltas.values())
+            for name in version.files
         }
         paths = [file_name(self._path_of(file)) for file in files]
         named = file_name(self._named)
-        is_glob = any(given.count(one) > named.count(one) for one in WILDCARDS)
+        is_glob = any(input_path.count(char) > named.count(char) for char in WILDCARDS)
         missing = sorted(path for path in wanted.keys() - paths if path.startswith(named))
         if missing and not is_glob:
             raise JobError(
@@ -190,8 +190,8 @@ class _Tables:
 
     def other_format(self, folders: Collection[str]) -> str:
         """Return "Hudi" or "Iceberg" if the input is in such a table, and otherwise ""."""
-        marks = (self.top, ".hoodie/"), (self.folder_of(self._file), ".hoodie_partition_metadata")
-        if any(self._find(folder, name) for folder, name in marks):
+        markers = (self.top, ".hoodie/"), (self.folder_of(self._file), ".hoodie_partition_metadata")
+        if any(self._find(folder, name) for folder, name in markers):
             return "Hudi"
         tables = (folder.removesuffix("data/") for folder in folders if folder.endswith("/data/"))
         is_iceberg = any(self._find(table, "metadata/*.metadata.json*") for table in tables)

@@ -20,7 +20,7 @@ class LocalSource:
         self._folder = folder
 
     def find(self, path: str, split_bytes: int) -> Iterable[InputFile]:
-        literal, pattern = split_glob(path, lambda one: os.path.lexists(Path(self._folder, one)))
+        literal, pattern = split_glob(path, lambda name: os.path.lexists(Path(self._folder, name)))
         named = Path(literal or ("/" if path.startswith("/") else "."))
         root = self._folder / named
         if not pattern and root.is_file():

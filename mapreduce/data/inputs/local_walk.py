@@ -22,7 +22,7 @@ _Parts = tuple[str, ...]
 
 
 def files_below(
-    given: str, root: Path, pattern: str, look_up: Callable[[Path], File]
+    input_path: str, root: Path, pattern: str, look_up: Callable[[Path], File]
 ) -> list[File]:
     """Return `look_up(file)` for each file below `root` that matches `pattern`, in path order.
 
@@ -34,13 +34,13 @@ def files_below(
     parts = tuple((pattern or "**").split("/"))
     if parts[-1] == "**":
         parts += ("*",)
-    with watching(given) as enter:
+    with watching(input_path) as enter:
         for output in above(os.path.realpath(root)):
             enter(output)
         # If nothing matches, look for hidden files too, so that the error can mention them.
         names = _walk(root, parts, fits_unless_hidden, enter)
         names = names or _walk(root, parts, fnmatchcase, enter)
-        return [look_up(root / name) for name in select(given, names, pattern)]
+        return [look_up(root / name) for name in select(input_path, names, pattern)]
 
 
 def real_path(file: Path) -> str:

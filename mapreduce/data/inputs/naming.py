@@ -119,8 +119,8 @@ def may_name(pattern: str, name: str) -> bool:
     (True, False, True)
     """
     parts = (pattern or "**").split("/")
-    beginnings = (parts[: count + 1] for count in range(len(parts)))
-    return any(_matches(name.split("/"), each, fits_unless_hidden) for each in beginnings)
+    prefixes = (parts[: count + 1] for count in range(len(parts)))
+    return any(_matches(name.split("/"), prefix, fits_unless_hidden) for prefix in prefixes)
 
 
 def _matches(names: Sequence[str], pattern: Sequence[str], fits: Fits) -> bool:
@@ -147,5 +147,5 @@ def fits_unless_hidden(name: str, part: str) -> bool:
     """
     if not fnmatchcase(name, part):
         return False
-    one_of = part[1 : part.find("]", 2)] if part.startswith("[") else part[:1]
-    return not _HIDDEN.search(name) or (name[0] in one_of and not one_of.startswith("!"))
+    initials = part[1 : part.find("]", 2)] if part.startswith("[") else part[:1]
+    return not _HIDDEN.search(name) or (name[0] in initials and not initials.startswith("!"))

@@ -69,19 +69,19 @@ class Overlooked(dict[tuple[str, str], list[str]]):
         """
         paths = (path.split("/") for path in read if self and "/_" in f"/{path}")
         ends = {"/".join(parts[start:]) for parts in paths for start in range(len(parts))}
-        for (given, pattern), names in self.items():
+        for (source, pattern), names in self.items():
             if left := [name for name in names if name not in ends]:
-                glob = _glob_for(given, pattern, left[0])
-                yield f"the input {given!r} {_leaves_out(left)}: to read them, also give {glob!r}"
+                glob = _glob_for(source, pattern, left[0])
+                yield f"the input {source!r} {_leaves_out(left)}: to read them, also give {glob!r}"
 
 
-def _glob_for(given: str, pattern: str, name: str) -> str:
+def _glob_for(input_path: str, pattern: str, name: str) -> str:
     """Suggest a glob that would match the hidden file `name`.
 
     >>> _glob_for("in/*/*.jpg", "*/*.jpg", "a/_1.jpg"), _glob_for("in", "", "a/_1.jpg")
     ('in/*/_*.jpg', 'in/**/_*.jpg')
     """
-    folder, last = posixpath.split(given if pattern else posixpath.join(given, "**"))
+    folder, last = posixpath.split(input_path if pattern else posixpath.join(input_path, "**"))
     return posixpath.join(folder, "**/" * (last == "**") + "_*" + posixpath.splitext(name)[1])
 
 
@@ -91,14 +91,14 @@ _current: ContextVar[Overlooked] = ContextVar("overlooked")
 @contextlib.contextmanager
 def collected() -> Iterator[Overlooked]:
     """Collect the hidden data files that this thread's listings skip during the block."""
-    token = _current.set(found := Overlooked())
+    token = _current.set(overlooked := Overlooked())
     try:
-        yield found
+        yield overlooked
     finally:
         _current.reset(token)
 
 
-def note(given: str, pattern: str, names: list[str]) -> None:
+def note(input_path: str, pattern: str, names: list[str]) -> None:
     """Record an input's skipped files, if a `collected` block is active."""
     if names:
-        _current.get(Overlooked())[given, pattern] = names
+        _current.get(Overlooked())[input_path, pattern] = names

@@ -27,7 +27,7 @@ from mapreduce.data.inputs.naming import may_name
 from mapreduce.data.outputs.parts import is_part
 from mapreduce.errors import JobError
 
-LEAST_TRIES = 3
+MIN_TRIES = 3
 """Listings are tried at least this often, because a single slow one may use up `WAIT_S`."""
 
 Listing = TypeVar("Listing")
@@ -46,13 +46,13 @@ def between_commits(list_once: Callable[[], Listing]) -> Listing:
             return list_once()
         except (InCommit, BeingPublished) as error:
             tries += 1
-            if tries >= LEAST_TRIES and time.monotonic() >= deadline:
+            if tries >= MIN_TRIES and time.monotonic() >= deadline:
                 raise JobError(str(error)) from None
         time.sleep(POLL_S)
 
 
 @contextlib.contextmanager
-def watching(given: str) -> Iterator[Callable[[str], None]]:
+def watching(input_path: str) -> Iterator[Callable[[str], None]]:
     """Detect commits to the local folders that are listed during the block.
 
     Yields a function to call before listing each folder. If a job committed to any of them,
@@ -68,7 +68,7 @@ def watching(given: str) -> Iterator[Callable[[str], None]]:
         yield enter
     finally:
         if any(_last_commit(folder) != before for folder, before in seen.items()):
-            raise _changed(given)
+            raise _changed(input_path)
 
 
 def _last_commit(folder: str) -> object:
@@ -107,21 +107,21 @@ def check_listing(folder: str, names: Collection[str], pattern: str = "") -> Non
 
 
 def check_same(
-    given: str, first: Iterable[str], second: Iterable[str], listed: Iterable[str] = ()
+    input_path: str, first: Iterable[str], second: Iterable[str], listed: Iterable[str] = ()
 ) -> None:
     """Raise `InCommit` if two listings of an input contain different part files.
 
     In the folders `listed`, parts may have any name, so every file is compared.
     """
     differing = set(first) ^ set(second)
-    folders = tuple(f"{one}/" for one in listed)
+    folders = tuple(f"{folder}/" for folder in listed)
     if parts_among(differing) or any(path.startswith(folders) for path in differing):
-        raise _changed(given)
+        raise _changed(input_path)
 
 
-def _changed(given: str) -> InCommit:
+def _changed(input_path: str) -> InCommit:
     return InCommit(
-        f"the parts in {given!r} changed while they were listed: try again when the job that "
+        f"the parts in {input_path!r} changed while they were listed: try again when the job that "
         "writes them has ended"
     )
 

@@ -31,27 +31,27 @@ def is_temporary(path: str) -> bool:
 
 def planned(store: Store, slices: Sequence[Slice]) -> dict[str, Manifest]:
     """Return the planned manifest of each slice's file by path, or raise `InputChanged`."""
-    found = _at_their_paths(store, slices)
+    manifests = _at_their_paths(store, slices)
     for part in slices:
-        if part.path not in found:
-            found[part.path] = _replaced(store, part)
-    return found
+        if part.path not in manifests:
+            manifests[part.path] = _replaced(store, part)
+    return manifests
 
 
 def _at_their_paths(store: Store, slices: Iterable[Slice]) -> dict[str, Manifest]:
     versions = {part.path: part.version for part in slices}
     readings = store.multi_get(list(versions)).items()
-    present = ((path, files.newest(path, one)) for path, one in readings if one.values)
-    return {path: one for path, one in present if versions[path] in ("", one.version)}
+    present = ((path, files.newest(path, reading)) for path, reading in readings if reading.values)
+    return {path: file for path, file in present if versions[path] in ("", file.version)}
 
 
 def _replaced(store: Store, part: Slice) -> Manifest:
     if is_temporary(part.path):
         raise changed(part)
     deadline = time.monotonic() + COMMIT_WAIT_S
-    may_come = True
-    while (found := _anywhere(store, part)) is None:
-        if not may_come:
+    may_reappear = True
+    while (manifest := _anywhere(store, part)) is None:
+        if not may_reappear:
             raise InputChanged(
                 f"the input {part.path!r} was changed or removed while the job ran, and is not "
                 "among the deleted files, which are kept for keep_deleted_s unless they are purged "
@@ -63,9 +63,11 @@ def _replaced(store: Store, part: Slice) -> Manifest:
                 f"{COMMIT_WAIT_S:.0f} s; run the job again when it has"
             )
         # Look for the file once more even without a commit, as one may have ended just now.
-        if may_come := any(_has_commit(store, one) for one in outputs_of([part.path]) - {"/"}):
+        if may_reappear := any(
+            _has_commit(store, folder) for folder in outputs_of([part.path]) - {"/"}
+        ):
             time.sleep(POLL_S)
-    return found
+    return manifest
 
 
 def _anywhere(store: Store, part: Slice) -> Manifest | None:

@@ -40,7 +40,8 @@ class SeekableFile:
         self.size_bytes = size_bytes
         self._at = 0
         self._ahead_to = size_bytes
-        self._start, self._block = 0, b""
+        self._start = 0
+        self._block = b""
         """The most recently received block, which begins at offset `_start`."""
         self._following: Iterator[bytes] = iter(())
         self._stop = 0
@@ -81,7 +82,8 @@ class SeekableFile:
         """Load the next block, starting a new request unless the position is just ahead."""
         self._start += len(self._block)
         if not self._start <= self._at < min(self._stop, self._start + SKIP_BYTES):
-            self._start, self._stop = self._at, max(stop, self._ahead_to)
+            self._start = self._at
+            self._stop = max(stop, self._ahead_to)
             self._following = self.ranges(self._start, self._stop)
         self._block = next(self._following)
 
@@ -93,7 +95,8 @@ class Window(SeekableFile):
         super().__init__(self._read, min(size_bytes, file.size_bytes - file.tell()))
         self._file = file
         self._offset = file.tell()
-        self._crc32, self._summed_bytes = 0, 0
+        self._crc32 = 0
+        self._summed_bytes = 0
         """The number of leading bytes that `_crc32` covers so far."""
 
     def crc32(self) -> int:
@@ -125,11 +128,11 @@ class BlockCache:
         self._shifts: dict[int, int] = {}
         """A cached block's start -> its offset in `kept` minus its offset in the source file."""
         # Blocks also end at a range that was not uploaded, so reads next to it don't fail.
-        self._borders = sorted({*range(0, part.stop, CACHED_BYTES), *part.missing, part.stop})
+        self._boundaries = sorted({*range(0, part.stop, CACHED_BYTES), *part.missing, part.stop})
 
     def read(self, start: int, stop: int) -> Iterator[bytes]:
-        whole_start = min(self._borders[bisect_left(self._borders, start)], stop)
-        whole_stop = max(self._borders[bisect_right(self._borders, stop) - 1], whole_start)
+        whole_start = min(self._boundaries[bisect_left(self._boundaries, start)], stop)
+        whole_stop = max(self._boundaries[bisect_right(self._boundaries, stop) - 1], whole_start)
         if stop == self._part.stop and self._block_at(start)[0] not in self._shifts:
             # Bypass the cache: of the file's last block, only the zip index may be needed.
             whole_start = start
@@ -140,8 +143,8 @@ class BlockCache:
 
     def _block_at(self, position: int) -> list[int]:
         """Return the start and stop of the block that contains a position."""
-        after = bisect_right(self._borders, position)
-        return self._borders[after - 1 : after + 1]
+        after = bisect_right(self._boundaries, position)
+        return self._boundaries[after - 1 : after + 1]
 
     def _part_of_block(self, start: int, stop: int) -> Iterator[bytes]:
         if start == stop:

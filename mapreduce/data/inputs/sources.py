@@ -53,7 +53,7 @@ class InputFile(NamedTuple):
         end = bisect_left(self.extents, stop, key=attrgetter("start"))
         covered = [(min(stop, to) - max(start, at), on) for at, to, on in self.extents[first:end]]
         held = Counter[str]()
-        for size_bytes, nodes in sorted(covered, key=lambda one: -one[0]):
+        for size_bytes, nodes in sorted(covered, key=lambda overlap: -overlap[0]):
             held.update(dict.fromkeys(nodes, size_bytes))
         replicas = max((len(nodes) for _, nodes in covered), default=0)
         return tuple(node for node, _ in held.most_common(replicas))

@@ -100,8 +100,8 @@ def cut(name: str, size_bytes: int, sizes: Sizes) -> Iterator[tuple[int, int]]:
     last_start = size_bytes - max(1, sizes.least_bytes)
     starts = range(sizes.split_bytes, last_start + 1, sizes.split_bytes)
     for start, stop in pairwise([0, *starts, size_bytes]):
-        is_open = sizes.input_bytes is not None
-        yield from _halve(name, start, stop, sizes) if is_open else [(start, stop)]
+        is_automatic = sizes.input_bytes is not None
+        yield from _halve(name, start, stop, sizes) if is_automatic else [(start, stop)]
 
 
 def _halve(name: str, start: int, stop: int, sizes: Sizes) -> Iterator[tuple[int, int]]:
@@ -151,13 +151,13 @@ def combine_stably(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Siz
     starts = [0]
     offset = 0
     held_bytes = 0
-    for border, last_bytes in enumerate(size_bytes[:-1], 1):
+    for boundary, last_bytes in enumerate(size_bytes[:-1], 1):
         held_bytes += last_bytes
         split_bytes = most_bytes(offset) if sizes.is_growing else sizes.split_bytes
         enough_bytes = max(SMALL_BYTES, offset // 8)
-        is_low = ranks[border] < last_bytes / enough_bytes
+        is_low = ranks[boundary] < last_bytes / enough_bytes
         if held_bytes >= split_bytes or (held_bytes >= enough_bytes and is_low):
-            starts.append(border)
+            starts.append(boundary)
             offset = offset + held_bytes
             held_bytes = 0
     return [range(start, stop) for start, stop in pairwise([*starts, len(size_bytes)])]
@@ -171,13 +171,12 @@ def combine(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Sizes) -> 
     >>> combine([4, 4, 4, 4], [0.5, 0.7, 0.1, 0.9], Sizes(10))
     [range(0, 1), range(1, 3), range(3, 4)]
     """
+    fixed = _fixed_boundaries(size_bytes, ranks, sizes)
 
-    fixed = _fixed_borders(size_bytes, ranks, sizes)
-
-    def fit(left: int, right: int, border: int) -> bool:
-        if border in fixed and left + right > SMALL_BYTES:
+    def fit(left: int, right: int, boundary: int) -> bool:
+        if boundary in fixed and left + right > SMALL_BYTES:
             return False
-        rank = ranks[border]
+        rank = ranks[boundary]
         limit = sizes.limit(rank)
         alone_bytes = limit / (ALONE[0] + rank * (ALONE[1] - ALONE[0]))
         is_near_data = sizes.input_bytes is not None and sizes.split_bytes <= MOST_BYTES
@@ -193,7 +192,7 @@ def combine(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Sizes) -> 
     return groups.ranges()
 
 
-def _fixed_borders(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Sizes) -> set[int]:
+def _fixed_boundaries(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Sizes) -> set[int]:
     """Return split boundaries to pin, so that a changed file affects only nearby splits.
 
     With 100 files, a split chosen by size alone may hold a tenth of them, and one new file may
@@ -202,12 +201,12 @@ def _fixed_borders(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Siz
     """
     if sizes.input_bytes is None:
         return set()
-    least_bytes = 4 * sizes.input_bytes / FEW_SLICES
+    min_bytes = 4 * sizes.input_bytes / FEW_SLICES
     return {
-        border
-        for border in range(1, len(ranks))
-        if ranks[border] == max(ranks[max(1, border - 1) : border + 2])
-        and sum(size_bytes[max(0, border - 2) : border + 2]) > least_bytes * (2 - ranks[border])
+        boundary
+        for boundary in range(1, len(ranks))
+        if ranks[boundary] == max(ranks[max(1, boundary - 1) : boundary + 2])
+        and sum(size_bytes[max(0, boundary - 2) : boundary + 2]) > min_bytes * (2 - ranks[boundary])
     }
 
 
@@ -216,7 +215,7 @@ class _Groups:
 
     def __init__(self, size_bytes: Sequence[int], ranks: Sequence[float]) -> None:
         count = len(size_bytes)
-        self._borders = sorted(range(1, count), key=ranks.__getitem__)
+        self._boundaries = sorted(range(1, count), key=ranks.__getitem__)
         self._bytes = list(size_bytes)
         """The size of each group, indexed by its first slice."""
         self._before = list(range(-1, count))
@@ -225,15 +224,16 @@ class _Groups:
     def join(self, belong_together: Callable[[int, int, int], bool]) -> None:
         """Merge groups, in rank order, if `belong_together(left_bytes, right_bytes, boundary)`."""
         kept = []
-        for border in self._borders:
-            start = self._before[border]
-            stop = self._after[border]
-            if belong_together(self._bytes[start], self._bytes[border], border):
-                self._bytes[start] += self._bytes[border]
-                self._after[start], self._before[stop] = stop, start
+        for boundary in self._boundaries:
+            start = self._before[boundary]
+            stop = self._after[boundary]
+            if belong_together(self._bytes[start], self._bytes[boundary], boundary):
+                self._bytes[start] += self._bytes[boundary]
+                self._after[start] = stop
+                self._before[stop] = start
             else:
-                kept.append(border)
-        self._borders = kept
+                kept.append(boundary)
+        self._boundaries = kept
 
     def ranges(self) -> list[range]:
-        return [range(start, self._after[start]) for start in [0, *sorted(self._borders)]]
+        return [range(start, self._after[start]) for start in [0, *sorted(self._boundaries)]]

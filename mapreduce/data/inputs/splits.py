@@ -118,22 +118,22 @@ def plan(
         files = [files[0]._replace(name="")]
     if split_bytes is None:
         counted = (
-            found
-            for found in files
-            if found.source not in NUMBERED and found.input not in stable_inputs
+            chosen
+            for chosen in files
+            if chosen.source not in NUMBERED and chosen.input not in stable_inputs
         )
-        sizes = sizes._replace(input_bytes=sum(found.file.size_bytes for found in counted))
+        sizes = sizes._replace(input_bytes=sum(chosen.file.size_bytes for chosen in counted))
     keeps_apart = task_per_file or not combine_files
 
     def divide(sizes: Sizes) -> list[Split]:
         named = [
-            (found.name, _make_slice(found, start, stop, inputs[found.input].format))
-            for found in files
+            (chosen.name, _make_slice(chosen, start, stop, inputs[chosen.input].format))
+            for chosen in files
             for start, stop in _cut_file(
-                found,
-                None if task_per_file or found.input in whole_inputs else sizes,
+                chosen,
+                None if task_per_file or chosen.input in whole_inputs else sizes,
                 keeps_apart,
-                found.input in stable_inputs,
+                chosen.input in stable_inputs,
             )
         ]
         slices = hive.with_columns(marked((part for _, part in named), sources), inputs, left_out)
@@ -149,12 +149,10 @@ def plan(
             for split in _combine_slices(group, sizes, least_numbers, stable_inputs)
         ]
         if len(splits) > SPLITS_LIMIT:
+            if not keeps_apart:
+                raise _too_many(len(splits), sizes)
             option = "task_per_file" if task_per_file else "combine_files=False"
-            raise (
-                _too_many_files(len(splits), option)
-                if keeps_apart
-                else _too_many(len(splits), sizes)
-            )
+            raise _too_many_files(len(splits), option)
         return splits or [Split(())]
 
     if sizes.input_bytes is None:
@@ -166,17 +164,17 @@ def plan(
 
 
 def find(
-    kind: Files, given: InputSpec, store: Store, split_bytes: int | None, task_per_file: bool
+    kind: Files, spec: InputSpec, store: Store, split_bytes: int | None, task_per_file: bool
 ) -> list[InputFile]:
     """List an input's files, before any partition filter. The options are as in `plan`."""
     uncut_bytes = 1 << 62 if task_per_file else split_bytes or SMALL_BYTES
-    source = source_for(kind, given)
-    is_parquet = given.format.startswith("parquet")
-    storage = Sources(store, given.folder)[source]
-    files = lake_tables.find(storage, source, given.path, uncut_bytes, is_parquet=is_parquet)
-    if odd := next((file.path for file in files if _SURROGATE.search(file.path)), None):
+    source = source_for(kind, spec)
+    is_parquet = spec.format.startswith("parquet")
+    storage = Sources(store, spec.folder)[source]
+    files = lake_tables.find(storage, source, spec.path, uncut_bytes, is_parquet=is_parquet)
+    if invalid := next((file.path for file in files if _SURROGATE.search(file.path)), None):
         raise JobError(
-            f"the name of the input {odd!a} is not valid UTF-8, so it can't be sent to a task: "
+            f"the name of the input {invalid!a} is not valid UTF-8, so it can't be sent to a task: "
             "rename it, as with convmv"
         )
     return files
@@ -199,7 +197,7 @@ def check(kind: Files, inputs: Sequence[InputSpec], store: Store) -> None:
 
 def _sources(store: Store, inputs: Sequence[InputSpec]) -> Sources:
     # Each input's base folder is either "" or the job's one folder, so `max` finds the latter.
-    return Sources(store, max(given.folder for given in inputs))
+    return Sources(store, max(spec.folder for spec in inputs))
 
 
 def _check_sizes(split_bytes: int, least_split_bytes: int) -> Sizes:
@@ -271,25 +269,25 @@ def _choose_files(
 
 
 def _cut_file(
-    found: _Found, sizes: Sizes | None, keeps_empty: bool, is_stable: bool
+    chosen: _Found, sizes: Sizes | None, keeps_empty: bool, is_stable: bool
 ) -> Iterable[tuple[int, int]]:
     """Return the start and stop of each slice of a file. Without `sizes` it is not cut."""
-    size_bytes = found.file.size_bytes
-    if found.source in NUMBERED and size_bytes:
-        return ((extent.start, extent.stop) for extent in found.file.extents)
+    size_bytes = chosen.file.size_bytes
+    if chosen.source in NUMBERED and size_bytes:
+        return ((extent.start, extent.stop) for extent in chosen.file.extents)
     if not size_bytes:  # in a format that reads whole files, an empty one may be a record
-        return [(0, 0)] if keeps_empty or not found.splittable else []
-    if sizes is None or not (found.splittable or found.is_divided):
+        return [(0, 0)] if keeps_empty or not chosen.splittable else []
+    if sizes is None or not (chosen.splittable or chosen.is_divided):
         return [(0, size_bytes)]
     if size_bytes // sizes.split_bytes > SPLITS_LIMIT:
         raise _too_many(size_bytes // sizes.split_bytes, sizes)
     if is_stable:
-        return cut_stably(found.number, found.offset, size_bytes, sizes)
-    return cut(found.name, size_bytes, sizes)
+        return cut_stably(chosen.number, chosen.offset, size_bytes, sizes)
+    return cut(chosen.name, size_bytes, sizes)
 
 
-def _make_slice(found: _Found, start: int, stop: int, input_format: str) -> Slice:
-    file = found.file
+def _make_slice(chosen: _Found, start: int, stop: int, input_format: str) -> Slice:
+    file = chosen.file
     is_named = input_format == formats.FILES
     return Slice(
         file.path,
@@ -298,10 +296,10 @@ def _make_slice(found: _Found, start: int, stop: int, input_format: str) -> Slic
         starts_record=start == 0,
         nodes=file.nodes_between(start, stop),
         version=file.version,
-        source=found.source,
-        input=found.input,
-        splittable=found.splittable,
-        file_bytes=file.size_bytes if found.is_divided else 0,
+        source=chosen.source,
+        input=chosen.input,
+        splittable=chosen.splittable,
+        file_bytes=file.size_bytes if chosen.is_divided else 0,
         missing=file.missing,
         in_ranges=file.in_ranges,
         table_format=file.table_format,

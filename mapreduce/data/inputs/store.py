@@ -47,27 +47,27 @@ class StoreSource:
 
         Tasks can still read replaced files, so they would not notice a mix of two commits.
         """
-        folder, exact, names, listed = _found(self._store, path)
+        folder, exact, names, listed = _list_input(self._store, path)
         parts = publishing.parts_among(names)
         if replaced_files.is_temporary(path) or ((exact or names) and not (parts or listed)):
             return self._looked_up(folder, exact, names)
-        marks = Marks(self._store, {folder, *listed, *outputs_of(parts)})
-        marks.check()
+        markers = Marks(self._store, {folder, *listed, *outputs_of(parts)})
+        markers.check()
         try:
-            publishing.check_same(path, names, _found(self._store, path)[2], listed)
+            publishing.check_same(path, names, _list_input(self._store, path)[2], listed)
             return self._looked_up(folder, exact, names)
         finally:
-            marks.check_unchanged(self._store, ())
+            markers.check_unchanged(self._store, ())
 
     def _looked_up(
         self, folder: str, exact: dict[str, Reading], names: list[str]
     ) -> list[InputFile]:
         manifests = {name: files.manifests_in(name, reading)[0] for name, reading in exact.items()}
-        found = [self._input_file(one[len(folder) + 1 :], one, manifests[one]) for one in manifests]
+        inputs = [self._input_file(p[len(folder) + 1 :], p, manifests[p]) for p in manifests]
         for batch in calls.in_batches(names):  # manifests can be large: they embed small files
             stated = files.stat_many(self._store, batch)
-            found += (self._input_file(one[len(folder) + 1 :], one, stated[one]) for one in stated)
-        return found
+            inputs += (self._input_file(p[len(folder) + 1 :], p, stated[p]) for p in stated)
+        return inputs
 
     def prepare(self, slices: Sequence[Slice]) -> None:
         slices = [part for part in slices if uploads.is_stored(part.missing)]
@@ -138,8 +138,8 @@ class StoreSource:
 
     def _input_file(self, name: str, path: str, manifest: files.Manifest) -> InputFile:
         extents = (
-            Extent(one.offset, one.offset + one.size_bytes, self._store.locate(one.chunk_key(0)))
-            for one, _ in files.extents_between(self._store, manifest, 0, manifest.size_bytes)
+            Extent(ext.offset, ext.offset + ext.size_bytes, self._store.locate(ext.chunk_key(0)))
+            for ext, _ in files.extents_between(self._store, manifest, 0, manifest.size_bytes)
         )
         return InputFile(path, name, manifest.version, tuple(extents))
 
@@ -155,11 +155,11 @@ def paths_of(store: Store, path: str) -> list[str]:
     >>> paths_of(store, "/logs/*/1.txt")
     ['/logs/june/1.txt', '/logs/may/1.txt']
     """
-    _, exact, names, _ = publishing.between_commits(lambda: _found(store, path))
+    _, exact, names, _ = publishing.between_commits(lambda: _list_input(store, path))
     return [*exact, *names]
 
 
-def _found(store: Store, path: str) -> tuple[str, dict[str, Reading], list[str], set[str]]:
+def _list_input(store: Store, path: str) -> tuple[str, dict[str, Reading], list[str], set[str]]:
     """List an input in the store, or raise `InputMissing`.
 
     Returns the path without its glob; the file at exactly that path, if any; the selected
@@ -186,4 +186,9 @@ def _found(store: Store, path: str) -> tuple[str, dict[str, Reading], list[str],
     remedy = "`dynamo ls /` lists the files in the store"
     paths = [f"{folder}/{name}" for name in select(path, names, pattern, remedy)]
     listed = marked((f"{folder}/{name}" for name in names), FILES)
-    return folder, exact, paths, listed and listed & {one for p in paths for one in parents(p)}
+    return (
+        folder,
+        exact,
+        paths,
+        listed and listed & {parent for p in paths for parent in parents(p)},
+    )

@@ -60,7 +60,7 @@ def listed(store: Store, path: str) -> list[tuple[str, ListedFile, files.Manifes
     """
     try:
         entries = read_list(store, path)
-        stored = (one.path for one in entries.values() if is_stored(one.missing))
+        stored = (entry.path for entry in entries.values() if is_stored(entry.missing))
         manifests = files.stat_many(store, stored)
     except FileMissing as error:
         raise InputMissing(error.path, "`mapreduce submit` uploads it again") from error
@@ -70,7 +70,7 @@ def listed(store: Store, path: str) -> list[tuple[str, ListedFile, files.Manifes
 def as_list(entries: Mapping[str, ListedFile]) -> bytes:
     """Encode entries, keyed by file name, as an upload list."""
     return msgspec.json.encode(
-        {name: one.path if one == ListedFile(one.path) else one for name, one in entries.items()}
+        {name: e.path if e == ListedFile(e.path) else e for name, e in entries.items()}
     )
 
 
@@ -78,11 +78,11 @@ def read_list(store: Store, path: str) -> dict[str, ListedFile]:
     """Return an upload list's entries by file name, or raise `FileMissing` or `InputMissing`."""
     listing = b"".join(files.read(store, path))
     try:
-        found = msgspec.json.decode(listing, type=dict[str, str | ListedFile])
+        entries = msgspec.json.decode(listing, type=dict[str, str | ListedFile])
     except UNDECODABLE as error:
         raise InputMissing(path, f"it is not a list of uploaded files: {error}") from error
     # Verify the digest: any user can overwrite a list, and reuse trusts the list's path to
     # identify the names of its files.
     if not f"{path}/".startswith(f"{LISTS}/{digest(listing)}/"):
         raise InputMissing(path, "the list was changed; `mapreduce submit` uploads it again")
-    return {name: ListedFile(one) if isinstance(one, str) else one for name, one in found.items()}
+    return {name: ListedFile(e) if isinstance(e, str) else e for name, e in entries.items()}

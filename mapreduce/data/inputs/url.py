@@ -39,12 +39,12 @@ class File(NamedTuple):
     is_encoded: bool
 
     @classmethod
-    def of(cls, fs: FileSystem, path: str, info: dict[str, Any]) -> "File":
+    def from_info(cls, fs: FileSystem, path: str, info: dict[str, Any]) -> "File":
         return cls(fs, path, info.get("size"), versions.version_of(info), buckets.is_encoded(info))
 
     def looked_up_again(self) -> "File":
         self.fs.invalidate_cache()
-        return self.of(self.fs, self.path, self.fs.info(self.path))
+        return self.from_info(self.fs, self.path, self.fs.info(self.path))
 
 
 class UrlSource:
@@ -65,7 +65,7 @@ class UrlSource:
             try:
                 fs, inside = remote.opened(path, refresh=True)
                 infos = files_at(fs, inside, path)
-                files = {name: File.of(fs, *found) for name, found in infos.items()}
+                files = {name: File.from_info(fs, *entry) for name, entry in infos.items()}
                 files = _settled(files, split_bytes)
             except FileNotFoundError as error:
                 if failure := remote.web_failure(error):
@@ -143,8 +143,10 @@ def _settled(files: dict[str, File], split_bytes: int) -> dict[str, File]:
     return files | {name: file.looked_up_again() for name, file in recent.items()}
 
 
-def _input_file(given: str, name: str, file: File, in_ranges: Callable[[File], bool]) -> InputFile:
-    url = remote.url_of(given, file.path)
+def _input_file(
+    input_url: str, name: str, file: File, in_ranges: Callable[[File], bool]
+) -> InputFile:
+    url = remote.url_of(input_url, file.path)
     with remote.job_errors(url, "read", ""):
         if file.size_bytes == 0 and _is_empty(file):
             return InputFile(url, name, file.version, ())
@@ -186,7 +188,7 @@ def _look_up(part: Slice, url: str, *, refresh: bool = True) -> File:
     with remote.job_errors(part.path, "read", ""):
         try:
             fs, inside = remote.opened(url, refresh=refresh)
-            return File.of(fs, inside, fs.info(inside))
+            return File.from_info(fs, inside, fs.info(inside))
         except FileNotFoundError as error:
             raise _gone(part, error) from error
 
@@ -279,8 +281,8 @@ def _stream(file: File, start: int, stop: int | None, part: Slice | None) -> Gen
     with file.fs.open(file.path, "rb", cache_type="none") as stream:  # no read-ahead
         # An open dynamo:// file knows its version, so check that. Lookups before and after the
         # read would miss a file that was replaced and then restored.
-        if part and isinstance(own := getattr(stream, "manifest", None), Manifest):
-            version = versions.version_of({"size": own.size_bytes, "etag": own.version})
+        if part and isinstance(manifest := getattr(stream, "manifest", None), Manifest):
+            version = versions.version_of({"size": manifest.size_bytes, "etag": manifest.version})
             _check_version(part, part.version, version)
         stream.seek(start)
         while stop is None or start < stop:

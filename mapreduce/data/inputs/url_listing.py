@@ -63,8 +63,8 @@ def _infos(fs: FileSystem, inside: str, url: str) -> Infos:
             return {"": (inside, info)}
     if remote.is_local(fs):  # fsspec follows no links
         root = Path(folder or "/")
-        found = files_below(url, root, pattern, lambda file: (str(file), fs.info(str(file))))
-        return {_name_below(str(root), path): (path, info) for path, info in found}
+        files = files_below(url, root, pattern, lambda file: (str(file), fs.info(str(file))))
+        return {_name_below(str(root), path): (path, info) for path, info in files}
     below = _files_below(fs, folder, pattern)
     if below and all(path.endswith("/") for path in below):
         return {}  # object stores represent an empty folder in this way
