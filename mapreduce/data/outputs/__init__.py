@@ -1,4 +1,7 @@
-"""Outputs: folders of parts. The commit makes the parts of the successful attempts visible."""
+"""Outputs: folders of parts. The commit makes the parts of the successful attempts visible.
+
+Start with `contract`, which defines the interface and the commit protocol.
+"""
 
 from pathlib import Path
 
@@ -45,9 +48,11 @@ def open_output(
     update: str = "",
     writer: str = "",
 ) -> Output:
-    """The output folder at `path`, which is an fsspec URL, keys:PREFIX or a plain path; `kind`
-    says where plain paths are. `run` is the run that writes the output, `owner` that of its job.
-    For `update` and `writer` see `Output`."""
+    """Return the `Output` for an fsspec URL, `keys:PREFIX` or a plain path.
+
+    `kind` says whether plain paths are local or in the store. `run` is the run that writes
+    the output, and `owner` the user who owns its job. See `Output` for `update` and `writer`.
+    """
     output = _open(kind, path, store, run, owner)
     output.update = update
     output.writer = writer

@@ -1,19 +1,20 @@
-"""Tells the temporary files of a dead run from those of a living one, in a local output folder.
+"""Lock files that show whether temporary files in a local output belong to a live run.
 
     _temporary/TAG/        the unfinished files of one run
-    _temporary/TAG.lock    its claim: the host of the program that waits for the run, which locks it
+    _temporary/TAG.lock    the run's *claim*: its program locks it and writes its host name
 
-A claim is made before the run's first file and deleted after its last. The lock ends with its
-process, but a shared disk may not show it to other hosts, as Lustre with `localflock`.
+A claim is created before the run's first file and deleted after its last. The lock is
+released when the process dies, but a shared disk may not show locks to other hosts, as with
+Lustre's `localflock`.
 
-    the claim is          the run is    its files
-    locked                alive         stay, and occupy the folder
-    free, of this host    dead          are deleted
-    free, of another      either        stay, but block no run: a requeued job must start
-    missing               either        stay, and occupy the folder
+    the claim is              the run is    its files
+    locked                    alive         are kept, and the folder is considered in use
+    unlocked, of this host    dead          are deleted
+    unlocked, of another      unknown       are kept but ignored, so a requeued job can start
+    missing                   unknown       are kept, and the folder is considered in use
 
-Claims of 0.4.0 name no host, and count as this host's, as they did then. A standing cluster and
-earlier releases make none, and some file systems have no locks.
+Claims of 0.4.0 name no host, and are treated as this host's, as they were then. Standing
+clusters and earlier releases create no claims, and some file systems have no locks.
 """
 
 import contextlib
@@ -31,7 +32,7 @@ TAG = re.compile("u[0-9a-f]{16}")
 
 @contextlib.contextmanager
 def held(temporary: Path, tag: str) -> Iterator[None]:
-    """Hold the claim of a run during the block, if the file system allows that."""
+    """Hold a run's lock file during the block, if the file system supports locks."""
     with contextlib.ExitStack() as stack:
         try:
             temporary.mkdir(parents=True, exist_ok=True)
@@ -43,24 +44,24 @@ def held(temporary: Path, tag: str) -> Iterator[None]:
 
 
 def _take(claim: int) -> None:
-    fcntl.flock(claim, fcntl.LOCK_EX)  # first, so that a new claim never looks dead
+    fcntl.flock(claim, fcntl.LOCK_EX)  # lock before writing, so that the run does not look dead
     os.ftruncate(claim, 0)
     os.write(claim, _this_host())
     os.close(os.dup(claim))  # NFS shows a write to other hosts only after a close
 
 
 def tag_of(entry: str) -> str:
-    """The run to which an entry of a temporary folder belongs."""
+    """Return the run's tag, given the name of its temporary folder or lock file."""
     return entry.removesuffix(SUFFIX)
 
 
 def is_free(entry: Path) -> bool:
-    """True for the folder and the claim of a run whose claim this host finds unlocked."""
+    """Return whether an entry of `_temporary` belongs to a run whose lock file is unlocked."""
     return _host_if_free(entry) is not None
 
 
 def is_dead(entry: Path) -> bool:
-    """True for the folder and the claim of a run that is known to be dead."""
+    """Return whether an entry of `_temporary` belongs to a run that died on this host."""
     return _host_if_free(entry) in (_this_host(), b"")
 
 

@@ -4,11 +4,11 @@ Attempts write parts that are not visible. `commit` makes the parts of the succe
 visible under their final names, then writes `_SUCCESS` (a summary as JSON), which marks the output
 as complete. `discard` deletes a part that is not needed.
 
-`replace` commits to a folder that has an older output. That one is deleted only after the new
-`_SUCCESS` is written.
+`replace` commits to a folder that contains an older output, which is deleted only after the
+new `_SUCCESS` is written.
 
-Before the first visible change the folder gets the mark `_PUBLISHING`, and readers refuse it while
-it has no `_SUCCESS`. The mark stays until the commit is complete, or `retract` or `recover` is.
+The marker `_PUBLISHING` is written before the first visible change. Readers refuse a folder
+with that marker and no `_SUCCESS`. It is removed when `commit`, `retract` or `recover` ends.
 """
 
 import contextlib
@@ -42,23 +42,31 @@ class Output(ABC):
     """The output folder of one job."""
 
     on_wait: Callable[[str], object] = staticmethod(lambda reason: None)
-    """A commit tells this what it waits for, and "" when it continues."""
+    """Called with a description of the lock that a commit waits for, and with "" afterwards."""
     update = ""
-    """The run, if it updates the folder as a table (`updates`). Then other runs may write there at
-    the same time."""
+    """The run's id if it updates an existing table (see `updates`), and otherwise "".
+
+    Other runs may write to such a table at the same time.
+    """
     writer = ""
-    """Names the run, and no other. In a file system each has a folder for its unfinished files."""
+    """A unique id of the writing run, which gives it its own folder under `_temporary`."""
     file_list = b""
-    """If the user has named the files: the `_FILES` that a commit writes before them."""
+    """The content of `_FILES`, which lists user-named output files and is written before them."""
 
     def locked(self) -> contextlib.AbstractContextManager[bool]:
-        """A block in which no other process commits here; it gives False if the place can't ensure
-        that. It may be nested. In the store, the master lets one update at a time come here."""
+        """Return a reentrant context manager that keeps other processes from committing here.
+
+        It yields False if the storage can't guarantee that. The store needs no lock for table
+        updates, because the master commits them one at a time.
+        """
         return contextlib.nullcontext(bool(self.update))
 
     def claimed(self) -> contextlib.AbstractContextManager[None]:
-        """A block around the whole run. If this process dies in it, the run's unfinished files are
-        not in the way of the next one. Only local folders can tell that (`claims`)."""
+        """Return a context manager that marks the run's temporary files as in use.
+
+        If this process dies inside it, those files don't block the next run. Only local
+        folders support this; see `claims`.
+        """
         return contextlib.nullcontext()
 
     def leftover_warnings(self) -> list[str]:
@@ -66,7 +74,7 @@ class Output(ABC):
         return []
 
     def check_distinct(self, new: Iterable[str], old: Iterable[str] = ()) -> None:  # noqa: B027
-        """Raise `JobError` if the place takes the name of a new file or folder for another one."""
+        """Raise `JobError` if a new name collides with another, as on a case-insensitive disk."""
 
     @abstractmethod
     def check_absent(self) -> None:
@@ -77,8 +85,10 @@ class Output(ABC):
         """Raise `JobError` if the folder is not writable."""
 
     def check_free(self, overwrite: bool) -> list[str]:
-        """`check_absent`, or with `overwrite`: raise `JobError` unless all that the folder has is
-        the output of a job. Returns the `entries`."""
+        """Check that a job may write here, and return the folder's existing entries.
+
+        The folder must be empty or, with `overwrite`, contain only a job's output.
+        """
         if not overwrite:
             self.check_absent()
             return []
@@ -91,34 +101,34 @@ class Output(ABC):
 
     @abstractmethod
     def entries(self) -> list[str]:
-        """`names`, and what else is there: folders, or the output itself if it is a file."""
+        """Return the names of the files and subfolders, or the output's path if it is a file."""
 
     def all_entries(self) -> list[str]:
-        """`entries`, with the files of all folders where the format "files" can be written."""
+        """Return the `entries` recursively, where the storage supports the "files" format."""
         return self.entries()
 
     def listed_names(self) -> set[str] | None:
-        """The names in `_FILES`; None if there is no such list."""
+        """Return the file names listed in `_FILES`, or None if there is no such list."""
         has_list = self.exists(listed.FILES)
         return listed.decoded(b"".join(self.read(listed.FILES))) if has_list else None
 
     def made(self, is_chosen: Choice = is_part) -> list[str]:
-        """The files that a commit has made, in the order in which to remove them."""
+        """Return the files that a commit created, in the order in which to remove them."""
         names = self.names()
         if listed.FILES not in names or (own := self.listed_names()) is None:
             return made_by_commit(names, is_chosen)
         success = [SUCCESS] if SUCCESS in names else []
         return [*success, *sorted(own.intersection(self.all_entries())), listed.FILES]
 
-    def keep_times(self, parts: Iterable[Part]) -> None:  # noqa: B027 - few places can
-        """Give parts the times of the visible files that have their names and their bytes."""
+    def keep_times(self, parts: Iterable[Part]) -> None:  # noqa: B027 - optional for subclasses
+        """Preserve the timestamps of existing files that `parts` replace with identical bytes."""
 
     @abstractmethod
     def open(self, name: str, attempt: str) -> PartWriter:
         """Start writing a part whose final name is `name`."""
 
     def write(self, name: str, attempt: str, blocks: Iterable[tuple[bytes, int]]) -> Part:
-        """Store one part, which is not visible yet. Each block has its number of records."""
+        """Store one uncommitted part, given as pairs of bytes and their number of records."""
         writer = self.open(name, attempt)
         try:
             for block, records in blocks:
@@ -151,9 +161,10 @@ class Output(ABC):
         of_any_job: bool = False,
         old: Sequence[str] | None = None,
     ) -> None:
-        """Commit in the place of an older output: move that to a backup, commit, and delete the
-        backup. Raises `OutputExists` if the output is another job's, unless `of_any_job`.
-        With `old`, only these files are replaced.
+        """Replace an older output: move it to a backup, commit, and delete the backup.
+
+        Raises `OutputExists` if the output is another job's, unless `of_any_job` is set.
+        If `old` is given, only those files are replaced.
 
         After a failure any process can repeat this, or call `recover` to get the old output back.
         """
@@ -168,13 +179,15 @@ class Output(ABC):
             self.drop_backup(run)
 
     def is_replaced_by(self, run: str) -> bool:
-        """True if `replace` has completed the output of `run`."""
+        """Return whether the folder contains the complete output of `run`'s `replace`."""
         return (self.summary() or {}).get("run") == run
 
     def recover(self, run: str, late: Iterable[str] = (), is_new: Choice = is_part) -> None:
-        """Clean up after a `replace` that may have stopped anywhere. Afterwards the folder has the
-        new output if that was complete, and else the old one. This can be repeated.
-        `late` is as in `retract`. `is_new` must be false for the parts that were not replaced."""
+        """Clean up after a `replace` that may have been interrupted. This is idempotent.
+
+        Afterwards the folder contains the new output if that was complete, and else the old.
+        `late` is as in `retract`. `is_new` must be false for the parts that were not replaced.
+        """
         if not self.exists(SUCCESS):
             self.restore_backup(run, late, is_new)
         self.unmark()
@@ -182,24 +195,26 @@ class Output(ABC):
 
     @abstractmethod
     def mark(self, name: str = PUBLISHING, content: bytes = b"") -> None:
-        """Write a mark. By default it tells readers that the files are about to change."""
+        """Write a marker file. The default one tells readers that files are about to change."""
 
     @abstractmethod
     def unmark(self, name: str = PUBLISHING) -> None:
-        """Delete the mark, if there is one."""
+        """Delete a marker file, if it exists."""
 
     @abstractmethod
     def has_backup(self, run: str) -> bool:
-        """True from before `back_up` moves the first file until the backup is dropped."""
+        """Return whether `run` has a backup, which exists before the first old file is moved."""
 
     @abstractmethod
     def back_up(self, run: str, old: Sequence[str] | None = None) -> None:
-        """Move the old output out of sight, `_SUCCESS` first. If it is repeated, it leaves the
-        files alone that `run` has published meanwhile."""
+        """Move the old output to a hidden backup, `_SUCCESS` first.
+
+        A repeated call does not touch the files that `run` has published meanwhile.
+        """
 
     @abstractmethod
     def restore_backup(self, run: str, late: Iterable[str] = (), is_new: Choice = is_part) -> None:
-        """Undo `back_up` and an unfinished commit after it, `_SUCCESS` last."""
+        """Undo `back_up` and any unfinished commit, restoring the old `_SUCCESS` last."""
 
     @abstractmethod
     def drop_backup(self, run: str) -> None:
@@ -210,8 +225,8 @@ class Output(ABC):
         """Delete everything that an unfinished commit has made visible.
 
         The folder was empty when the job started. Files that a commit does not create are kept.
-        `late` are the names of the commit's files: a former leader may still be about to publish
-        them, and in the store that has no effect afterwards.
+        `late` names files that a former leader may still be about to publish. In the store,
+        such delayed writes have no effect after this call.
         """
 
     @abstractmethod
@@ -219,11 +234,11 @@ class Output(ABC):
 
     @abstractmethod
     def remove(self, name: str) -> None:
-        """Delete a file. In a file system it may be missing."""
+        """Delete a file. In a file system, a missing file is not an error."""
 
     @abstractmethod
     def read_part(self, part: Part) -> Iterator[bytes]:
-        """The bytes of a part that is not visible yet."""
+        """Yield the bytes of a part that has not been committed yet."""
 
     @abstractmethod
     def discard(self, part: Part) -> None:
@@ -231,23 +246,25 @@ class Output(ABC):
 
     @abstractmethod
     def abandon(self) -> None:
-        """Delete leftovers of attempts after a run has ended. Those of other runs stay."""
+        """Delete this run's temporary files after it has ended, but not other runs' files."""
 
     @abstractmethod
     def files(self) -> dict[str, int]:
-        """The visible files, sorted by name: name -> size in bytes."""
+        """Return the size in bytes of each visible file, sorted by name."""
 
     def names(self) -> list[str]:
-        """The names of the visible files, sorted."""
+        """Return the names of the visible files, sorted."""
         return list(self.files())
 
     @abstractmethod
     def read(self, name: str) -> Iterator[bytes]:
-        """The bytes of a visible file."""
+        """Yield the bytes of a visible file."""
 
     def summary(self) -> dict[str, Any] | None:
-        """The content of `_SUCCESS`; None if the output is not complete. It is empty if another
-        program has written the file."""
+        """Return the JSON summary in `_SUCCESS`, or None if the output is incomplete.
+
+        The summary is empty if another program wrote `_SUCCESS` in its own format.
+        """
         if not self.exists(SUCCESS):
             return None
         try:

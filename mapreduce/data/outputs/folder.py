@@ -31,7 +31,7 @@ class FolderOutput(TreeOutput):
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._is_exclusive: bool | None = None
-        """None outside of `locked`."""
+        """Whether the current `locked` block holds a real lock; None outside such a block."""
 
     def __str__(self) -> str:
         return str(self._folder)
@@ -42,7 +42,7 @@ class FolderOutput(TreeOutput):
         return self._folder.exists()
 
     def _is_harmless(self, name: str) -> bool:
-        """True for a temporary folder with only the files of this run and of free `claims`."""
+        """Return whether `name` is a temporary folder of only this run and unlocked runs."""
         inside = self.names_in(name) if name.startswith(TEMPORARY) else []
         return bool(inside) and all(
             claims.tag_of(one) == self.tag or claims.is_free(self._folder / name / one)
@@ -60,7 +60,7 @@ class FolderOutput(TreeOutput):
 
     def leftover_warnings(self) -> list[str]:
         folders = set[Path]()
-        with contextlib.suppress(OSError):  # a folder may go while it is listed
+        with contextlib.suppress(OSError):  # a folder may be deleted while it is listed
             entries = self._folder.glob(f"{TEMPORARY}*/*")
             folders.update(entry.parent for entry in entries if claims.is_foreign(entry))
         return [
@@ -71,8 +71,9 @@ class FolderOutput(TreeOutput):
 
     def remove_dead_runs(self) -> None:
         """Delete the temporary files of the programs that have died on this host."""
-        with contextlib.suppress(OSError):  # a folder may go while it is listed
-            entries = sorted(self._folder.glob(f"{TEMPORARY}*/*"))  # a claim after its files
+        with contextlib.suppress(OSError):  # a folder may be deleted while it is listed
+            # Sorting puts TAG before TAG.lock, so a run's lock file is deleted last.
+            entries = sorted(self._folder.glob(f"{TEMPORARY}*/*"))
             for entry in filter(claims.is_dead, entries):
                 self.remove_folder(f"{entry.parent.name}/{entry.name}")
                 self.remove_if_empty(entry.parent.name)
@@ -127,7 +128,7 @@ class FolderOutput(TreeOutput):
             self._is_exclusive = None
 
     def check_distinct(self, new: Iterable[str], old: Iterable[str] = ()) -> None:
-        """Disks of macOS and Windows ignore case, and some the composition of accents."""
+        # File systems on macOS and Windows ignore case, and some ignore Unicode normalization.
         present = _with_folders(old)
         first = {_folded(name): name for name in present}
         for name in sorted(_with_folders(new) - present):
@@ -139,6 +140,7 @@ class FolderOutput(TreeOutput):
                 )
 
     def _confuses(self, name: str, other: str) -> bool:
+        """Return whether this file system treats two names as the same, by trying them."""
         (self._folder / self.own_folder).mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=self._folder / self.own_folder) as trial:
             Path(trial, name).mkdir(parents=True)
@@ -208,8 +210,8 @@ def _folded(name: str) -> str:
 
 
 def sync_all(paths: Iterable[Path]) -> None:
-    """Make those of some local files and folders durable that exist. Several at once share the
-    writes of the file system's journal."""
+    """Sync local files and folders to disk, skipping missing ones."""
+    # Concurrent syncs share the writes to the file system's journal.
     with ThreadPoolExecutor(MOVES_AT_ONCE, thread_name_prefix="sync") as threads:
         list(threads.map(_sync, paths))
 

@@ -1,8 +1,8 @@
-"""The lock of a local output folder, which ends with its process.
+"""The commit lock of a local output folder, which is released if its process dies.
 
-It has two halves. The lock of the folder itself is all that earlier releases take. NFS keeps that
-one on its own host, and shares only locks of files that are open for writing, so the file `_LOCK`
-is locked too. Its holder deletes it.
+Two locks are taken. Earlier releases lock only the folder itself. NFS does not show that lock
+to other hosts, because it shares only locks on files that are open for writing. So the file
+`_LOCK` is locked too, and deleted on release.
 """
 
 import contextlib
@@ -17,7 +17,10 @@ LOCK = "_LOCK"
 
 @contextlib.contextmanager
 def held(folder: Path, on_wait: Callable[[str], object]) -> Iterator[bool]:
-    """Wait for the lock. Gives False if the file system has no locks. See `Output.on_wait`."""
+    """Lock a folder during the block; yield False if the file system has no locks.
+
+    See `Output.on_wait` for `on_wait`.
+    """
 
     def take(descriptor: int) -> None:
         try:
@@ -41,10 +44,10 @@ def held(folder: Path, on_wait: Callable[[str], object]) -> Iterator[bool]:
 
 @contextlib.contextmanager
 def locked_file(path: Path, take: Callable[[int], None]) -> Iterator[None]:
-    """A file that exists, and is locked by `take`, during the block. Raises `OSError`."""
+    """Create a file, lock it with `take`, and delete it after the block. May raise `OSError`."""
     while True:
         with path.open("ab") as file:
-            _try(lambda: os.fchmod(file.fileno(), 0o666))  # the table may have other writers
+            _try(lambda: os.fchmod(file.fileno(), 0o666))  # other users may need to lock it too
             try:
                 take(file.fileno())
                 if not os.path.samestat(os.fstat(file.fileno()), path.stat()):

@@ -1,12 +1,12 @@
 """Output to plain keys of the store, `keys:PREFIX`.
 
-Attempts write parts without a name, as for a folder. The commit reads the winners' parts and puts
-their pairs, so no other attempt ever writes a key. Unlike files, the keys appear batch by batch.
+Attempts write hidden parts, as for a folder. The commit reads the successful attempts' parts
+and puts their pairs. Unlike files, the keys appear batch by batch.
 
 `key_frames` defines the format of the parts, and `keys_commit` writes the keys.
 
-If tasks put the keys themselves, a failed attempt or a backup could leave a value that no winner
-has. The price is that all pairs pass through one master.
+If tasks put the keys themselves, a failed or backup attempt could leave behind a value that
+is not in the job's result. The price is that all pairs pass through one master.
 """
 
 import functools
@@ -29,7 +29,7 @@ from mapreduce.errors import BadRecord, JobError
 
 
 def prefix_of(path: str) -> str:
-    """The prefix of an output. Raises `JobError` if a key with it could be a reserved one.
+    """Return a `keys:` output's prefix; raise `JobError` if it overlaps the reserved keys.
 
     >>> prefix_of("keys:count:")
     'count:'
@@ -56,22 +56,22 @@ class KeysOutput(StoreOutput):
         return KEYS + self._prefix
 
     def check_absent(self) -> None:
-        """Keys may exist."""
+        """Do nothing, because a job may write to a prefix that already has keys."""
 
     def entries(self) -> list[str]:
         return self.names()
 
     def check_writable(self) -> None:
-        """Everyone who may create a job may write all keys that are not reserved."""
+        """Do nothing, because anyone who may submit a job may write all unreserved keys."""
 
     def commit(self, parts: Sequence[Part], summary: Mapping[str, Any], merged: str = "") -> None:
-        """Write all keys in one call. A master takes the steps itself, so that it can stop."""
+        """Write all keys. A master drives `KeysCommit` itself instead, so it can stop midway."""
         commit = KeysCommit(self._store, self._prefix, self._run, parts)
         while not commit.is_complete:
             commit.step()
 
     def retract(self, late: Iterable[str] = ()) -> None:
-        """Keys that were written stay."""
+        """Do nothing, because keys that have been written can't be rolled back."""
 
     def exists(self, name: str) -> bool:
         return False
@@ -93,7 +93,7 @@ class KeysOutput(StoreOutput):
 
 
 def encoder(path: str) -> Encoder:
-    """An encoder for a part of the output `path`."""
+    """Return an encoder that writes pairs as frames for the `keys:` output `path`."""
     return BlockEncoder(functools.partial(_frame, prefix_of(path)), b"", None)
 
 
@@ -112,7 +112,7 @@ def _item(prefix: str, pair: Pair) -> tuple[str, bytes]:
 
 
 def _key(key: Any) -> str:
-    if isinstance(key, bytes):  # as programs write them
+    if isinstance(key, bytes):  # external programs emit their keys as bytes
         return key.decode()
     if not isinstance(key, str | numbers.Integral):
         raise TypeError(f"its key must be a text or an integer, not {type(key).__name__}")

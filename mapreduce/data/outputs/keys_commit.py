@@ -41,7 +41,10 @@ class Progress(msgspec.Struct):
     kept_newer: int = 0
     """The number of keys that were not written, because they had a newer write."""
     raised_times_us: set[int] = msgspec.field(default_factory=set)
-    """All raised times so far, by which a later pair of the same key recognises the job's value."""
+    """The write times that this commit used to overwrite values from writers with fast clocks.
+
+    If a key occurs again, they identify its stored value as this job's, which may be replaced.
+    """
     deleted_up_to: str = ""
     """The last key that the search for stale keys has passed."""
 

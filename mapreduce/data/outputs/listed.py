@@ -1,12 +1,12 @@
 """Outputs of the format "files", whose names the user chooses.
 
-No pattern tells such files from a user's own, so the output lists them:
+No name pattern distinguishes such files from a user's own, so the output lists them:
 
     _FILES    {"files of a job": [NAME, ...]}
 
-The list is written before the first file and removed after the last, so it also covers a commit
-that has stopped halfway. Anybody may edit it: only valid names in it count, and no link is followed
-to them.
+The list is written before the first file and removed after the last, so it also covers an
+interrupted commit. Anybody could edit it, so invalid names in it are ignored and symbolic
+links are not followed.
 """
 
 import json
@@ -19,7 +19,7 @@ from mapreduce.errors import JobError
 
 FILES = "_FILES"
 REJECTED = "_rejected-"
-"""Begins the files of the only named output that such a job may have."""
+"""The name prefix of files of rejected items, the only named output allowed with "files"."""
 _KEY = "files of a job"
 _NAME_BYTES = 255
 _RESERVED = re.compile(
@@ -30,12 +30,13 @@ _INVALID = re.compile("[\0\ud800-\udfff]")
 
 
 def is_reserved(name: str) -> bool:
-    """True for the files and folders that commits need for themselves, and for all in them."""
+    """Return whether any component of a path is a name that commits use, such as `_SUCCESS`."""
     return any(map(_RESERVED.fullmatch, name.split("/")))
 
 
 def is_valid(name: str) -> bool:
-    """
+    """Return whether a name is a safe relative path for an output file.
+
     >>> [is_valid(name) for name in ("may/_DSC1.jpg", "../a", "/a", "a/_SUCCESS")]
     [True, False, False, False]
     """
@@ -45,7 +46,7 @@ def is_valid(name: str) -> bool:
 
 
 def checked(key: object) -> str:
-    """The name for the key of a pair. Raises `JobError`."""
+    """Return a pair's key as an output file name, or raise `JobError` if it is invalid."""
     name = os.fspath(key) if isinstance(key, os.PathLike) else key
     if not (isinstance(name, str) and is_valid(name)) or name.startswith(REJECTED):
         raise JobError(
@@ -60,7 +61,7 @@ def encoded(names: Iterable[str]) -> bytes:
 
 
 def decoded(content: bytes) -> set[str] | None:
-    """The names in a list; None if no job has written it."""
+    """Return the valid names in the content of `_FILES`, or None if it is not in our format."""
     try:
         return set(filter(is_valid, json.loads(content)[_KEY]))
     except (ValueError, KeyError, TypeError):
@@ -68,13 +69,13 @@ def decoded(content: bytes) -> set[str] | None:
 
 
 def folders_around(name: str) -> Iterator[str]:
-    """From the innermost."""
+    """Yield the parent folders of a relative path, innermost first."""
     while name := name.rpartition("/")[0]:
         yield name
 
 
 def check_room(folder: str, names: Collection[str], staying: Iterable[str]) -> None:
-    """Raise `JobError` unless each name can be a file of its own beside the files that stay."""
+    """Raise `JobError` if new file names collide with each other or with the `staying` files."""
     counts = Counter(names)
     others = set(staying)
     folders = {one for name in counts for one in folders_around(name)}

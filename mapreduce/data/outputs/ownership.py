@@ -1,9 +1,9 @@
-"""Tells the files of jobs from those of users and other programs, which no commit may delete.
+"""Distinguishes a job's output files from other files, which no commit may delete.
 
-A file is a job's if it has the name of a part (`parts`). People choose names such as merged.csv
-too, so only `part-*` speaks for itself; the others need a sign that a job has written the folder.
-If the user has named the files, their list decides instead (`listed`).
-Hidden files are neither deleted nor in the way.
+A job's files are recognized by name (see `parts`). Users choose names such as merged.csv
+too, so only `part-*` is sufficient by itself; other names need evidence that a job wrote the
+folder. For the "files" format, the list in `_FILES` decides instead (see `listed`). Hidden
+files are ignored and kept.
 """
 
 import re
@@ -20,8 +20,10 @@ _DELTA_LOG = re.compile(r"([^/=]+=[^/]*/)*_delta_log(/|\Z)")
 def check(
     folder: str, entries: Collection[str], *, is_table: bool, listed: Collection[str] | None = None
 ) -> None:
-    """Raise `JobError` unless a job may change a folder with these `Output.entries`.
-    `listed` are the names in its `_FILES`."""
+    """Raise `JobError` unless a job may change a folder that contains `entries`.
+
+    `listed` are the names in the folder's `_FILES`, if it has that file.
+    """
     if any(map(_DELTA_LOG.match, entries)):
         raise JobError(
             f"the output {folder} holds a Delta table, whose readers see only the files in its "
@@ -29,7 +31,7 @@ def check(
         )
     if is_table and listed is not None:
         raise JobError(f"the output {folder} has the format files, so it is no table: name another")
-    if is_table:  # it can grow beside a file that the user has merged, which no commit deletes
+    if is_table:  # allow a user's file such as merged.parquet, which no commit deletes
         entries = [one for one in entries if is_part(one) or not holds_output(one)]
     if other := next(foreign(entries) if listed is None else _unlisted(entries, listed), None):
         does = "a table has only" if is_table else "overwrite replaces only"
@@ -44,7 +46,7 @@ def _unlisted(entries: Collection[str], listed: Collection[str]) -> Iterator[str
 
 
 def foreign(entries: Collection[str]) -> Iterator[str]:
-    """The visible entries of a folder that no job has written.
+    """Yield the entries of a folder that are not hidden and that no job has written.
 
     >>> list(foreign(["merged.csv", "day=1/.DS_Store"])), list(foreign(["merged.csv", "_SUCCESS"]))
     (['merged.csv'], [])
@@ -59,8 +61,11 @@ def foreign(entries: Collection[str]) -> Iterator[str]:
 
 
 def _began_with(merged: str, entries: Collection[str]) -> bool:
-    """True if the rest of the output may have been appended to this file. A job writes either parts
-    or one merged file, and updates add parts with tags, in its format and without partitions."""
+    """Return whether the output may be this merged file plus parts that were appended later.
+
+    A job writes either parts or one merged file. Appending to a merged file adds tagged parts
+    in the same format, without partition folders.
+    """
     return all(
         tag_in(one) and "/" not in one and format_extension(one) == format_extension(merged)
         for one in entries

@@ -1,8 +1,8 @@
 """Divides the rows of a task among the folders of an output with `partition_by`.
 
 A row is the value of a pair, a dict. Its partition columns move to the names of its folders
-(`mapreduce.data.formats.hive`). Rows wait in a temporary file, so a task writes one part at
-a time and one for each folder, in whatever order they come.
+(`mapreduce.data.formats.hive`). Rows are buffered in a temporary file, so whatever their
+order, a task writes one part per folder and has only one part open at a time.
 """
 
 import functools
@@ -25,11 +25,11 @@ from mapreduce.data.formats.options import Spelling
 from mapreduce.errors import BadPair, JobError, NotAPair, is_pair
 
 FOLDERS_LIMIT = 10_000
-"""The most folders of one task. The master keeps a record of each part."""
+"""The maximum number of partition folders per task, as the master keeps a record per part."""
 TABLE_SHARE = 8
-"""Tables are divided when they have 1/8 of the task's memory."""
+"""Arrow tables are gathered up to 1/8 of the task's memory before they are partitioned."""
 _COLUMN = re.compile(r"[^\W_][\w -]*")
-"""Readers skip folders that begin with _ or a dot."""
+"""A valid partition column name. It can't begin with _ or a dot, as hidden folders do."""
 _FORMATS = ("parquet", "jsonlines", "csv", "tsv")
 
 
@@ -60,8 +60,10 @@ def check(partition_by: str, output_format: str) -> None:
 def divided(
     pairs: Iterable[Pair], partition_by: str, written: formats.WriteFormat, scratch: Path | None
 ) -> Iterator[tuple[str, Iterator[Pair]]]:
-    """The folders in order, each with its pairs as the format takes them. Read these before the
-    next folder. `scratch` is a folder for the temporary file."""
+    """Yield each partition folder, in sorted order, with the pairs to write to it.
+
+    Consume a folder's pairs before the next folder. The temporary file is made in `scratch`.
+    """
     columns = partition_by.split(",")
     names = getattr(written, "header", "")
     header = names.split(",") if names else []
@@ -83,11 +85,11 @@ def divided(
 
 
 def _add_table(waiting: "_Waiting", columns: Sequence[str], pairs: ItemTable) -> tuple[()]:
-    """Divide a table among its folders. Nothing is left of it."""
+    """Buffer a table's rows by partition folder. Return (), so `flat_map` passes nothing on."""
     row = dict(pairs.values.row(columns))
     named = {name: row.pop(name) for name in columns}
     columnar.arrays.check_keys(named)
-    # Unlike keys, 0.0 and -0.0 have two folders.
+    # Group floats by their bits: 0.0 and -0.0 are equal keys but have different folders.
     keys = pairs.with_layout(tuple(named.values()))
     groups = columnar.groups.Groups(
         pairs.with_layout(tuple(map(columnar.arrays.bits, keys.layout)))
@@ -112,7 +114,7 @@ def _check_count(folders: int) -> None:
 
 
 def _placed(pair: Any, columns: Sequence[str]) -> tuple[str, dict[str, Any]]:
-    """The folder of a pair, and its row without the partition columns."""
+    """Return a pair's partition folder, and its row without the partition columns."""
     if not is_pair(pair):
         raise NotAPair(pair)
     if not isinstance(pair[1], dict):
@@ -134,7 +136,10 @@ def _fields(row: dict[str, Any], header: Sequence[str]) -> list[Any]:
 
 
 class _Waiting:
-    """Rows by folder. Each is pickled at once, as user code may change its objects afterwards."""
+    """A temporary file that buffers rows by partition folder.
+
+    Each row is pickled immediately, because user code may mutate it afterwards.
+    """
 
     def __init__(self, file: IO[bytes]) -> None:
         self._file = file
@@ -154,7 +159,7 @@ class _Waiting:
             self.flush()
 
     def add_table(self, folder: str, pairs: ItemTable) -> None:
-        """All tables come before the first row."""
+        """Buffer a whole table. To keep the order, add all tables before any single row."""
         self._write(folder, columnar.arrays.encode(pairs))
 
     def flush(self) -> None:
@@ -169,7 +174,7 @@ class _Waiting:
         _check_count(len(self.offsets))
 
     def parts(self, folder: str) -> Iterator[Part]:
-        """The pairs of a folder."""
+        """Yield a folder's buffered pairs, as tables or batches of rows."""
         for offset in self.offsets[folder]:
             self._file.seek(offset)
             if isinstance(content := pickle.load(self._file), bytes):

@@ -30,21 +30,21 @@ from mapreduce.errors import JobError
 
 _CODEC = r"(\.(gz|bz2|xz|zst|lz4))?"
 _ENDING = r"(\.u[0-9a-f]{16})?(\.\d{4,})?(?P<format>\.(csv|tsv|jsonl|parquet))?" + _CODEC
-"""Only what our formats write: merged.png and mouse-m-00012.tif are somebody else's."""
+"""The endings that our formats write, so that a user's merged.png is not taken for a part."""
 _MAIN = re.compile(r"([^/=]+=[^/]*/)*part-\d{5,}" + _ENDING)
 _PORTION = re.compile(r"part-\d{5,}\.(p[0-9a-f]{16}\.\d{6})")
 _NAMED = re.compile(r"(_?[A-Za-z0-9][A-Za-z0-9_]*)(-\d+)?-[mr]-\d{5,}" + _ENDING)
 _MERGED = re.compile("merged" + _ENDING)
 _MERGED_BY_JOB = re.compile(r"merged(\.(csv|tsv|jsonl))?" + _CODEC)
-"""A table may hold a user's merged.parquet or merged.2024.csv, but no job writes these."""
+"""The merged file names that a job can write, unlike merged.parquet or merged.2024.csv."""
 _TAG = re.compile(r"-\d{5,}\.(u[0-9a-f]{16})(\.[^/]*)?$")
 _OUTPUT_NAME = re.compile(r"_?[A-Za-z0-9][A-Za-z0-9_]{0,99}")
 
 USER_NAMED = "./"
-"""Until it is published, this begins the name of a part that the user has named."""
+"""A prefix that marks a `Part.name` as chosen by the user. It is not in the published name."""
 
 Choice = Callable[[str], bool]
-"""Chooses parts by their names."""
+"""A predicate that selects parts by name."""
 
 
 class Part(msgspec.Struct, frozen=True, array_like=True):
@@ -57,13 +57,13 @@ class Part(msgspec.Struct, frozen=True, array_like=True):
     size_bytes: int
     records: int
     digests: bytes | None = None
-    """Only for pickles: see `mapreduce.data.digests`."""
+    """Digests that let readers verify a part made of pickles; see `mapreduce.data.digests`."""
     schema: str = ""
-    """The names and types of its columns, if its format stores them."""
+    """The names and types of the part's columns, if its format stores them."""
 
 
 def part_name(index: int, extension: str = "") -> str:
-    """The name of a task's part of the main output.
+    """Return the name of a task's part of the main output.
 
     >>> part_name(3, ".csv")
     'part-00003.csv'
@@ -72,13 +72,13 @@ def part_name(index: int, extension: str = "") -> str:
 
 
 def portion_name(index: int, split: str, number: int) -> str:
-    """The name of one of a task's portions. `split` is the task's `Context.split`."""
+    """Return the file name of one of a task's portions. `split` is its `Context.split`."""
     digest = hashlib.sha256(split.encode(errors="surrogatepass")).hexdigest()
     return part_name(index, f".p{digest[:16]}.{number:06d}")
 
 
 def portion_id(path: str) -> str:
-    """What identifies a portion even if its task gets another number; "" for other files.
+    """Return a portion's id, which is independent of its task's number; "" for other files.
 
     >>> portion_id(portion_name(3, "a.txt", 2)) == portion_id(portion_name(4, "a.txt", 2)) != ""
     True
@@ -90,7 +90,7 @@ def portion_id(path: str) -> str:
 def named_part_name(
     output: str, kind: Literal["map", "reduce"], index: int, extension: str = "", step: int = 0
 ) -> str:
-    """The name of a task's part of a named output. Steps are numbered from 0.
+    """Return the name of a task's part of a named output. Steps are numbered from 0.
 
     >>> named_part_name("errors", "map", 3, ".jsonl"), named_part_name("errors", "map", 3, step=1)
     ('errors-m-00003.jsonl', 'errors-2-m-00003')
@@ -100,17 +100,17 @@ def named_part_name(
 
 
 def merged_name(extension: str = "") -> str:
-    """The name of the file that contains all parts of the main output."""
+    """Return the name of the file that concatenates all parts of the main output."""
     return f"merged{extension}"
 
 
 def tag_for(run: str) -> str:
-    """What marks the files with which a run updates a table."""
+    """Return the short hash of a run's id that is used in its file and folder names."""
     return f"u{hashlib.sha256(run.encode()).hexdigest()[:16]}"
 
 
 def tagged(name: str, tag: str) -> str:
-    """The name of a part with a tag.
+    """Insert a run's tag before the extension of a part's name.
 
     >>> tagged("price=0.5/part-00003.csv.gz", tag_for("daily-1"))
     'price=0.5/part-00003.u76c68db2a547cca3.csv.gz'
@@ -121,7 +121,7 @@ def tagged(name: str, tag: str) -> str:
 
 
 def tag_in(name: str) -> str:
-    """The tag in the name of a part; "" if it has none."""
+    """Return the run's tag from a part's name, or "" if it has none."""
     match = _TAG.search(name)
     return match[1] if match else ""
 
@@ -136,7 +136,7 @@ def check_output_name(name: str) -> None:
 
 
 def is_main(name: str) -> bool:
-    """True for a part of the main output, False for other files.
+    """Return whether a file is a part of the main output.
 
     >>> is_main("part-00003.csv"), is_main("errors-m-00003.csv"), is_main("merged.csv")
     (True, False, False)
@@ -145,17 +145,17 @@ def is_main(name: str) -> bool:
 
 
 def final_name(name: str) -> str:
-    """The name of a part in the output folder."""
+    """Return a part's published name, without the `USER_NAMED` prefix."""
     return name.removeprefix(USER_NAMED)
 
 
 def holds_output(name: str) -> bool:
-    """True for the files that contain the main output: its parts, or the merged file."""
+    """Return whether a file is a part of the main output or a merged file."""
     return is_main(name) or _MERGED.fullmatch(name) is not None
 
 
 def format_extension(name: str) -> str:
-    """The extension of a file that `holds_output`, whatever its compression.
+    """Return the format's extension of a part or merged file, ignoring compression.
 
     >>> format_extension("day=1/part-00003.0002.csv.gz"), format_extension("part-00003")
     ('.csv', '')
@@ -165,7 +165,7 @@ def format_extension(name: str) -> str:
 
 
 def named_output_of(name: str) -> str:
-    """The named output to which a file belongs; "" for other files.
+    """Return the named output to which a file belongs, or "" for other files.
 
     >>> named_output_of("errors-m-00003.csv"), named_output_of("part-00003.csv")
     ('errors', '')
@@ -175,12 +175,14 @@ def named_output_of(name: str) -> str:
 
 
 def is_part(name: str) -> bool:
-    """True for the names that jobs give the files of the main output or of a named one."""
+    """Return whether a file is named like a job's main, merged or named output."""
     return is_main(name) or bool(_MERGED_BY_JOB.fullmatch(name) or named_output_of(name))
 
 
 def made_by_commit(names: Iterable[str], is_chosen: Choice = is_part) -> list[str]:
-    """The files that a commit creates; others in the folder are not ours. The first is `_SUCCESS`,
-    which marks the output as complete. Of the parts, `is_chosen` may choose fewer."""
+    """Filter `names` to the files that a commit creates: `_SUCCESS` first, then the parts.
+
+    Only parts that satisfy `is_chosen` are included.
+    """
     ours = (one for one in names if one == SUCCESS or (is_part(one) and is_chosen(one)))
     return sorted(ours, key=lambda name: name != SUCCESS)

@@ -29,8 +29,11 @@ from mapreduce.errors import JobError, OutputExists
 
 
 class StoreOutput(Output):
-    """An output folder in the store. With a `run`, `sweep` can find everything that was written.
-    The commit names `owner` as the writer of the files."""
+    """An output folder in the store.
+
+    Chunks are labelled with `run`, so that `sweep` can find them all. The commit records
+    `owner` as the writer of the files.
+    """
 
     def __init__(self, store: Store, path: str, run: str = "", owner: str = "") -> None:
         self._store = store
@@ -66,8 +69,10 @@ class StoreOutput(Output):
         return StorePartWriter(self._store, name, self._run)
 
     def commit(self, parts: Sequence[Part], summary: Mapping[str, Any], merged: str = "") -> None:
-        """Give the parts their paths, and write `_SUCCESS`. All files get its time, which shows
-        later that they belong together."""
+        """Publish the parts' manifests under their final paths, then write `_SUCCESS`.
+
+        All files get the timestamp of `_SUCCESS`, which shows that they belong to one commit.
+        """
         success = self._find_or_make_success(summary)
         manifests = {part.name: manifest_of(part) for part in parts}
         with contextlib.ExitStack() as stack:
@@ -95,21 +100,23 @@ class StoreOutput(Output):
         files.publish_new(self._store, {self._path(name): files.of_small_file(content)})
 
     def unmark(self, name: str = PUBLISHING) -> None:
-        """Delete the mark. Without a context, so that a former leader's late mark loses."""
+        """Delete a marker without a context, so a former leader's late put can't revive it."""
         self._store.delete(self._path(name))
 
     def _find_or_make_success(self, summary: Mapping[str, Any]) -> Manifest:
-        """The manifest of `_SUCCESS`: that of an earlier try of this commit, or a new one."""
+        """Return the manifest of `_SUCCESS` from an earlier try of this commit, or a new one."""
         found = self.summary()
         if found is not None and found.get("job") != summary.get("job"):
-            raise OutputExists(self._folder)  # since this job began, another one has ended there
+            raise OutputExists(self._folder)  # another job committed here while this one ran
         if found is not None and as_json(found) == as_json(summary):
             return files.stat(self._store, self._path(SUCCESS))
         return files.of_small_file(as_json(summary), self._owner)
 
     def retract(self, late: Iterable[str] = ()) -> None:
-        """Remove what a commit has made. Deletes without a context make late puts lose, also of
-        files that are not there yet."""
+        """Remove the files of an unfinished commit.
+
+        Deleting without a context also overrides a former leader's puts that arrive later.
+        """
         self._store.delete(self._path(SUCCESS))
         for name in self.made():
             self.remove(name)
@@ -135,8 +142,9 @@ class StoreOutput(Output):
         self._backup(run).drop()
 
     def _backup(self, run: str) -> StoreBackup:
-        """The backup that `run` makes of this folder. An update may take `run` from a file of the
-        table, which users can write. So its backups are found only from their own folder."""
+        """Return the backup that `run` makes of this folder."""
+        # In a table update, `run` may come from `_UPDATE`, which users can write. Including the
+        # folder's hash keeps a forged id from reaching another folder's backup.
         own = f"{run}.{tag_for(self._folder)}" if self.update else run
         return StoreBackup(self._store, self._folder, own)
 
@@ -151,12 +159,13 @@ class StoreOutput(Output):
         files.discard(self._store, manifest_of(part))
 
     def abandon(self) -> None:
-        """Nothing to do: `discard` deletes known parts, and `sweep` finds unknown ones."""
+        """Do nothing: `discard` deletes known parts, and `sweep` finds unreported ones."""
 
     def files(self) -> dict[str, int]:
+        # Read the manifests in batches, because they embed the contents of small files.
         return {
             self._name(path): manifest.size_bytes
-            for batch in calls.in_batches(map(self._path, self.names()))  # they have small files
+            for batch in calls.in_batches(map(self._path, self.names()))
             for path, manifest in files.stat_many(self._store, batch).items()
         }
 
@@ -177,7 +186,7 @@ class StoreOutput(Output):
 
 
 class StorePartWriter:
-    """Uploads a part as a file without a path."""
+    """Uploads a part's chunks to the store. The part has no path until the commit."""
 
     def __init__(self, store: Store, name: str, run: str) -> None:
         self._name = name
@@ -199,8 +208,7 @@ class StorePartWriter:
 
 
 def sweep(store: Store, run: str, visible: Iterable[Part] | None) -> None:
-    """Delete all chunks that were written for `run`, except those of `visible` parts. With None
-    there is no visible output, and everything is deleted.
+    """Delete all chunks written for `run`, except those of the `visible` parts, if any.
 
     Call it after the end of the run. It finds parts of killed workers, which were never
     reported. Parts that somebody has copied or moved are left to the collector.
@@ -212,8 +220,10 @@ def sweep(store: Store, run: str, visible: Iterable[Part] | None) -> None:
 
 
 def is_written_for(part: Part, run: str) -> bool:
-    """True if all chunks in the part's token were written for `run`. Then to publish or delete the
-    part can't affect other data."""
+    """Return whether all of a part's chunks were written for `run`.
+
+    If so, publishing or deleting the part can't affect other data.
+    """
     try:
         keys = manifest_of(part).chunk_keys
     except UNDECODABLE:
@@ -222,7 +232,7 @@ def is_written_for(part: Part, run: str) -> bool:
 
 
 def has_chunks(part: Part) -> bool:
-    """False if the part's token has all its contents."""
+    """Return False if a part is so small that its content is embedded in its manifest."""
     return bool(manifest_of(part).chunk_keys)
 
 

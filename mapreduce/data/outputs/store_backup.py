@@ -31,9 +31,9 @@ class StoreBackup:
         return bool(self._store.get(self._prefix).values)
 
     def take(self, names: Iterable[str], is_replaced: Callable[[], bool]) -> None:
-        """Move those of the files `names` that are old from the folder to the backup."""
+        """Move the files `names` to the backup, except any that this run has published."""
         visible = self._read(self._folder, names)
-        # Asked after the read: a master that was paused must not take new files for old ones.
+        # Check after the read, so that a master that was paused can't back up the new files.
         if not self.is_complete() and not is_replaced():
             self._store.multi_put({self._prefix + n: one.values[0] for n, one in visible.items()})
             self._store.put(self._prefix, b"")
@@ -41,8 +41,10 @@ class StoreBackup:
         self._unlink({n: visible[n] for n, one in saved.items() if one.value in visible[n].values})
 
     def restore(self, names: Collection[str]) -> None:
-        """Put the old files in the place of the files `names`, `_SUCCESS` last. Those are deleted
-        without a context, so that puts of a former leader lose if they arrive later."""
+        """Delete the files `names` and restore the backed-up files, `_SUCCESS` last.
+
+        The deletes have no context, so they override a former leader's delayed puts.
+        """
         saved = {self._folder + name: one.values[0] for name, one in self._saved().items()}
         if self.is_complete():
             self._store.delete(self._folder + SUCCESS)
@@ -56,21 +58,24 @@ class StoreBackup:
             files.Changes.note()
 
     def renew_success(self) -> None:
-        """Put the old `_SUCCESS` again if it is still there. A former leader may be about to delete
-        it, which is the first step after the backup is complete."""
+        """Rewrite the old `_SUCCESS`, if present, so that a delayed delete can't remove it.
+
+        Deleting `_SUCCESS` is a former leader's first step after completing the backup.
+        """
         saved = self._store.get(self._prefix + SUCCESS).value
         if saved is not None and saved == self._store.get(self._folder + SUCCESS).value:
             self._store.put(self._folder + SUCCESS, saved)
 
     def drop(self) -> None:
-        """Delete the backup. Its files that are not back in the folder are kept as deleted ones."""
+        """Delete the backup, moving the files that were not restored to the trash."""
         saved = self._saved()
         visible = self._read(self._folder, saved)
         back = {name for name, one in visible.items() if saved[name].value in one.values}
-        # The collector reads paths before backups, so it must be told of the way back.
+        # The collector scans paths before backups, so it could miss a file that moved from the
+        # backup to its path. Marking the restored files protects their chunks.
         sharing.mark(self._store, (one for name in back for one in among(saved[name].values)))
         old = {self._folder + name: among(saved[name].values) for name in saved if name not in back}
-        # With the time of the commit, every leader writes the same records.
+        # Use the commit's time as the deletion time, so every leader writes the same records.
         new = among(visible[SUCCESS].values) if SUCCESS in visible.keys() - back else []
         records, failed = trash.keep(self._store, old, new[0].modified_at if new else 0.0)
         raise_failed("delete", old, failed)
@@ -87,7 +92,7 @@ class StoreBackup:
         return {key.removeprefix(prefix): one for key, one in readings.items() if one.values}
 
     def _unlink(self, visible: Mapping[str, Reading]) -> None:
-        """Delete the manifests that were read, `_SUCCESS` first. Newer ones and chunks stay."""
+        """Delete the given manifests, `_SUCCESS` first, keeping newer versions and all chunks."""
         deletes = {
             name: functools.partial(self._store.delete, self._folder + name, context=one.context)
             for name, one in visible.items()

@@ -1,13 +1,15 @@
-"""Output to a folder in a file system. Attempts write to their run's folder in `_temporary`; the
-commit moves their files to the final names. Each update of a table has a `_temporary-TAG` instead.
+"""Output to a folder in a local or remote file system.
+
+Attempts write to their run's folder in `_temporary`, and the commit moves their files to the
+final names. Each update of a table uses its own `_temporary-TAG` instead.
 
 A move is atomic on a local file system, but object stores copy and delete. There, and after a
 crash, only `_SUCCESS`, which is written last, shows that the output is complete.
 
-While a run replaces an older output, that one is in the folder `_backup-RUN`. There `_names` lists
-its files before the first is moved, and `_complete` exists while all of them are there. The new
-files are synced before they get their names, and the names before `_SUCCESS` is written and the
-backup deleted. So a power failure leaves one of the two outputs.
+While a run replaces an older output, the old files are in `_backup-RUN`. In that folder,
+`_names` lists them before the first is moved, and `_complete` exists while all are present.
+New files are synced before they are renamed, and the renames are synced before `_SUCCESS` is
+written and the backup deleted. So a power failure leaves either the old or the new output.
 """
 
 import contextlib
@@ -40,17 +42,20 @@ class TreeOutput(Output):
     """
 
     check_leader: Callable[[], object] = staticmethod(lambda: None)
-    """Raises if a master has lost its term. It is called before each change that could harm a later
-    run. A file system can't refuse a late change, so one may still follow a pause."""
+    """A callback that raises if this master is no longer the leader.
+
+    It is called before each change that could harm a later run. A file system has no fencing,
+    so a master that pauses after the check can still make that one change.
+    """
 
     _is_replacing = False
 
     def sync(self, names: Iterable[str]) -> None:
-        """Make files or folders durable, if that is not left to a server. They may be missing."""
+        """Sync files or folders to disk, skipping missing ones. Remote servers need no call."""
 
     @abstractmethod
     def occupied(self) -> bool:
-        """True if the folder is not empty, or if its path is a file."""
+        """Return whether the output's path is a file or a non-empty folder."""
 
     @abstractmethod
     def create(self, name: str) -> BinaryIO:
@@ -58,26 +63,27 @@ class TreeOutput(Output):
 
     @abstractmethod
     def move(self, name: str, to: str) -> None:
-        """Rename a file. An existing file with the new name is replaced. Folders are created, and
-        partition folders that become empty are deleted, as by `remove`."""
+        """Rename a file, replacing any file at the destination.
+
+        Missing folders are created, and partition folders that become empty are deleted.
+        """
 
     @abstractmethod
     def remove_folder(self, name: str) -> None:
-        """Delete a folder and its content, or a file, as far as possible. If the output is empty
-        afterwards, delete it too. Raises no errors."""
+        """Delete a folder tree or a file, ignoring errors; then the output, if it is empty."""
 
     @abstractmethod
     def names_in(self, folder: str) -> list[str]:
-        """The files and folders directly in a folder, which may be missing."""
+        """Return the names directly inside a folder, or [] if it does not exist."""
 
     def remove_if_empty(self, folder: str) -> None:
-        """As `remove_folder`, unless something is in it."""
+        """Call `remove_folder` if the folder is empty."""
         if not self.names_in(folder):
             self.remove_folder(folder)
 
     @property
     def tag(self) -> str:
-        """The name of this run's folder in the `temporary` one."""
+        """The name of this run's subfolder in the temporary folder."""
         return self.writer and tag_for(self.writer)
 
     @property
@@ -90,7 +96,7 @@ class TreeOutput(Output):
         return f"{self.temporary}/{self.tag}".rstrip("/")
 
     def written(self, part: Part) -> str:
-        """Where a part is before the commit."""
+        """Return a part's temporary path, relative to the output folder."""
         return f"{self.temporary}/{os.fsdecode(part.token)}"
 
     def check_absent(self) -> None:
@@ -130,11 +136,11 @@ class TreeOutput(Output):
     def _commit(self, parts: Sequence[Part], success: bytes, merged: str) -> None:
         if self.exists(SUCCESS):
             if self._content(SUCCESS) != success:
-                raise OutputExists(str(self))  # since this job began, another one has ended there
+                raise OutputExists(str(self))  # another job committed here while this one ran
             if self._is_published(parts):
                 self.unmark()
                 self.abandon()
-                return  # a failure of the repetition must not hide a complete output
+                return  # already committed; a failed repeat would roll back a complete output
         to_merge = [part for part in parts if merged and is_main(part.name)]
         to_move = [part for part in parts if not (merged and is_main(part.name))]
         self.mark()
@@ -199,7 +205,7 @@ class TreeOutput(Output):
         self.unmark()
 
     def remove_files(self, is_chosen: Choice = is_part) -> None:
-        """Delete the files that a commit creates, `_SUCCESS` first. The mark stays."""
+        """Delete the files that a commit creates, `_SUCCESS` first, but keep `_PUBLISHING`."""
         for name in self.made(is_chosen):
             self.check_leader()
             self.remove(name)
@@ -219,10 +225,14 @@ class TreeOutput(Output):
         self._clear_temporary(with_unclaimed=False)
 
     def _clear_temporary(self, *, with_unclaimed: bool) -> None:
-        """Delete this run's folder, and the files outside of such folders: release 0.3.0 may have
-        begun the run. Only a commit deletes the folders of runs that may be dead or alive."""
+        """Delete this run's temporary files.
+
+        Files outside any run's subfolder are deleted too, because release 0.3.0 may have begun
+        the run. `with_unclaimed`, which only a commit sets, also deletes the folders of other
+        runs that have no lock file.
+        """
         self.check_leader()
-        with contextlib.suppress(Exception):  # file systems at URLs raise all kinds
+        with contextlib.suppress(Exception):  # remote file systems raise many kinds of errors
             names = self.names_in(self.temporary)
             for name in (one for one in names if not one.endswith(claims.SUFFIX)):
                 is_own = name == self.tag or not claims.TAG.fullmatch(name)
@@ -252,8 +262,10 @@ class TreeOutput(Output):
             self._write(name, (block for p in parts for block in self.read(self.written(p))))
 
     def _write(self, name: str, blocks: Iterable[bytes], via: str = "") -> None:
-        """Write a file that becomes visible only when it is complete. Until then it is in the
-        folder `via`, by default the run's temporary one."""
+        """Write a file under a temporary name, and rename it when it is complete.
+
+        The temporary file is in the folder `via`, by default the run's temporary folder.
+        """
         written = posixpath.join(via or self.own_folder, uuid.uuid4().hex)
         with self.create(written) as file:
             for block in blocks:
@@ -305,12 +317,12 @@ class TreePartWriter:
 
 
 def temporary_folder(update: str) -> str:
-    """The folder in an output for a run's unfinished files. `update` is as in `Output`."""
+    """Return the folder name for unfinished files. Each table update has its own."""
     return f"{TEMPORARY}-{tag_for(update)}" if update else TEMPORARY
 
 
 def partitions_around(name: str) -> Iterator[str]:
-    """The partition folders that contain a file, from the innermost.
+    """Yield the partition folders that contain a file, innermost first.
 
     >>> list(partitions_around("_backup/year=2024/town=Rome/part-00000"))
     ['_backup/year=2024/town=Rome', '_backup/year=2024']

@@ -1,8 +1,8 @@
-"""Commits that change an output take turns, and the next one cleans up after one that has died.
+"""Serializes the commits to an output folder, and cleans up after one that has crashed.
 
-From before its first change until after its last, a commit holds the folder's lock, and is named in
-the file `_UPDATE`. Whoever gets the lock and finds that file knows that the commit is dead, and
-completes or undoes it. Without a lock nobody knows, so the commit is left alone.
+Throughout its changes, a commit holds the folder's lock and is recorded in `_UPDATE`. A
+process that gets the lock and finds that file knows that the commit has died, and completes
+or undoes it. On a file system without locks that is unknown, so the commit is left alone.
 """
 
 import contextlib
@@ -21,14 +21,17 @@ _Run = Annotated[str, msgspec.Meta(pattern=r"\A[^/:]*\Z")]
 
 
 class Begun(msgspec.Struct, frozen=True):
-    """The content of `_UPDATE`."""
+    """A record of the commit in progress, stored in the output folder's `_UPDATE` file."""
 
     run: _Run = ""
     """The run that updates the table."""
     schemas: dict[str, list[str]] = {}
-    """Those of the table after the update."""
+    """The table's schemas after the update, each with the tags of the files that have it."""
     replacing: _Run = ""
-    """Instead, the run that replaces the whole output. Earlier releases can't undo that."""
+    """The run that replaces the whole output, set instead of `run`.
+
+    It is a separate field because earlier releases can't undo a replacement.
+    """
 
     @property
     def writer(self) -> str:
@@ -40,14 +43,16 @@ def begun_in(folder: Output) -> Begun | None:
         return None
     try:
         return msgspec.json.decode(b"".join(folder.read(UPDATE)), type=Begun)
-    except msgspec.DecodeError:  # its writer died before any change
+    except msgspec.DecodeError:  # the commit died while writing `_UPDATE`, before any change
         return Begun()
 
 
 @contextlib.contextmanager
 def alone(folder: Output, run: str) -> Iterator[None]:
-    """A block in which no commit but that of `run` is in progress. Raises `JobError` if one may
-    be."""
+    """Lock a folder for `run`'s commit, first cleaning up after any dead commit.
+
+    Raises `JobError` if the file system has no locks and another commit may be in progress.
+    """
     with folder.locked() as is_exclusive:
         if (begun := begun_in(folder)) and begun.writer != run:
             if not (is_exclusive or folder.is_replaced_by(begun.writer)):
@@ -72,7 +77,10 @@ def settle(folder: Output, begun: Begun, late: Iterable[str] = ()) -> None:
 
 
 def settle_dead(folder: Output) -> None:
-    """Before a job lists its inputs, among which the folder may be. Waits for a living commit."""
+    """Finish or undo a dead commit to a folder, or wait for a live one.
+
+    This is called before a job lists its inputs, because they may include its output folder.
+    """
     if folder.exists(UPDATE):
         with folder.locked() as is_exclusive:
             if is_exclusive and (begun := begun_in(folder)):
@@ -81,8 +89,10 @@ def settle_dead(folder: Output) -> None:
 
 @contextlib.contextmanager
 def replacing(folder: Output, run: str, check: Callable[[], None]) -> Iterator[None]:
-    """The turn of a run that calls `Output.replace` for the whole output. `check` is called before
-    the first change, so not when the commit is repeated."""
+    """Lock a folder and record `run` in `_UPDATE` while the block replaces the whole output.
+
+    `check` is called before the first change, but not when an interrupted commit is resumed.
+    """
     with folder.locked() as is_exclusive:
         if is_exclusive and (begun := begun_in(folder)) and begun.writer != run:
             settle(folder, begun)
@@ -97,7 +107,7 @@ def replacing(folder: Output, run: str, check: Callable[[], None]) -> Iterator[N
 
 
 def recover(folder: Output, run: str, late: Iterable[str] = ()) -> None:
-    """Clean up after the commit of `run`, which may have stopped anywhere, and after no other."""
+    """Clean up after `run`'s possibly interrupted commit, leaving other commits untouched."""
     if folder.update and not folder.exists(UPDATE):
         return
     with folder.locked():
@@ -107,7 +117,7 @@ def recover(folder: Output, run: str, late: Iterable[str] = ()) -> None:
         elif not folder.update:
             if folder.has_backup(run) or not (begun or _is_half(folder)):
                 folder.recover(run, late)
-            else:  # the marks are another commit's
+            else:  # keep the marker files, which belong to another run's commit
                 folder.drop_backup(run)
 
 

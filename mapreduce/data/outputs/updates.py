@@ -1,7 +1,7 @@
 """Updates of a table: commits that add files to a folder, and may replace some of its partitions.
 
-An update is `Output.replace` of fewer files. Its own files have a tag in their names, so they meet
-no older ones, and whoever undoes the update can tell them from the rest.
+An update is an `Output.replace` of only some files. The new files' names contain the run's
+tag, so they never collide with older files, and a rollback can identify them.
 
 The updates of a table run one at a time (`turns`).
 """
@@ -29,20 +29,24 @@ from mapreduce.data.outputs.parts import (
 from mapreduce.errors import JobError
 
 Schemas = dict[str, list[str]]
-"""A `Part.schema` -> the tags of the files that have it. `_SUCCESS` has this as "schemas", so that
-an update need not open the older files."""
+"""Maps each `Part.schema` in a table to the run tags of the files with that schema.
+
+It is stored in `_SUCCESS` as "schemas", so that an update need not open the older files.
+"""
 
 
 class KnownFiles:
-    """The files of a table as a run has last listed them. A table may have thousands of folders, so
-    it is listed again only after another commit."""
+    """A cached listing of a table's files.
+
+    A table may have thousands of folders, so it is listed again only after another commit.
+    """
 
     def __init__(self) -> None:
         self._summary: dict[str, Any] | None = None
         self._sizes: dict[str, int] = {}
 
     def of(self, folder: Output) -> dict[str, int]:
-        """`folder.files()`. Call it in the run's turn."""
+        """Return `folder.files()`, cached until `_SUCCESS` changes. Hold the folder's lock."""
         summary = folder.summary()
         if not summary or summary != self._summary:
             self._summary, self._sizes = summary, folder.files()
@@ -50,8 +54,10 @@ class KnownFiles:
 
 
 class TableUpdate:
-    """The update of the run `folder.update`. With `replaces_partitions` the older files go that are
-    in the same partitions as new ones."""
+    """A commit that adds the files of the run `folder.update` to a table.
+
+    With `replaces_partitions`, older files are deleted from the partitions that get new files.
+    """
 
     def __init__(
         self, folder: Output, known: KnownFiles | None = None, *, replaces_partitions: bool = False
@@ -61,17 +67,17 @@ class TableUpdate:
         self._known = known or KnownFiles()
         self._replaces_partitions = replaces_partitions
         self.files: dict[str, int] = {}
-        """Those of the table at the beginning of `alone`, with their sizes."""
+        """The size of each file in the table, as of when `alone` took the lock."""
 
     @contextlib.contextmanager
     def alone(self) -> Iterator[None]:
-        """A block in which no other commit is in progress."""
+        """Exclude other commits during the block, and refresh `files`."""
         with turns.alone(self.folder, self._run):
             self.files = self._known.of(self.folder)
             yield
 
     def is_replaced(self, parts: Iterable[Part]) -> Choice:
-        """Chooses the older files that make way for `parts`."""
+        """Return a predicate for the names of the older files that `parts` replace."""
         replaced = self._replaced_folders(parts)
         tag = tag_for(self._run)
         return lambda name: (
@@ -79,7 +85,7 @@ class TableUpdate:
         )
 
     def kept(self, parts: Iterable[Part]) -> dict[str, int]:
-        """The older files of the main output that stay next to `parts`, with their sizes."""
+        """Return the sizes, by name, of the table's data files that `parts` don't replace."""
         replaced = self._replaced_folders(parts)
         return {
             name: size_bytes
@@ -95,9 +101,12 @@ class TableUpdate:
     def commit(
         self, parts: Sequence[Part], summary: Mapping[str, Any], check: Callable[[], Schemas]
     ) -> None:
-        """Make the parts visible, whose names have the tag. After a failure this can be repeated,
-        or undone with `turns.recover`. `check` is called before the first change: it raises unless
-        the parts fit the table, and returns the schemas that the table will have."""
+        """Publish the parts, whose names must contain the run's tag.
+
+        After a failure this can be repeated, or undone with `turns.recover`. `check` is called
+        before the first change. It raises unless the parts fit the table, and returns the
+        schemas that the table will have.
+        """
         folder = self.folder
         run = self._run
         with self.alone():
@@ -124,8 +133,10 @@ class TableUpdate:
             )
 
     def _check_spelling(self, parts: Sequence[Part]) -> None:
-        """Refuse a new partition that an older one has under another name. The older rows would
-        stay, so the table would have them twice."""
+        """Refuse a partition that already exists with another spelling, such as x=1.0 and x=1.
+
+        The older rows would not be replaced, so the table would contain them twice.
+        """
         if not (replaced := set(self._replaced_folders(parts))):
             return
         older = {hive.partition_of(name) for name in self.files if holds_output(name)}

@@ -23,10 +23,10 @@ from mapreduce.errors import JobError
 _BLOCK_BYTES = 4 << 20
 _CLAIM = "_lock-"
 LOCK_WAIT_S = 600.0
-"""How long an update of a table waits for another one. Nothing shows whether that one is alive."""
+"""How long a table update waits for the lock, whose holder may have died unnoticed."""
 _LOCK_RETRY_S = 1.0
 _LONGEST_RETRY_S = 16.0
-"""The pause grows, because the claims of many waiting jobs would keep all of them out."""
+"""The limit of the lock's backoff. Without backoff, waiting jobs would keep each other out."""
 _IN_PARTITIONS = re.compile(r"([^/=]*=[^/]*/)*[^/]+")
 _WILDCARD = re.compile(r"[*?\[]")
 
@@ -73,8 +73,11 @@ class UrlOutput(TreeOutput):
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[bool]:
-        """Only for updates of a table. Each writes a claim, and has the lock if it then sees no
-        other claim. That needs listings that show all finished writes, as those of S3 do."""
+        """Lock the folder for a table update. Other commits take no lock, and get False.
+
+        An update writes its own lock file, and holds the lock if a listing then shows no other.
+        This requires strongly consistent listings, which S3 provides.
+        """
         if self._is_locked or not self.update:
             yield self._is_locked
             return
@@ -111,7 +114,7 @@ class UrlOutput(TreeOutput):
             if not self._has_buckets:
                 self._fs.makedirs(path.rpartition("/")[0], exist_ok=True)
             file = self._fs.open(path, "wb", block_size=uploads.FIRST_PART_BYTES)
-        # Some stores with the interface of S3 need parts of one size.
+        # Some S3-compatible stores require all upload parts to have the same size.
         grows = buckets.is_s3(self._fs) and not getattr(self._fs, "fixed_upload_size", False)
         return cast(BinaryIO, uploads.GrowingUpload(file) if grows else file)
 
@@ -123,7 +126,7 @@ class UrlOutput(TreeOutput):
         path = self._path(name)
         with (
             remote.job_errors(self._url, "read"),
-            self._fs.open(path, "rb", cache_type="none") as file,  # it does not read ahead
+            self._fs.open(path, "rb", cache_type="none") as file,  # no read-ahead
         ):
             while block := file.read(_BLOCK_BYTES):
                 yield block
@@ -169,7 +172,7 @@ class UrlOutput(TreeOutput):
             return dict(sorted(self._objects() if self._has_buckets else self._files_in("")))
 
     def _objects(self) -> Iterator[tuple[str, int]]:
-        """One listing, however many partitions there are."""
+        """Yield each file's name and size, using one bucket listing for all partitions."""
         self._fs.invalidate_cache()
         for path, entry in self._fs.find(self._root, detail=True).items():
             name = path[len(self._root) + 1 :]
@@ -185,7 +188,7 @@ class UrlOutput(TreeOutput):
                 yield from self._files_in(f"{folder}{name}/")
 
     def _list(self, folder: str = "") -> list[dict[str, Any]]:
-        """The entries directly in the output, or in a folder of it; empty if there is none."""
+        """List the output folder or one of its subfolders; return [] if it does not exist."""
         path = self._path(folder).rstrip("/")
         self._fs.invalidate_cache()
         try:

@@ -5,7 +5,9 @@
     known_hosts, ssh_transport
                         the check of an SFTP server's key
     buckets             object stores
-    versions            what tells one content of a file from another
+    versions            version strings that reveal when a file has changed
+
+Start with `opened` in this file.
 
 Credentials and options come from fsspec's own configuration: files in ~/.config/fsspec, environment
 variables such as FSSPEC_S3_KEY, and whatever each protocol's library reads itself. Every machine
@@ -49,7 +51,7 @@ _LIBRARIES = {
 
 
 def opened(url: str, *, refresh: bool = False) -> Opened:
-    """The file system of a URL, and the path of the URL in it.
+    """Return the file system of a URL, and the URL's path within it.
 
     fsspec caches file systems, and some of them cache listings. `refresh` clears the listings. An
     archive caches its whole table of contents, so `refresh` opens it again.
@@ -77,11 +79,11 @@ def _open(url: str) -> Opened:
         options = {link.partition("://")[0]: _options_in_chain(link) for link in links(url)}
         return cast(Opened, url_to_fs(url, **{name: one for name, one in options.items() if one}))
     if scheme in _WEB:
-        from mapreduce.data.remote import web  # it needs aiohttp
+        from mapreduce.data.remote import web  # imported late because aiohttp is optional
 
         return web.WebFileSystem(**web.OPTIONS), url
     if scheme in _LOGINS:
-        server, _, path = location.partition("/")  # in which ? and # mean nothing
+        server, _, path = location.partition("/")  # ? and # are ordinary characters in the path
         return _login(scheme, server, os.getpid()), "/" + path.strip("/")
     if "::" not in url:
         return cast(Opened, url_to_fs(url))
@@ -91,7 +93,7 @@ def _open(url: str) -> Opened:
 
 
 def _options_in_chain(link: str) -> dict[str, Any]:
-    """For fsspec's own file system, which a chained URL uses in place of ours."""
+    """Return the options for one link of a chained URL, which fsspec opens with its own class."""
     scheme = link.partition("://")[0]
     if scheme in _WEB:
         from mapreduce.data.remote import web
@@ -102,12 +104,12 @@ def _options_in_chain(link: str) -> dict[str, Any]:
 
 @functools.cache
 def _login(scheme: str, server: str, pid: int) -> Login:
-    """`pid` keeps a forked process from using the connection of its parent."""
+    """Return a server's shared login. It is cached by `pid`, so forks don't share a socket."""
     return _LOGINS[scheme](f"{scheme}://{server}")
 
 
 def _remedy(url: str) -> str:
-    """How to install the library for a URL.
+    """Return advice on installing the library that a URL needs.
 
     >>> _remedy("s3://bucket/key"), _remedy("gs://bucket/key")
     ('pip install s3fs', 'use pip')
@@ -118,7 +120,7 @@ def _remedy(url: str) -> str:
 
 
 def url_of(url: str, path: str) -> str:
-    """The URL of the file at `path` in the file system of `url`.
+    """Return the URL of the file at `path` in the file system of `url`.
 
     >>> url_of("s3://books/*.txt", "books/emma.txt")
     's3://books/emma.txt'
@@ -145,13 +147,15 @@ def is_local(fs: FileSystem) -> bool:
 
 
 def is_archive(fs: FileSystem) -> bool:
-    """True for zip, tar and similar, whose members can only be read from their beginning."""
+    """Return whether `fs` is an archive, whose members can only be read from their beginning."""
     return isinstance(fs, AbstractArchiveFileSystem)
 
 
 def web_failure(error: FileNotFoundError) -> str:
-    """What went wrong, or "" if the file is really missing. fsspec raises this error for any
-    failure of a web server."""
+    """Describe the web server failure behind `error`, or return "" if the file is really missing.
+
+    fsspec raises `FileNotFoundError` for any failure of a web server.
+    """
     cause: Any = error.__cause__
     if cause is None or str(error).partition("://")[0] not in _WEB:
         return ""
@@ -162,10 +166,11 @@ def web_failure(error: FileNotFoundError) -> str:
 
 @contextlib.contextmanager
 def job_errors(url: str, participle: str, subject: str | None = None) -> Iterator[None]:
-    """Turn the errors of all protocols' libraries into `JobError`: "URL can't be PARTICIPLE: ...".
+    """Convert any library's errors to `JobError("URL can't be PARTICIPLE: ...")`.
 
-    `OSError` passes unchanged: its message is clear, and callers distinguish "not found" and
-    "disk full". With a `subject` before the URL, such as "the output ", it is turned, too.
+    By default `OSError` passes unchanged, because its message is clear and callers tell "not
+    found" from "disk full". It is converted too if `subject`, a prefix such as "the output "
+    or "", is given.
     """
     try:
         yield

@@ -1,4 +1,4 @@
-"""Where the libraries of object stores don't behave like file systems."""
+"""Workarounds for the ways in which object stores, such as S3, differ from file systems."""
 
 import gzip
 import time
@@ -12,8 +12,9 @@ _PROTOCOLS = {"s3", "gs", "gcs", "abfs", "az", "oss"}
 _GZIP_MAGIC = b"\x1f\x8b"
 _POLL_S = 0.5
 _COPY_PARTS = 10_000
+"""S3's limit on the number of parts in a multipart copy."""
 _COPY_PART_BYTES = 50 << 20
-"""The most parts that S3 takes for a copy, and the size that s3fs gives them by default."""
+"""The default part size of s3fs for a multipart copy."""
 
 
 def protocols_of(fs: Any) -> set[str]:
@@ -21,8 +22,10 @@ def protocols_of(fs: Any) -> set[str]:
 
 
 def has_buckets(fs: Any) -> bool:
-    """True for object stores, whose paths begin with a bucket. They have no folders and no rename.
-    Don't call `makedirs` there: if the bucket's name is mistyped, that creates a bucket."""
+    """Return whether `fs` is an object store, which has buckets but no folders or renames.
+
+    Don't call `makedirs` on one: if the bucket's name is mistyped, that creates a bucket.
+    """
     return bool(_PROTOCOLS & protocols_of(fs))
 
 
@@ -31,14 +34,17 @@ def is_s3(fs: Any) -> bool:
 
 
 def is_encoded(info: dict[str, Any]) -> bool:
-    """True for an object of Google or Azure with `Content-Encoding: gzip`. Its size is that of the
-    compressed bytes, but their libraries return decompressed ones, so it has no ranges."""
+    """Return whether a Google or Azure object is stored with `Content-Encoding: gzip`.
+
+    Such an object can't be read in ranges, because it reports its compressed size while the
+    libraries return decompressed bytes.
+    """
     settings = info.get("content_settings") or {}
     return "gzip" in (info.get("contentEncoding"), settings.get("content_encoding"))
 
 
 def read_encoded(fs: Any, path: str) -> bytes:
-    """All of such an object, as its name promises: compressed only if that ends with .gz."""
+    """Read a whole gzip-encoded object; the result is compressed only for a .gz or .tgz name."""
     content = bytes(fs.cat_file(path))
     is_compressed = content.startswith(_GZIP_MAGIC)
     if codec_of(path) == "gzip" or path.endswith(".tgz"):
@@ -47,8 +53,10 @@ def read_encoded(fs: Any, path: str) -> bytes:
 
 
 def move(fs: Any, path: str, to: str) -> None:
-    """Copy an object, and delete the original once the copy is complete. fsspec's `mv` makes more
-    requests, and ignores an object that can't be deleted."""
+    """Copy an object, and delete the original once the copy is complete.
+
+    fsspec's `mv` is not used because it makes more requests and ignores a failed delete.
+    """
     size_bytes = fs.size(path) if is_s3(fs) else 0
     if size_bytes > _COPY_PARTS * _COPY_PART_BYTES:
         fs.cp_file(path, to, block=-(-size_bytes // _COPY_PARTS))
@@ -60,7 +68,7 @@ def move(fs: Any, path: str, to: str) -> None:
 
 
 def _await_copy(fs: Any, path: str) -> None:
-    """Azure may copy in the background, and adlfs does not wait for that."""
+    """Wait for Azure to finish a background copy, which adlfs does not do."""
     container, name, _ = fs.split_path(path)
     blob = fs.service_client.get_blob_client(container, name)
     while (copy := sync(fs.loop, blob.get_blob_properties).copy).status == "pending":

@@ -33,7 +33,7 @@ class FtpLogin(Login):
         if start or end is not None:
             return super().cat_file(path, start, end)
 
-        def read(connection: Connection) -> bytes:  # without a login of its own
+        def read(connection: Connection) -> bytes:  # uses the shared connection, saving a login
             blocks: list[bytes] = []
             connection.ftp.retrbinary(f"RETR {path}", blocks.append)
             return b"".join(blocks)
@@ -52,10 +52,10 @@ class FtpLogin(Login):
     def _list(self, connection: Connection, path: str) -> list[dict[str, Any]]:
         connection.invalidate_cache()
         entries = connection.ls(path, detail=True)
-        if not entries:  # fsspec also says so if the listing has failed
+        if not entries:  # fsspec also returns an empty list when the listing failed
             lines: list[str] = []
             connection.ftp.dir(path, lines.append)
-            if any(map(_DOS_ENTRY.match, lines)):  # which fsspec skips
+            if any(map(_DOS_ENTRY.match, lines)):  # fsspec silently skips lines in this style
                 raise OSError(
                     "it lists folders in the style of MS-DOS, which can't be read: set the server "
                     "to the style of UNIX, or download the files first"
@@ -71,8 +71,10 @@ class FtpLogin(Login):
 
 
 class _Download(Download):
-    """It has a connection of its own: a transfer occupies one, and servers differ in how they
-    reply if it is aborted."""
+    """An FTP download on a dedicated connection.
+
+    A transfer blocks its connection, and servers differ in how they reply if it is aborted.
+    """
 
     def __init__(self, connection: Connection, path: str) -> None:
         self._connection = connection
@@ -88,7 +90,7 @@ class _Download(Download):
             block = self._data.read(size)
             if size < 0 or len(block) < size:
                 self._data.close()
-                self._connection.ftp.voidresp()  # only this reply tells the end from a failure
+                self._connection.ftp.voidresp()  # raises if the data ended because of a failure
                 self._has_ended = True
         return block
 
@@ -115,7 +117,7 @@ class _Download(Download):
 
 
 def _file_entry(connection: Connection, path: str) -> dict[str, Any] | None:
-    """The entry of a plain file, as the listing of its folder has it. None in any doubt."""
+    """Look up a regular file without listing its folder; return None if that is inconclusive."""
     try:
         entries = _entries_by_mlst(connection, path)
     except ftplib.error_perm as error:
@@ -128,7 +130,7 @@ def _file_entry(connection: Connection, path: str) -> dict[str, Any] | None:
 
 
 def _entries_by_mlst(connection: Connection, path: str) -> list[dict[str, Any]]:
-    """The reply has a line " NAME=VALUE;NAME=VALUE; PATH" (RFC 3659, 7.2)."""
+    """Look up a path with MLST, which replies " NAME=VALUE;NAME=VALUE; PATH" (RFC 3659, 7.2)."""
     lines = connection.ftp.sendcmd(f"MLST {path}").splitlines()[1:-1]
     facts = ([one.partition("=") for one in line.split()[0].split(";")] for line in lines if line)
     return [{name.lower(): value for name, _, value in entry if name} for entry in facts]
@@ -137,22 +139,23 @@ def _entries_by_mlst(connection: Connection, path: str) -> list[dict[str, Any]]:
 def _entries_by_list(connection: Connection, path: str) -> list[dict[str, Any]]:
     try:
         connection.ftp.voidcmd("TYPE I")
-        connection.ftp.size(path)  # fails for a folder, of which LIST would tell the content
+        connection.ftp.size(path)  # rules out a folder, whose contents LIST would return
         connection.invalidate_cache()
         entries = connection.ls(path, detail=True)
     except (ftplib.error_perm, FileNotFoundError):
         return []
-    # Some servers take the name for a pattern.
+    # Some servers treat the name as a glob, so keep only exact matches.
     return [one for one in entries if posixpath.basename(one["name"]) == posixpath.basename(path)]
 
 
 def _is_link(entry: dict[str, Any]) -> bool:
-    """The size in a link's entry is not that of its file."""
+    """Return whether a listing entry is a symbolic link, whose size is not its target's."""
     return "link" in entry["type"].lower() or entry.get("unix.mode", "").startswith("l")
 
 
 def _refusal(connection: Connection, error: BaseException, path: str) -> OSError:
-    """The reply 550 stands for a missing file and for a forbidden one."""
+    """Convert an FTP error to `OSError`, checking whether the file is missing or forbidden."""
+    # The reply code is 550 in both cases.
     connection.invalidate_cache()
     try:
         connection.info(path)

@@ -1,6 +1,6 @@
-"""The keys that OpenSSH's files `known_hosts` have for a host; sshd(8) describes their format.
+"""Looks up host keys in OpenSSH's `known_hosts` files; sshd(8) describes their format.
 
-paramiko's own reader knows no patterns, and stops at a line with a marker such as `@revoked`.
+paramiko's own parser supports no wildcards, and stops at a marker such as `@revoked`.
 """
 
 import base64
@@ -19,15 +19,15 @@ _HASHED = "|1|"
 
 class KnownKey(NamedTuple):
     kind: str
-    """Such as "ssh-ed25519"."""
+    """The key type, such as "ssh-ed25519"."""
     base64: str
     is_revoked: bool
     place: str
-    """FILE:LINE."""
+    """Where the key is listed, as FILE:LINE."""
 
 
 def name_of(host: str, port: int) -> str:
-    """A server's name in these files.
+    """Return a server's name as `known_hosts` spells it.
 
     >>> name_of("Files.example.org", 22), name_of("10.0.0.7", 2222)
     ('files.example.org', '[10.0.0.7]:2222')
@@ -36,7 +36,10 @@ def name_of(host: str, port: int) -> str:
 
 
 def keys_of(name: str) -> Iterator[KnownKey]:
-    """Without the keys of certificate authorities. Like ssh, this skips what it can't read."""
+    """Yield a host's known and revoked keys, but not those of certificate authorities.
+
+    As in ssh, unreadable files and malformed lines are skipped.
+    """
     for file in map(os.path.expanduser, FILES):
         with contextlib.suppress(OSError):
             for number, line in enumerate(Path(file).read_text(errors="replace").split("\n"), 1):
@@ -47,7 +50,7 @@ def keys_of(name: str) -> Iterator[KnownKey]:
 
 
 def matches(hosts: str, name: str) -> bool:
-    """True if the first field of a line stands for `name`.
+    """Return whether the hosts field of a `known_hosts` line matches `name`.
 
     >>> [matches("*.lab,!old.lab", name) for name in ("new.lab", "old.lab", "lab")]
     [True, False, False]
@@ -63,6 +66,6 @@ def matches(hosts: str, name: str) -> bool:
 
 
 def _fits(pattern: str, name: str) -> bool:
-    """Unlike in `fnmatch`, brackets stand for themselves."""
+    """Match a host pattern with * and ?. Unlike in `fnmatch`, brackets are literal."""
     expression = re.escape(pattern).replace(r"\*", ".*").replace(r"\?", ".")
     return re.fullmatch(expression, name) is not None

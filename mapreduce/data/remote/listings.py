@@ -1,5 +1,7 @@
-"""The files that a web page lists. fsspec's own search skips links without quotes, as minified
-pages have them, and leaves `&amp;` in names."""
+"""Extracts file links from a web server's directory listing.
+
+fsspec's own parser skips unquoted links, as in minified pages, and leaves `&amp;` in names.
+"""
 
 import re
 from html.parser import HTMLParser
@@ -9,7 +11,7 @@ _URL = re.compile(r"https?://[^\s<>\"']+")
 
 
 def linked_below(folder: str, page: str) -> set[str]:
-    """The URLs below `folder` that its page links to, or names in its text.
+    """Return the URLs below `folder` that its page links to, or mentions in its text.
 
     >>> page = '<a href=R&amp;D.csv>x</a> <a href="../">up</a> <a href="?C=N">sort</a>'
     >>> linked_below("http://host/data", page)
@@ -24,7 +26,7 @@ def linked_below(folder: str, page: str) -> set[str]:
 
 
 def _is_below(base: str, url: str) -> bool:
-    """A page that is served by https may link with http, and the reverse."""
+    """Return whether `url` is below `base`, ignoring the scheme, as pages mix http and https."""
     folder, path = (one.partition("://")[2] for one in (base, url.partition("?")[0]))
     return path.startswith(folder) and path != folder
 

@@ -1,8 +1,8 @@
-"""What servers that we log in to have in common: those of `sftp` and `ftp`.
+"""The common base of the SFTP and FTP file systems.
 
-Their connections serve one request at a time, and servers limit how many a client may open. So a
-process has one for each server, and its threads take turns. Servers also close idle connections
-while a job runs, so every request can be repeated on a new one: no file stays open between two.
+These connections serve one request at a time, and servers limit how many a client may open.
+So a process keeps one connection per server, and its threads take turns. Servers also close
+idle connections, so no file stays open between requests, and any request can reconnect.
 """
 
 import io
@@ -16,17 +16,17 @@ from fsspec.spec import AbstractBufferedFile
 
 Result = TypeVar("Result")
 Connection = Any
-"""One of fsspec's file systems for these protocols. Its `ftp` is the client of the library."""
+"""An fsspec FTP or SFTP file system. Its `ftp` attribute is the ftplib or paramiko client."""
 
 
 class Login(AbstractFileSystem):  # type: ignore[misc]
-    """The files of one user at one server. Thread-safe. Raises `OSError`."""
+    """A thread-safe file system for one user at one server. Its methods raise `OSError`."""
 
     cachable = False
     root_marker = "/"
 
     def __init__(self, url: str, **configured: Any) -> None:
-        """fsspec adds the `configured` options here, and again for each connection."""
+        # `configured` is ignored, because fsspec passes the same options to each connection.
         super().__init__()
         self._kind = get_filesystem_class(self.protocol)
         self._options = self._kind._get_kwargs_from_urls(url) | self.own_options(url)
@@ -38,7 +38,7 @@ class Login(AbstractFileSystem):  # type: ignore[misc]
         return entries if detail else sorted(entry["name"] for entry in entries)
 
     def exists(self, path: str, **_: Any) -> bool:
-        """Unlike fsspec's, it does not take a failure for "no"."""
+        """Return whether a path exists. Unlike fsspec's method, raise if the lookup fails."""
         try:
             self.info(path)
         except FileNotFoundError:
@@ -53,7 +53,7 @@ class Login(AbstractFileSystem):  # type: ignore[misc]
         try:
             self._request(folder, lambda connection: connection.mkdir(path, create_parents=False))
         except OSError:
-            if not self.exists(path):  # otherwise another task was faster
+            if not self.exists(path):  # another task may have just created the folder
                 raise
 
     def mv(self, path: str, to: str, **_: Any) -> None:
@@ -66,7 +66,7 @@ class Login(AbstractFileSystem):  # type: ignore[misc]
         self._request(path, lambda connection: connection.rmdir(path))
 
     def rm(self, path: str, recursive: bool = False, **_: Any) -> None:
-        """Delete a folder and its content, or a file. `path` is no glob."""
+        """Delete a file, or with `recursive` a folder. Wildcards in `path` are not expanded."""
         if not recursive or not self.isdir(path):
             self.rm_file(path)
             return
@@ -80,7 +80,7 @@ class Login(AbstractFileSystem):  # type: ignore[misc]
             return bytes(file.read(-1 if end is None else end - (start or 0)))
 
     def write_at(self, path: str, offset: int, data: bytes) -> None:
-        """Write the end of a file. The offset 0 creates or replaces it."""
+        """Append `data` at `offset`, the file's current size. Offset 0 replaces the file."""
         folder = posixpath.dirname(path)
         self._request(folder, lambda connection: self._write(connection, path, offset, data))
 
@@ -88,7 +88,10 @@ class Login(AbstractFileSystem):  # type: ignore[misc]
         return self._download(path) if mode == "rb" else _Upload(self, path, mode, block_size)
 
     def _request(self, path: str, perform: Callable[[Connection], Result]) -> Result:
-        """Perform a request that needs `path`; again if its connection turns out to be lost."""
+        """Call `perform` on the shared connection, retrying once if an old connection is dead.
+
+        `path` is named in the error if the server refuses the request.
+        """
         with self._turn:
             while True:
                 is_new = self._connection is None
@@ -119,22 +122,22 @@ class Login(AbstractFileSystem):  # type: ignore[misc]
         reason = str(error) or type(error).__name__
         return ConnectionError(f"the connection to {self._options['host']} failed: {reason}")
 
-    # What each protocol does in its own way ------------------------------------------------------
+    # Methods that each protocol implements -------------------------------------------------------
 
     @staticmethod
     def own_options(url: str) -> dict[str, Any]:
-        """For fsspec's file system of the server at `url`."""
+        """Return extra options for the fsspec file system that connects to `url`."""
         return {}
 
     def _disconnect(self, connection: Connection) -> None:
         raise NotImplementedError
 
     def _is_refusal(self, connection: Connection, error: BaseException) -> bool:
-        """True if the error is the server's reply, so the connection is in order."""
+        """Return whether the error is a reply from the server, so the connection still works."""
         raise NotImplementedError
 
     def _refusal(self, connection: Connection, error: BaseException, path: str) -> OSError:
-        """The error for such a reply: `FileNotFoundError` if `path` is missing."""
+        """Convert a server's error reply to `OSError`; `FileNotFoundError` if `path` is missing."""
         raise NotImplementedError
 
     def _list(self, connection: Connection, path: str) -> list[dict[str, Any]]:
@@ -161,6 +164,6 @@ class Download(io.RawIOBase):
     position = 0
 
     def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
-        """Choose the position, from the beginning, before the first read."""
+        """Set the absolute start position. Call this only before the first read."""
         self.position = offset
         return offset

@@ -33,9 +33,9 @@ class SftpLogin(Login):
     def _connect(self) -> Connection:
         connection = super()._connect()
         connection.ftp.get_channel().settimeout(SILENCE_S)
-        with contextlib.suppress(AttributeError, OSError):  # the configuration may have no socket
+        with contextlib.suppress(AttributeError, OSError):  # the transport may not be a TCP socket
             transport = connection.client.get_transport()
-            # Otherwise the end of each request waits about 40 ms for an acknowledgement.
+            # Disable Nagle's algorithm, which would delay each request by about 40 ms.
             transport.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return connection
 
@@ -51,11 +51,11 @@ class SftpLogin(Login):
     def _refusal(self, connection: Connection, error: BaseException, path: str) -> OSError:
         if isinstance(error, OSError) and error.errno:
             return OSError(error.errno, error.strerror, path)
-        # Version 3 of the protocol has one reply for most causes.
+        # SFTP version 3 has a single status code for most failures, so the cause is unknown.
         return OSError(f"the server refused {path!r}: {error}; its disk may be full")
 
     def _list(self, connection: Connection, path: str) -> list[dict[str, Any]]:
-        # fsspec's `ls` sends requests ahead, and leaves their replies unread after an error.
+        # Avoid fsspec's `ls`, which pipelines requests and leaves replies unread after an error.
         entries = connection.ftp.listdir_attr(path)
         return [connection._decode_stat(entry, path) for entry in entries]
 
@@ -64,7 +64,7 @@ class SftpLogin(Login):
             file.seek(offset)
             file.set_pipelined(True)
             file.write(memoryview(data)[:-1])
-            file.set_pipelined(False)  # only such a write checks the replies to all before it
+            file.set_pipelined(False)  # makes the last write check all outstanding replies
             file.write(data[-1:])
         size_bytes = connection.ftp.stat(path).st_size  # paramiko ignores an error of `close`
         if size_bytes != offset + len(data):
@@ -94,10 +94,11 @@ class _Download(Download):
     def _read(self, size_bytes: int, connection: Connection) -> bytes:
         with connection.ftp.open(self._path, "rb") as file:
             file.seek(self.position)
-            if size_bytes > file.MAX_REQUEST_SIZE:  # or each 32 KiB would take a round trip
+            if size_bytes > file.MAX_REQUEST_SIZE:  # prefetch, to avoid a round trip per 32 KiB
                 self._reported_bytes = self._reported_bytes or file.stat().st_size or 0
                 file.prefetch(min(self.position + size_bytes, self._reported_bytes))
             data = bytes(file.read(size_bytes))
         if len(data) < size_bytes:
-            connection.ftp.stat(self._path)  # paramiko may take a lost connection for the end
+            # paramiko may report a lost connection as the end of the file; then this raises.
+            connection.ftp.stat(self._path)
         return data

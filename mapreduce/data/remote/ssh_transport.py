@@ -11,11 +11,11 @@ import mapreduce.data.remote.known_hosts as known_hosts
 log = logging.getLogger("mapreduce.sftp")
 
 WINDOW_BYTES = 8 << 20
-"""What the server may send without waiting for us: more than one read asks for."""
+"""The SSH flow-control window. It is larger than one read, so the server need not pause."""
 
 
 class CheckedTransport(Transport):  # type: ignore[misc]
-    """`server` is the server's name in known_hosts."""
+    """An SSH transport that verifies the host key against `server`'s entries in known_hosts."""
 
     def __init__(self, server: str, sock: Any, **options: Any) -> None:
         super().__init__(sock, default_window_size=WINDOW_BYTES, **options)
@@ -27,7 +27,7 @@ class CheckedTransport(Transport):  # type: ignore[misc]
         offered = {_kind_of(algorithm) for algorithm in security.key_types}
         trusted = [key for key in keys if not key.is_revoked and key.kind in offered]
         kinds = {key.kind for key in trusted}
-        # A server has keys of several kinds, and shows the first that we ask for.
+        # Ask for known key types first, because a server presents the first type that it has.
         security.key_types = sorted(security.key_types, key=lambda one: _kind_of(one) not in kinds)
         super().start_client(event, timeout)
 
@@ -50,7 +50,7 @@ class CheckedTransport(Transport):  # type: ignore[misc]
 
 
 def _kind_of(algorithm: str) -> str:
-    """The kind of key that signs in this way."""
+    """Return the key type that a signature algorithm uses."""
     return "ssh-rsa" if algorithm in ("rsa-sha2-256", "rsa-sha2-512") else algorithm
 
 

@@ -1,21 +1,23 @@
-"""Uploads to S3, which takes a file in at most 10,000 parts, before the file's size is known."""
+"""Multipart uploads of unknown size, whose parts grow to stay within S3's 10,000 parts."""
 
 from typing import Any, Self
 
 FIRST_PART_BYTES = 8 << 20
-"""A part is buffered in memory. The default of s3fs is 50 MB for each file."""
+"""The initial upload part size. Parts are buffered in memory, so it is below s3fs's 50 MB."""
 SHARE = 1024
-"""Beyond 8 GiB, a part has 1/1024 of what was written before it. So 7,700 parts reach the limits of
-S3 together: 5 TiB for a file, and 5 GiB for a part."""
+"""Beyond 8 GiB, each upload part is 1/1024 of the bytes written before it.
+
+About 7,700 parts then reach both of S3's size limits: 5 TiB per file and 5 GiB per part.
+"""
 
 
 def part_bytes(written_bytes: int) -> int:
-    """The size of the next part."""
+    """Return the size of the next upload part."""
     return max(FIRST_PART_BYTES, written_bytes // SHARE)
 
 
 class GrowingUpload:
-    """Writes to a file of s3fs in parts that grow."""
+    """A wrapper for an s3fs file that increases the upload's part size as the file grows."""
 
     def __init__(self, file: Any) -> None:
         self._file = file

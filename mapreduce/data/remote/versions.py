@@ -1,10 +1,11 @@
-"""The version of a remote file: a text that changes with the file, as far as its server tells.
+"""Version strings, built from a server's metadata, that reveal when a remote file changes.
 
     version = size ":" stamp | size "@" recent ":"
 
-A web server that generates a page reports the time of each request as `Last-Modified`. Such a
-`recent` time (percent-encoded) is no stamp, because it does not stand for one content (RFC 9110,
-8.8.2.2). It is kept, as the page may also be a file that was written a moment ago.
+The stamp is an ETag, checksum or modification time. A web server that generates a page
+reports the time of each request as `Last-Modified`, which does not identify the content
+(RFC 9110, 8.8.2.2). Such a `recent` time is still recorded, percent-encoded, because the
+page may instead be a file that was written a moment ago.
 """
 
 from datetime import datetime
@@ -12,7 +13,7 @@ from typing import Any
 from urllib.parse import quote, unquote
 
 RECENT = "recent"
-"""The field of a file's info that has a `Last-Modified` which is the time of the request."""
+"""The info key that replaces `Last-Modified` when that is about the time of the request."""
 
 _FIELDS = (
     # Fields of a file's info that change with its content, the most reliable first.
@@ -23,7 +24,7 @@ _FIELDS = (
 
 
 def version_of(info: dict[str, Any]) -> str:
-    """The version of a file with this info of fsspec."""
+    """Return the version string for a file, given its fsspec info."""
     stamp = next((info[field] for field in _FIELDS if info.get(field)), "")
     if isinstance(stamp, datetime):  # the same file system may return seconds in a listing
         stamp = stamp.timestamp()
@@ -33,11 +34,12 @@ def version_of(info: dict[str, Any]) -> str:
 
 
 def is_recent(version: str) -> bool:
+    """Return whether the file was generated for the request, or modified just before it."""
     return "@" in version.partition(":")[0]
 
 
 def is_same(earlier: str, later: str) -> bool:
-    """False if two versions show that the file has changed.
+    """Return False if two version strings show that the file has changed.
 
     >>> is_same("8@noon:", "8@night:"), is_same("8@noon:", "8:noon"), is_same("8@noon:", "8:night")
     (True, True, False)

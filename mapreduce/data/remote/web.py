@@ -1,7 +1,7 @@
 """Web servers, through aiohttp.
 
-fsspec's file system walks their folders. Files are looked up and read here, because it believes
-what HEAD says, and takes almost any response for the range that it has asked for.
+fsspec's HTTP file system walks folders. We override lookups and reads, because fsspec trusts
+HEAD responses, and accepts almost any response as the range that it asked for.
 
 A response with a `Content-Encoding` is decompressed, but only once if the file's name has the same
 codec, as `.tgz` does. Compressions that we have no codec for, such as `br`, are refused.
@@ -36,7 +36,7 @@ from mapreduce.data.remote.versions import RECENT
 from mapreduce.errors import JobError
 
 RECENT_S = 1
-"""A `Last-Modified` so near to `Date` may be the time of the request: a second can end between."""
+"""A `Last-Modified` within this many seconds of `Date` may just be the time of the request."""
 _BLOCK_BYTES = 1 << 20
 _NOT_IN_URLS = re.compile(r"[^A-Za-z0-9._~!$&'()*+,/:;=?@\[\]%-]|%(?![0-9A-Fa-f]{2})")
 _CONTENT_RANGE = re.compile(r"bytes (\d+)-\d+/(\d+)")
@@ -45,12 +45,14 @@ _CODINGS = {
     *SUFFIXES.values(),
     *("aes128gcm", "br", "compress", "dcb", "dcz", "deflate", "exi", "lzma", "pack200-gzip"),
 }
-"""Ours, and those that IANA lists. Other labels, such as "UTF-8", are mistakes of uploaders."""
+"""Real `Content-Encoding` values: our codecs and IANA's. Others, such as "UTF-8", are ignored."""
 
 
 class _ExactRequest(ClientRequest):
-    """Sends a URL as it is written, because a signature covers its bytes. Only characters that no
-    URL can have, such as spaces, are encoded."""
+    """A request that does not normalize its URL, because that would break signed URLs.
+
+    Only characters that are illegal in URLs, such as spaces, are encoded.
+    """
 
     def __init__(self, method: str, url: URL, **options: Any) -> None:
         server = URL(f"{url.scheme}://{url.raw_authority}")
@@ -61,7 +63,7 @@ class _ExactRequest(ClientRequest):
 
 
 async def _waiting_as_asked(request: ClientRequest, send: ClientHandlerType) -> ClientResponse:
-    """Repeats a request after the time that its response names in `Retry-After`."""
+    """Send a request, and repeat it after the delay that a `Retry-After` response asks for."""
     waited_s = 0
     while True:
         response = await send(request)
@@ -81,11 +83,11 @@ async def _waiting_as_asked(request: ClientRequest, send: ClientHandlerType) -> 
 
 
 async def _session(**configured: Any) -> ClientSession:
-    """A session with the options of fsspec's configuration."""
+    """Create an HTTP session; options from fsspec's configuration override our defaults."""
     defaults = {
         # aiohttp would end a request after 300 s even while data arrives, but mappers may be slow.
         "timeout": ClientTimeout(total=None, sock_connect=CONNECT_S, sock_read=SILENCE_S),
-        "auto_decompress": False,  # servers also call a .gz file encoded
+        "auto_decompress": False,  # a .gz file labelled as gzip-encoded would be unpacked twice
         "trust_env": True,  # http_proxy, https_proxy, no_proxy and ~/.netrc
         "requote_redirect_url": False,
         "request_class": _ExactRequest,
@@ -96,15 +98,15 @@ async def _session(**configured: Any) -> ClientSession:
 
 
 OPTIONS = {"get_client": _session, "encoded": True}
-"""For this file system, and for fsspec's own in a chained URL."""
+"""Constructor options for `WebFileSystem`, and for fsspec's HTTP class in a chained URL."""
 
 
 class WebFileSystem(HTTPFileSystem):  # type: ignore[misc]
     protocol = ("http", "https")
-    """fsspec names none before 2026."""
+    """The URL schemes, which fsspec's base class does not declare before its 2026 releases."""
 
     def download(self, url: str) -> Generator[bytes]:
-        """All of a file, in one request. Its response decides how long the file is."""
+        """Stream a whole file in one request, whatever size was reported for it earlier."""
         response = sync(self.loop, self._response, "GET", url)
         try:
             encoding, blocks = _encoding(response), self._body(response)
@@ -120,8 +122,11 @@ class WebFileSystem(HTTPFileSystem):  # type: ignore[misc]
             self.loop.call_soon_threadsafe(response.close)
 
     def download_range(self, url: str, start: int, stop: int, size_bytes: int) -> Generator[bytes]:
-        """A range of a file of `size_bytes`, or its beginning if the server sends no more. Raises
-        `OSError` if the server sends anything else."""
+        """Stream a byte range of a file. The server may end the range early.
+
+        Raises `OSError` if the response starts elsewhere, is encoded, or reports a total size
+        other than `size_bytes`.
+        """
         asked = f"bytes={start}-{stop - 1}"
         response = sync(self.loop, self._response, "GET", url, {"Range": asked})
         try:
@@ -136,7 +141,7 @@ class WebFileSystem(HTTPFileSystem):  # type: ignore[misc]
             self.loop.call_soon_threadsafe(response.close)
 
     async def _ls_real(self, url: str, detail: bool = True, **_: Any) -> list[Any]:
-        """What the page at `url` lists; nothing if that is no HTML."""
+        """List the files and folders that the page at `url` links to; none if it is not HTML."""
         session: ClientSession = await self.set_session()
         async with session.get(self.encode_url(url), **self.kwargs) as response:
             if response.status in (404, 410):
@@ -150,13 +155,13 @@ class WebFileSystem(HTTPFileSystem):  # type: ignore[misc]
         return [{"name": n, "size": None, "type": kinds[n]} if detail else n for n in kinds]
 
     async def _info(self, url: str, **_: Any) -> dict[str, Any]:
-        """Raises `FileNotFoundError`, with the cause, for any failure, as fsspec does."""
+        """Look up a URL. As in fsspec, any failure raises a chained `FileNotFoundError`."""
         try:
             info = await self._ask("HEAD", url)
         except (ClientError, OSError):  # a signature may be valid for GET only
             info = {}
         try:
-            # To HEAD, many servers that generate a page report the length of the empty response.
+            # Confirm a missing size with GET: for generated pages, HEAD often reports 0.
             return info if info.get("size") else await self._ask("GET", url)
         except (ClientError, OSError) as error:
             raise FileNotFoundError(url) from error
@@ -180,7 +185,7 @@ class WebFileSystem(HTTPFileSystem):  # type: ignore[misc]
         options = {**self.kwargs, "headers": {**self.kwargs.get("headers", {}), **(headers or {})}}
         response = await session.request(method, self.encode_url(url), **options)
         response.raise_for_status()
-        # Other responses are no errors, but not the file either: 202 means "ask again later".
+        # Other non-error responses don't contain the file: 202 means "ask again later".
         if response.status not in ((200, 203, 206) if headers else (200, 203)):
             response.close()
             raise OSError(f"its server answered {response.status} {response.reason}")
@@ -196,25 +201,25 @@ async def _next_block(response: ClientResponse) -> bytes:
         while len(block) < _BLOCK_BYTES and (more := await response.content.readany()):
             block += more
     except ClientError:
-        if not block:  # otherwise the next call raises it again
+        if not block:  # return partial data first; the next call raises the error again
             raise
     return bytes(block)
 
 
 def _encoding(response: ClientResponse) -> str:
-    """How the server has compressed the response, or ""."""
+    """Return the compression named in `Content-Encoding`, or "" if there is none."""
     labels = response.headers.get("Content-Encoding", "").lower().split(",")
     names = (label.strip().removeprefix("x-") for label in labels)
     return ", ".join(name for name in names if name in _CODINGS)
 
 
 def _codec_by_name(name: str) -> Codec | None:
-    """The codec with which readers decompress a file of this name."""
+    """Return the codec that a file's extension implies."""
     return codec_of(name) or SHORT_TARS.get("." + name.lower().rpartition(".")[2])
 
 
 def _retry_s(headers: Mapping[str, str]) -> int:
-    """The pause that `Retry-After` asks for, at least a second; 0 without a valid one.
+    """Return the seconds that `Retry-After` asks for, at least 1; 0 if it is absent or invalid.
 
     >>> at = "Mon, 1 Jan 2024 10:00:{} GMT".format
     >>> _retry_s({"Retry-After": at(30), "Date": at(10)}), _retry_s({"Retry-After": "soon"})
@@ -233,6 +238,6 @@ def _is_modified_now(headers: Mapping[str, str]) -> bool:
 
 
 def _now_s(headers: Mapping[str, str]) -> int:
-    """By the server's clock, if it tells."""
+    """Return the server's time from the `Date` header, or else the local time."""
     now = parsedate_tz(headers.get("Date", ""))
     return mktime_tz(now) if now else int(time.time())
