@@ -93,9 +93,9 @@ class Output(ABC):
             self.check_absent()
             return []
         entries = self.entries()
-        own = self.listed_names() if listed.FILES in entries else None
-        entries = entries if own is None else self.all_entries()
-        ownership.check(str(self), entries, is_table=bool(self.update), listed=own)
+        job_files = self.listed_names() if listed.FILES in entries else None
+        entries = entries if job_files is None else self.all_entries()
+        ownership.check(str(self), entries, is_table=bool(self.update), listed=job_files)
         self.check_writable()
         return entries
 
@@ -115,10 +115,10 @@ class Output(ABC):
     def made(self, is_chosen: Choice = is_part) -> list[str]:
         """Return the files that a commit created, in the order in which to remove them."""
         names = self.names()
-        if listed.FILES not in names or (own := self.listed_names()) is None:
+        if listed.FILES not in names or (job_files := self.listed_names()) is None:
             return made_by_commit(names, is_chosen)
         success = [SUCCESS] if SUCCESS in names else []
-        return [*success, *sorted(own.intersection(self.all_entries())), listed.FILES]
+        return [*success, *sorted(job_files.intersection(self.all_entries())), listed.FILES]
 
     def keep_times(self, parts: Iterable[Part]) -> None:  # noqa: B027 - optional for subclasses
         """Preserve the timestamps of existing files that `parts` replace with identical bytes."""
@@ -168,8 +168,8 @@ class Output(ABC):
 
         After a failure any process can repeat this, or call `recover` to get the old output back.
         """
-        found = self.summary()
-        if not of_any_job and found is not None and found.get("job") != summary.get("job"):
+        previous = self.summary()
+        if not of_any_job and previous is not None and previous.get("job") != summary.get("job"):
             raise OutputExists(str(self))
         if not self.is_replaced_by(run):
             self.mark()

@@ -45,8 +45,8 @@ class FolderOutput(TreeOutput):
         """Return whether `name` is a temporary folder of only this run and unlocked runs."""
         inside = self.names_in(name) if name.startswith(TEMPORARY) else []
         return bool(inside) and all(
-            claims.tag_of(one) == self.tag or claims.is_free(self._folder / name / one)
-            for one in inside
+            claims.tag_of(entry) == self.tag or claims.is_free(self._folder / name / entry)
+            for entry in inside
         )
 
     @contextlib.contextmanager
@@ -87,7 +87,7 @@ class FolderOutput(TreeOutput):
     def entries(self) -> list[str]:
         if not self._folder.is_dir():
             return [str(self._folder.absolute())] if self._folder.exists() else []
-        others = (one.name for one in self._folder.iterdir() if not one.is_file())
+        others = (entry.name for entry in self._folder.iterdir() if not entry.is_file())
         return [*self.names(), *(name for name in others if "=" not in name)]
 
     def all_entries(self) -> list[str]:
@@ -202,7 +202,7 @@ class FolderOutput(TreeOutput):
 
 
 def _with_folders(names: Iterable[str]) -> set[str]:
-    return {one for name in names for one in itertools.accumulate(name.split("/"), posixpath.join)}
+    return {p for name in names for p in itertools.accumulate(name.split("/"), posixpath.join)}
 
 
 def _folded(name: str) -> str:

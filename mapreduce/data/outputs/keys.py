@@ -103,7 +103,8 @@ def _frame(prefix: str, pairs: list[Pair]) -> bytes:
 
 def _item(prefix: str, pair: Pair) -> tuple[str, bytes]:
     try:
-        key, value = _key(pair[0]), _value(pair[1])
+        key = _key(pair[0])
+        value = _value(pair[1])
         check_key(prefix + key)
         check_value(value)
     except (RequestError, TypeError, ValueError, OverflowError, RecursionError) as error:

@@ -40,9 +40,10 @@ def is_valid(name: str) -> bool:
     >>> [is_valid(name) for name in ("may/_DSC1.jpg", "../a", "/a", "a/_SUCCESS")]
     [True, False, False, False]
     """
-    return not (_INVALID.search(name) or is_reserved(name)) and all(
-        one not in ("", ".", "..") and len(one.encode()) <= _NAME_BYTES for one in name.split("/")
-    )
+    if _INVALID.search(name) or is_reserved(name):
+        return False
+    parts = name.split("/")
+    return all(part not in ("", ".", "..") and len(part.encode()) <= _NAME_BYTES for part in parts)
 
 
 def checked(key: object) -> str:
@@ -78,7 +79,7 @@ def check_room(folder: str, names: Collection[str], staying: Iterable[str]) -> N
     """Raise `JobError` if new file names collide with each other or with the `staying` files."""
     counts = Counter(names)
     others = set(staying)
-    folders = {one for name in counts for one in folders_around(name)}
+    folders = {parent for name in counts for parent in folders_around(name)}
     taken = others.union(*map(folders_around, others))
     for name in names:
         if counts[name] > 1:

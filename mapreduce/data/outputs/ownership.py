@@ -32,7 +32,7 @@ def check(
     if is_table and listed is not None:
         raise JobError(f"the output {folder} has the format files, so it is no table: name another")
     if is_table:  # allow a user's file such as merged.parquet, which no commit deletes
-        entries = [one for one in entries if is_part(one) or not holds_output(one)]
+        entries = [name for name in entries if is_part(name) or not holds_output(name)]
     if other := next(foreign(entries) if listed is None else _unlisted(entries, listed), None):
         does = "a table has only" if is_table else "overwrite replaces only"
         raise JobError(
@@ -42,7 +42,7 @@ def check(
 
 
 def _unlisted(entries: Collection[str], listed: Collection[str]) -> Iterator[str]:
-    return (one for one in entries if one not in listed and not re.search("(^|/)[._]", one))
+    return (name for name in entries if name not in listed and not re.search("(^|/)[._]", name))
 
 
 def foreign(entries: Collection[str]) -> Iterator[str]:
@@ -51,7 +51,7 @@ def foreign(entries: Collection[str]) -> Iterator[str]:
     >>> list(foreign(["merged.csv", "day=1/.DS_Store"])), list(foreign(["merged.csv", "_SUCCESS"]))
     (['merged.csv'], [])
     """
-    is_output = any(one in (SUCCESS, PUBLISHING, TEMPORARY) or is_main(one) for one in entries)
+    is_output = any(e in (SUCCESS, PUBLISHING, TEMPORARY) or is_main(e) for e in entries)
     for name in entries:
         if is_main(name) or _HIDDEN.match(name):
             continue
@@ -67,7 +67,7 @@ def _began_with(merged: str, entries: Collection[str]) -> bool:
     in the same format, without partition folders.
     """
     return all(
-        tag_in(one) and "/" not in one and format_extension(one) == format_extension(merged)
-        for one in entries
-        if one != merged and holds_output(one) and is_part(one)
+        tag_in(name) and "/" not in name and format_extension(name) == format_extension(merged)
+        for name in entries
+        if name != merged and holds_output(name) and is_part(name)
     )

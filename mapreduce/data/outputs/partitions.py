@@ -100,8 +100,8 @@ def _add_table(waiting: "_Waiting", columns: Sequence[str], pairs: ItemTable) ->
     except ValueError:
         raise NeedsRows from None
     records = pairs.with_layout((Same(None), row))
-    for number, own in columnar.groups.divide(records, groups.numbers, groups.count):
-        waiting.add_table(folders[number], own)
+    for number, group in columnar.groups.divide(records, groups.numbers, groups.count):
+        waiting.add_table(folders[number], group)
     return ()
 
 

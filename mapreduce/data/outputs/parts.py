@@ -184,5 +184,5 @@ def made_by_commit(names: Iterable[str], is_chosen: Choice = is_part) -> list[st
 
     Only parts that satisfy `is_chosen` are included.
     """
-    ours = (one for one in names if one == SUCCESS or (is_part(one) and is_chosen(one)))
+    ours = (name for name in names if name == SUCCESS or (is_part(name) and is_chosen(name)))
     return sorted(ours, key=lambda name: name != SUCCESS)

@@ -46,13 +46,13 @@ class StoreOutput(Output):
         return self._folder
 
     def check_absent(self) -> None:
-        found: list[object] = []
+        existing: list[object] = []
         in_parallel(
-            lambda: found.extend(self._store.get(self._folder).values),
-            lambda: found.extend(self._store.list(self._folder + "/", limit=2)),
+            lambda: existing.extend(self._store.get(self._folder).values),
+            lambda: existing.extend(self._store.list(self._folder + "/", limit=2)),
             self.check_writable,
         )
-        if any(path != self._path(paths.MARKER) for path in found):
+        if any(path != self._path(paths.MARKER) for path in existing):
             raise OutputExists(self._folder)
 
     def check_writable(self) -> None:
@@ -89,9 +89,9 @@ class StoreOutput(Output):
             }
             self.mark()
             if self.file_list:
-                own = files.of_small_file(self.file_list, self._owner)
-                own = msgspec.structs.replace(own, modified_at=success.modified_at)
-                files.publish_new(self._store, {self._path(FILES): own})
+                listing = files.of_small_file(self.file_list, self._owner)
+                listing = msgspec.structs.replace(listing, modified_at=success.modified_at)
+                files.publish_new(self._store, {self._path(FILES): listing})
             files.publish_new(self._store, visible)
         files.publish_new(self._store, {self._path(SUCCESS): success})
         self.unmark()
@@ -105,10 +105,10 @@ class StoreOutput(Output):
 
     def _find_or_make_success(self, summary: Mapping[str, Any]) -> Manifest:
         """Return the manifest of `_SUCCESS` from an earlier try of this commit, or a new one."""
-        found = self.summary()
-        if found is not None and found.get("job") != summary.get("job"):
+        existing = self.summary()
+        if existing is not None and existing.get("job") != summary.get("job"):
             raise OutputExists(self._folder)  # another job committed here while this one ran
-        if found is not None and as_json(found) == as_json(summary):
+        if existing is not None and as_json(existing) == as_json(summary):
             return files.stat(self._store, self._path(SUCCESS))
         return files.of_small_file(as_json(summary), self._owner)
 
@@ -145,8 +145,8 @@ class StoreOutput(Output):
         """Return the backup that `run` makes of this folder."""
         # In a table update, `run` may come from `_UPDATE`, which users can write. Including the
         # folder's hash keeps a forged id from reaching another folder's backup.
-        own = f"{run}.{tag_for(self._folder)}" if self.update else run
-        return StoreBackup(self._store, self._folder, own)
+        backup_id = f"{run}.{tag_for(self._folder)}" if self.update else run
+        return StoreBackup(self._store, self._folder, backup_id)
 
     def remove(self, name: str) -> None:
         files.remove(self._store, self._path(name), purge=True)

@@ -35,17 +35,17 @@ class StoreBackup:
         visible = self._read(self._folder, names)
         # Check after the read, so that a master that was paused can't back up the new files.
         if not self.is_complete() and not is_replaced():
-            self._store.multi_put({self._prefix + n: one.values[0] for n, one in visible.items()})
+            self._store.multi_put({self._prefix + n: r.values[0] for n, r in visible.items()})
             self._store.put(self._prefix, b"")
         saved = self._read(self._prefix, visible)
-        self._unlink({n: visible[n] for n, one in saved.items() if one.value in visible[n].values})
+        self._unlink({n: visible[n] for n, r in saved.items() if r.value in visible[n].values})
 
     def restore(self, names: Collection[str]) -> None:
         """Delete the files `names` and restore the backed-up files, `_SUCCESS` last.
 
         The deletes have no context, so they override a former leader's delayed puts.
         """
-        saved = {self._folder + name: one.values[0] for name, one in self._saved().items()}
+        saved = {self._folder + name: r.values[0] for name, r in self._saved().items()}
         if self.is_complete():
             self._store.delete(self._folder + SUCCESS)
             self._store.multi_delete(self._folder + name for name in names if name != FILES)
@@ -70,10 +70,10 @@ class StoreBackup:
         """Delete the backup, moving the files that were not restored to the trash."""
         saved = self._saved()
         visible = self._read(self._folder, saved)
-        back = {name for name, one in visible.items() if saved[name].value in one.values}
+        back = {name for name, r in visible.items() if saved[name].value in r.values}
         # The collector scans paths before backups, so it could miss a file that moved from the
         # backup to its path. Marking the restored files protects their chunks.
-        sharing.mark(self._store, (one for name in back for one in among(saved[name].values)))
+        sharing.mark(self._store, (file for name in back for file in among(saved[name].values)))
         old = {self._folder + name: among(saved[name].values) for name in saved if name not in back}
         # Use the commit's time as the deletion time, so every leader writes the same records.
         new = among(visible[SUCCESS].values) if SUCCESS in visible.keys() - back else []
@@ -89,13 +89,13 @@ class StoreBackup:
 
     def _read(self, prefix: str, names: Iterable[str]) -> dict[str, Reading]:
         readings = self._store.multi_get([prefix + name for name in names])
-        return {key.removeprefix(prefix): one for key, one in readings.items() if one.values}
+        return {key.removeprefix(prefix): r for key, r in readings.items() if r.values}
 
     def _unlink(self, visible: Mapping[str, Reading]) -> None:
         """Delete the given manifests, `_SUCCESS` first, keeping newer versions and all chunks."""
         deletes = {
-            name: functools.partial(self._store.delete, self._folder + name, context=one.context)
-            for name, one in visible.items()
+            name: functools.partial(self._store.delete, self._folder + name, context=r.context)
+            for name, r in visible.items()
         }
         if SUCCESS in deletes:
             deletes.pop(SUCCESS)()

@@ -152,7 +152,7 @@ class TreeOutput(Output):
                 list(threads.map(self._publish, to_move))
             if merged:
                 self._merge(to_merge, merged)
-            self._sync_if_replacing({""}.union(*(folders_around(one.name) for one in to_move)))
+            self._sync_if_replacing({""}.union(*(folders_around(part.name) for part in to_move)))
             self._write(SUCCESS, [success])
             self._sync_if_replacing([""])
         except BaseException:
@@ -234,7 +234,7 @@ class TreeOutput(Output):
         self.check_leader()
         with contextlib.suppress(Exception):  # remote file systems raise many kinds of errors
             names = self.names_in(self.temporary)
-            for name in (one for one in names if not one.endswith(claims.SUFFIX)):
+            for name in (entry for entry in names if not entry.endswith(claims.SUFFIX)):
                 is_own = name == self.tag or not claims.TAG.fullmatch(name)
                 if is_own or (with_unclaimed and name + claims.SUFFIX not in names):
                     self.remove_folder(f"{self.temporary}/{name}")

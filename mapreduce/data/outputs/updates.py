@@ -45,11 +45,12 @@ class KnownFiles:
         self._summary: dict[str, Any] | None = None
         self._sizes: dict[str, int] = {}
 
-    def of(self, folder: Output) -> dict[str, int]:
+    def sizes_in(self, folder: Output) -> dict[str, int]:
         """Return `folder.files()`, cached until `_SUCCESS` changes. Hold the folder's lock."""
         summary = folder.summary()
         if not summary or summary != self._summary:
-            self._summary, self._sizes = summary, folder.files()
+            self._sizes = folder.files()
+            self._summary = summary
         return self._sizes
 
 
@@ -73,7 +74,7 @@ class TableUpdate:
     def alone(self) -> Iterator[None]:
         """Exclude other commits during the block, and refresh `files`."""
         with turns.alone(self.folder, self._run):
-            self.files = self._known.of(self.folder)
+            self.files = self._known.sizes_in(self.folder)
             yield
 
     def is_replaced(self, parts: Iterable[Part]) -> Choice:

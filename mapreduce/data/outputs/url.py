@@ -25,7 +25,7 @@ _CLAIM = "_lock-"
 LOCK_WAIT_S = 600.0
 """How long a table update waits for the lock, whose holder may have died unnoticed."""
 _LOCK_RETRY_S = 1.0
-_LONGEST_RETRY_S = 16.0
+_MAX_RETRY_S = 16.0
 """The limit of the lock's backoff. Without backoff, waiting jobs would keep each other out."""
 _IN_PARTITIONS = re.compile(r"([^/=]*=[^/]*/)*[^/]+")
 _WILDCARD = re.compile(r"[*?\[]")
@@ -52,9 +52,9 @@ class UrlOutput(TreeOutput):
     def entries(self) -> list[str]:
         self._check_name()
         with remote.job_errors(self._url, "looked up", "the output "):
-            if not (found := self._list()):
+            if not (entries := self._list()):
                 return [self._url] if self._fs.isfile(self._root) else []
-        names = (one["name"].rstrip("/").rpartition("/")[2] for one in found)
+        names = (entry["name"].rstrip("/").rpartition("/")[2] for entry in entries)
         return [*self.names(), *(name for name in names if "=" not in name)]
 
     def _check_name(self) -> None:
@@ -95,8 +95,8 @@ class UrlOutput(TreeOutput):
         pause_s = _LOCK_RETRY_S
         while True:
             self.mark(claim)
-            names = (one["name"].rpartition("/")[2] for one in self._list())
-            other = next((one for one in names if one.startswith(_CLAIM) and one != claim), None)
+            names = (entry["name"].rpartition("/")[2] for entry in self._list())
+            other = next((n for n in names if n.startswith(_CLAIM) and n != claim), None)
             if other is None:
                 self.on_wait("")
                 return
@@ -106,7 +106,7 @@ class UrlOutput(TreeOutput):
                 raise JobError(f"{self} is still locked after {LOCK_WAIT_S:.0f} s: {remedy}")
             self.on_wait(f"the lock of {self}: {remedy}")
             time.sleep(random.SystemRandom().uniform(0, pause_s))
-            pause_s = min(2 * pause_s, _LONGEST_RETRY_S)
+            pause_s = min(2 * pause_s, _MAX_RETRY_S)
 
     def create(self, name: str) -> BinaryIO:
         path = self._path(name)

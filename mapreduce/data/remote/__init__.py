@@ -77,7 +77,9 @@ def _open(url: str) -> Opened:
     scheme, _, location = url.partition("://")
     if len(links(url)) > 1:
         options = {link.partition("://")[0]: _options_in_chain(link) for link in links(url)}
-        return cast(Opened, url_to_fs(url, **{name: one for name, one in options.items() if one}))
+        return cast(
+            Opened, url_to_fs(url, **{name: opts for name, opts in options.items() if opts})
+        )
     if scheme in _WEB:
         from mapreduce.data.remote import web  # imported late because aiohttp is optional
 

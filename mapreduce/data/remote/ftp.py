@@ -22,8 +22,8 @@ class FtpLogin(Login):
     def info(self, path: str, **_: Any) -> dict[str, Any]:
         if path == "/":
             return {"name": path, "size": 0, "type": "directory"}
-        if found := self._request(path, lambda connection: _file_entry(connection, path)):
-            return found
+        if file_entry := self._request(path, lambda connection: _file_entry(connection, path)):
+            return file_entry
         for entry in self.ls(posixpath.dirname(path)):
             if entry["name"] == path:
                 return dict(entry)
@@ -60,7 +60,7 @@ class FtpLogin(Login):
                     "it lists folders in the style of MS-DOS, which can't be read: set the server "
                     "to the style of UNIX, or download the files first"
                 )
-        return [{**one, "type": "link", "size": 0} if _is_link(one) else one for one in entries]
+        return [{**e, "type": "link", "size": 0} if _is_link(e) else e for e in entries]
 
     def _write(self, connection: Connection, path: str, offset: int, data: bytes) -> None:
         source = io.BytesIO(data)
@@ -132,7 +132,7 @@ def _file_entry(connection: Connection, path: str) -> dict[str, Any] | None:
 def _entries_by_mlst(connection: Connection, path: str) -> list[dict[str, Any]]:
     """Look up a path with MLST, which replies " NAME=VALUE;NAME=VALUE; PATH" (RFC 3659, 7.2)."""
     lines = connection.ftp.sendcmd(f"MLST {path}").splitlines()[1:-1]
-    facts = ([one.partition("=") for one in line.split()[0].split(";")] for line in lines if line)
+    facts = ([e.partition("=") for e in line.split()[0].split(";")] for line in lines if line)
     return [{name.lower(): value for name, _, value in entry if name} for entry in facts]
 
 
@@ -145,7 +145,7 @@ def _entries_by_list(connection: Connection, path: str) -> list[dict[str, Any]]:
     except (ftplib.error_perm, FileNotFoundError):
         return []
     # Some servers treat the name as a glob, so keep only exact matches.
-    return [one for one in entries if posixpath.basename(one["name"]) == posixpath.basename(path)]
+    return [e for e in entries if posixpath.basename(e["name"]) == posixpath.basename(path)]
 
 
 def _is_link(entry: dict[str, Any]) -> bool:

@@ -61,8 +61,8 @@ def matches(hosts: str, name: str) -> bool:
         except ValueError:
             return False
         return hmac.digest(salt, name.encode(), "sha1") == digest
-    found = [one for one in hosts.lower().split(",") if _fits(one.removeprefix("!"), name)]
-    return bool(found) and not any(one.startswith("!") for one in found)
+    matching = [host for host in hosts.lower().split(",") if _fits(host.removeprefix("!"), name)]
+    return bool(matching) and not any(host.startswith("!") for host in matching)
 
 
 def _fits(pattern: str, name: str) -> bool:

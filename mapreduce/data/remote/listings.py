@@ -27,7 +27,7 @@ def linked_below(folder: str, page: str) -> set[str]:
 
 def _is_below(base: str, url: str) -> bool:
     """Return whether `url` is below `base`, ignoring the scheme, as pages mix http and https."""
-    folder, path = (one.partition("://")[2] for one in (base, url.partition("?")[0]))
+    folder, path = (link.partition("://")[2] for link in (base, url.partition("?")[0]))
     return path.startswith(folder) and path != folder
 
 

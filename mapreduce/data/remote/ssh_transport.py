@@ -28,7 +28,7 @@ class CheckedTransport(Transport):  # type: ignore[misc]
         trusted = [key for key in keys if not key.is_revoked and key.kind in offered]
         kinds = {key.kind for key in trusted}
         # Ask for known key types first, because a server presents the first type that it has.
-        security.key_types = sorted(security.key_types, key=lambda one: _kind_of(one) not in kinds)
+        security.key_types = sorted(security.key_types, key=lambda alg: _kind_of(alg) not in kinds)
         super().start_client(event, timeout)
 
         shown = self.get_remote_server_key()

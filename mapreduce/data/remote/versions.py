@@ -46,7 +46,8 @@ def is_same(earlier: str, later: str) -> bool:
     >>> is_same("8:noon", "8@night:"), is_same("8@noon:", "9@noon:")
     (False, False)
     """
-    (size, stamp), (later_size, later_stamp) = _parsed(earlier), _parsed(later)
+    size, stamp = _parsed(earlier)
+    later_size, later_stamp = _parsed(later)
     is_generated = is_recent(earlier) and is_recent(later)
     return size == later_size and (is_generated or stamp == later_stamp)
 

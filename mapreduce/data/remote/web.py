@@ -57,7 +57,7 @@ class _ExactRequest(ClientRequest):
     def __init__(self, method: str, url: URL, **options: Any) -> None:
         server = URL(f"{url.scheme}://{url.raw_authority}")
         target = _NOT_IN_URLS.sub(
-            lambda found: quote(found[0], errors="surrogateescape"), url.raw_path_qs
+            lambda match: quote(match[0], errors="surrogateescape"), url.raw_path_qs
         )
         super().__init__(method, URL(f"{server}{target}", encoded=True), **options)
 
@@ -109,10 +109,11 @@ class WebFileSystem(HTTPFileSystem):  # type: ignore[misc]
         """Stream a whole file in one request, whatever size was reported for it earlier."""
         response = sync(self.loop, self._response, "GET", url)
         try:
-            encoding, blocks = _encoding(response), self._body(response)
+            encoding = _encoding(response)
+            blocks = self._body(response)
             if not encoding or encoding == _codec_by_name(file_name(url)):
                 yield from blocks
-            elif codec := next((one for one in SUFFIXES.values() if one == encoding), None):
+            elif codec := next((name for name in SUFFIXES.values() if name == encoding), None):
                 yield from decompress(codec, blocks, url)
             else:
                 raise JobError(
@@ -130,10 +131,12 @@ class WebFileSystem(HTTPFileSystem):  # type: ignore[misc]
         asked = f"bytes={start}-{stop - 1}"
         response = sync(self.loop, self._response, "GET", url, {"Range": asked})
         try:
-            told = response.headers.get("Content-Range", "")
-            sent = _CONTENT_RANGE.fullmatch(told)
+            header = response.headers.get("Content-Range", "")
+            sent = _CONTENT_RANGE.fullmatch(header)
             if not sent or (int(sent[1]), int(sent[2])) != (start, size_bytes):
-                raise OSError(f"asked for {asked} of {size_bytes}, its server sent {told or 'all'}")
+                raise OSError(
+                    f"asked for {asked} of {size_bytes}, its server sent {header or 'all'}"
+                )
             if encoding := _encoding(response):
                 raise OSError(f"its server sent a range in the encoding {encoding!r}")
             yield from self._body(response)
