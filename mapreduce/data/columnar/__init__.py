@@ -1,22 +1,23 @@
-"""The table path of a `Dataset`: its items travel as columns of Apache Arrow.
+"""Columnar execution of a `Dataset`, on Arrow arrays. Read `tables.py` first.
 
-    tables     `ItemTable`, which stands for many items
-    stream     `TableStream`, the items of a task, and the one way back to rows
-    arrays     which columns a table may have; their bytes           needs pyarrow
-    filters    expressions of pyarrow as conditions
-    vectors    between Arrow and numpy                               these need numpy too
-    groups     equal keys and their order
-    hashing    the partitions of keys
-    folds      counts, sums, means and extremes
-    joins      the rows that match
-    parsing    from texts to the types that a user names
-    printing   lines of CSV and TSV
+    tables     `ItemTable`, many items stored as columns
+    stream     `TableStream`, a task's tables, and the fallback to rows
+    arrays     validating, concatenating and serializing columns     needs pyarrow
+    filters    pyarrow expressions as filter conditions
+    vectors    conversions between Arrow and NumPy                   these need NumPy too
+    groups     grouping and sorting keys
+    hashing    assigning keys to partitions
+    folds      counts, sums, means, minimums and maximums
+    joins      matching the rows of two tables
+    parsing    converting strings to the types that a user names
+    printing   formatting CSV and TSV lines
 
-Rows are the specification. A kernel gives exactly the items that the loop over rows would give, or
-raises `NeedsRows`. docs/internals/shuffle.md#tables-of-a-dataset explains the design.
+Row-by-row execution defines the correct result. A *kernel*, a function on whole columns,
+either returns exactly that result or raises `NeedsRows`.
+docs/internals/shuffle.md#tables-of-a-dataset explains the design.
 
-Use the modules below `stream` as `columnar.folds`. They are then imported at their first use, so a
-pipeline without tables needs neither library.
+Access the modules listed after `stream` as attributes, as in `columnar.folds`. They are then
+imported on first use, so a pipeline without tables needs neither library.
 """
 
 import importlib

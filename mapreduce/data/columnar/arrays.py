@@ -1,4 +1,4 @@
-"""The columns of an `ItemTable`: which it may have, how tables are joined, and their bytes.
+"""Validates, concatenates and serializes the columns of an `ItemTable`.
 
     table = MARK stream
 
@@ -42,7 +42,10 @@ nulls = pyarrow.nulls
 
 
 def rows_in(table: Any, *, in_pandas: bool) -> ItemTable:
-    """The rows of a table or record batch of pyarrow. `in_pandas` is for times="pandas"."""
+    """Convert an Arrow table or record batch to an `ItemTable` of rows, or raise `NeedsRows`.
+
+    `in_pandas` is True if the action has times="pandas".
+    """
     names = table.schema.names
     if len(set(names)) != len(names) or not names:
         raise NeedsRows
@@ -60,8 +63,10 @@ def carried_row(named: Mapping[str, Any], *, in_pandas: bool) -> dict[str, Colum
 
 
 def carried(name: str, column: Any) -> Column:
-    """An array with the same values that all kernels take: categories become their values. Raises
-    `NeedsRows` unless each value can become a Python object of the column's type."""
+    """Normalize a column to one plain array that all kernels accept, decoding categories.
+
+    Raises `NeedsRows` unless every value converts exactly to a Python object.
+    """
     try:
         if _is_refused(column.type):
             raise NeedsRows(f"the column {name!r} has the type {column.type}")
@@ -83,14 +88,15 @@ def has_time_strings(name: str) -> NeedsRows:
 
 
 def _is_refused(kind: Any) -> bool:
-    if types.is_dictionary(kind):  # rows have the nanoseconds of categories as pandas' objects
+    # In rows, nanosecond categories become pandas objects. Decoding would change that.
+    if types.is_dictionary(kind):
         return _is_refused(kind.value_type) or not columns.is_plain(kind.value_type)
     inner = (kind.field(at).type for at in range(kind.num_fields))
     return any(test(kind) for test in _REFUSED) or any(map(_is_refused, inner))
 
 
 def convert(name: str, column: Column, function: Callable[[Any], Any]) -> Column:
-    """The result of a pure function for each value. It is called once for equal values."""
+    """Map a pure function over a column, calling it once per distinct value."""
     try:
         encoded = column.dictionary_encode("encode")
         results = list(map(function, values(encoded.dictionary)))
@@ -103,7 +109,7 @@ def convert(name: str, column: Column, function: Callable[[Any], Any]) -> Column
 
 
 def layout_of(items: Sequence[Any]) -> Layout:
-    """Columns for some items that are alike. Raises `NeedsRows` unless they hold them exactly."""
+    """Convert items of one structure to columns. Raises `NeedsRows` if a value would change."""
     first = items[0]
     classes = set(map(type, items))
     if classes == {tuple} and len(set(map(len, items))) == 1:
@@ -136,7 +142,11 @@ def check_keys(named: Mapping[str, Column], *, allows_nan: bool = False) -> None
 
 
 def telling_values(column: Column) -> list[Any]:
-    """Values with the classes and the range of all."""
+    """Return a few representative values of a column.
+
+    These are the first value, None if there are nulls, and the extremes of integers or
+    timestamps.
+    """
     valid = column.drop_null()
     found = values(valid.slice(0, 1)) + [None] * bool(column.null_count)
     if len(valid) and (types.is_integer(column.type) or types.is_timestamp(column.type)):
@@ -146,7 +156,7 @@ def telling_values(column: Column) -> list[Any]:
 
 
 def bits(column: Column) -> Column:
-    """A column in which only identical values are equal."""
+    """View a float column as integers, so that only bit-identical values compare equal."""
     return column.view(f"int{column.type.bit_width}") if types.is_floating(column.type) else column
 
 
@@ -154,7 +164,7 @@ def bits(column: Column) -> Column:
 
 
 def concatenate(tables: Sequence[ItemTable]) -> ItemTable:
-    """One table with the items of all. Raises `NeedsRows` if no columns can hold them."""
+    """Concatenate tables. Raises `NeedsRows` if their columns are incompatible."""
     first = tables[0]
     if len(tables) == 1:
         return first
@@ -172,7 +182,7 @@ def concatenate(tables: Sequence[ItemTable]) -> ItemTable:
 
 
 def choose(name: str, mask: Column, if_true: Column, if_false: Column) -> Column:
-    """For each place, the value of one of two columns."""
+    """Select each value from `if_true` or `if_false`, according to `mask`."""
     try:
         return pyarrow.compute.if_else(mask, *_of_one_type([if_true, if_false]))
     except UNFIT as error:
@@ -180,15 +190,16 @@ def choose(name: str, mask: Column, if_true: Column, if_false: Column) -> Column
 
 
 def without_items(table: ItemTable) -> ItemTable:
-    """An empty table of the same types. Unlike a slice, it keeps no memory."""
+    """Return an empty table of the same types. Unlike a slice, it keeps no buffers alive."""
     return ItemTable(table.shape, [nulls(0, column.type) for column in table.columns], 0)
 
 
 def _of_one_type(chunks: Sequence[Column]) -> list[Column]:
-    """Raises TypeError unless the types differ only in what Python's values don't show."""
+    """Cast arrays to one type. Raises TypeError if Python values would show the difference."""
     if all(chunk.type == chunks[0].type for chunk in chunks):
         return list(chunks)
-    # Writers name the items of a list differently. Such types are equal, but their hashes are not.
+    # Normalize first: list types whose item fields have different names compare equal but
+    # have different hashes.
     kinds = {canonical(chunk.type) for chunk in chunks} - {pyarrow.null()}
     common = kinds if len(kinds) == 1 else set(map(_widest, kinds))
     if len(common) > 1:

@@ -11,24 +11,27 @@ from pyarrow import types
 from mapreduce.data.columnar.tables import Column
 from mapreduce.errors import JobError
 
-try:  # The public module imports pandas, in each process that runs tasks.
+try:  # Prefer the private module: the public one would import pandas in every task process.
     from pyarrow import _acero as acero
 except ImportError:
     from pyarrow import acero
 
 _STAND_INS = (pyarrow.string(), pyarrow.bool_(), pyarrow.float64(), pyarrow.timestamp("us"))
-"""A batch of rows in which a field is always None does not tell its type, and few kernels take a
-column without one. Any type that the expression takes will do."""
+"""The types to try for a column that is all None in a batch.
+
+Such a column has the null type, which few kernels accept. Any type that the expression
+accepts will do.
+"""
 _REMEDIES = {
     "FieldRef": "check the name; if only some rows have that field, name it in read(columns=...)",
     "string": "convert strings with read(types=...)",
 }
-"""By a part of pyarrow's message."""
+"""Advice for the user, keyed by a substring of pyarrow's error message."""
 _USE_SQL = 'write the condition in SQL, as in filter("price <= 19.99")'
 
 
 def fields_in(condition: Any) -> tuple[str, ...]:
-    """The names of the fields that an expression uses, and of their nested fields.
+    """Return the names of the fields, including nested ones, that an expression uses.
 
     >>> from pyarrow.compute import field
     >>> fields_in((field("kind") == "error") & (field("unit price") > 5))
@@ -38,7 +41,7 @@ def fields_in(condition: Any) -> tuple[str, ...]:
 
 
 def risks_of(condition: Any, table: Any) -> Iterator[str]:
-    """Why the result for these columns may be wrong, each as the end of a warning."""
+    """Yield the reasons why a condition may be wrong on this table, to complete a warning."""
     if any(name.startswith("divide") for name in _nodes(condition, "call")):
         yield f"drops the remainder if a batch has only integers to divide: {_USE_SQL}"
     for field in table.schema:
@@ -47,12 +50,15 @@ def risks_of(condition: Any, table: Any) -> Iterator[str]:
 
 
 def _nodes(condition: Any, kind: str) -> tuple[str, ...]:
-    """pyarrow shows an expression's tree only in its pickle, as metadata with repeated keys."""
+    """Return the names of an expression's nodes of one `kind`, such as "call".
+
+    pyarrow exposes the tree only in the expression's pickle, as metadata with repeated keys.
+    """
     _, (serialized,) = condition.__reduce__()
     schema = pyarrow.ipc.open_file(serialized).schema
     try:
         listing = schema.to_string(truncate_metadata=False, element_size_limit=len(serialized))
-    except TypeError:  # older versions have no such limit
+    except TypeError:  # older versions of pyarrow lack `element_size_limit`
         listing = schema.to_string(truncate_metadata=False)
     return tuple(re.findall(rf"^{kind}: '(.*?)'$", listing, re.MULTILINE | re.DOTALL))
 
@@ -63,7 +69,7 @@ def _has_decimals(kind: Any) -> bool:
 
 
 def mask_of(condition: Any, table: Any, size: int) -> Column:
-    """True for the rows to keep. Raises `JobError` if the expression does not fit the columns."""
+    """Evaluate a condition to a boolean mask. Raises `JobError` if the columns don't suit it."""
     named = {
         name: column.cast(column.type.value_type) if types.is_dictionary(column.type) else column
         for name, column in zip(table.column_names, table.columns)

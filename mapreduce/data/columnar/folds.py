@@ -1,8 +1,8 @@
-"""Counts, sums, means and extremes for the groups of a table: `mapreduce.values.aggregates` in
-columns.
+"""Grouped aggregation of columns: the columnar version of `mapreduce.values.aggregates`.
 
-Partial results have layouts whose items are the partial results of rows, so a reduce task can mix
-both. Sums are exact. The partial sum of floats is a list of terms that is rounded only at the end.
+Partial results convert to the same Python objects as those computed from rows, so a reduce
+task can mix both. Sums are exact: a partial sum of floats is a list of terms that is rounded
+only at the end.
 """
 
 import math
@@ -21,11 +21,11 @@ from mapreduce.data.columnar.tables import Column, Layout, Made, NeedsRows
 from mapreduce.data.columnar.vectors import Vector, column_of, validity_of, vector_of
 
 _FLOAT_LIMIT = 2.0**900
-"""No sum of smaller floats overflows."""
+"""The largest float magnitude that is summed in columns. Below it, no sum can overflow."""
 
 
 def count(column: Column | None, groups: Groups) -> Column:
-    """The number of values that are not null; without a column, that of the rows."""
+    """Count each group's non-null values, or its rows if `column` is None."""
     return column_of(_counts(column, groups))
 
 
@@ -40,7 +40,10 @@ def _has_values(column: Column, groups: Groups) -> Vector:
 
 
 def _value_of_each(column: Column, groups: Groups) -> Column:
-    """The partial result of "count_distinct". The column is a part of the key of these groups."""
+    """Return each group's first value, as the partial result of "count_distinct".
+
+    The column is part of the grouping key here, so each group has only one distinct value.
+    """
     return vectors.take([column], groups.firsts)[0]
 
 
@@ -65,7 +68,7 @@ def maximum(column: Column, groups: Groups) -> Column:
 
 
 def _extreme(column: Column, groups: Groups, *, is_greatest: bool) -> Column:
-    """Of equal values, such as 0.0 and -0.0, the first."""
+    """Return each group's minimum or maximum. In a tie, as of 0.0 and -0.0, the first wins."""
     if types.is_nested(column.type):
         raise NeedsRows(f"has the type {column.type}")
     codes = codes_of_column(column)
@@ -82,7 +85,10 @@ def _extreme(column: Column, groups: Groups, *, is_greatest: bool) -> Column:
 
 
 def total(column: Column, groups: Groups) -> Column:
-    """The exact sums; null for a group without values. Those of floats are lists of terms."""
+    """Return each group's exact sum, or null if it has no values.
+
+    A sum of floats is returned unrounded, as a list of terms.
+    """
     kind = column.type
     has_values = _has_values(column, groups)
     if types.is_null(kind):
@@ -98,7 +104,7 @@ def total(column: Column, groups: Groups) -> Column:
 
 
 def running_total(column: Column, groups: Groups) -> Column:
-    """`total`, but floats are added in their order and rounded each time, as by a combiner."""
+    """Sum like `total`, but add floats in order with rounding, as a combiner does."""
     if types.is_floating(column.type):
         return column_of(numpy.bincount(groups.numbers, vector_of(column), groups.count))
     return total(column, groups)
@@ -118,7 +124,7 @@ def _check_sums(column: Column, groups: Groups, limit: int | Fraction) -> None:
 
 
 def _total_of_decimals(column: Column, groups: Groups, has_values: Vector) -> Column:
-    """Long addition, digit by digit."""
+    """Sum each group's decimals exactly, by long addition of their 32-bit digits."""
     scale = column.type.scale
     is_wide = types.is_decimal256(column.type)
     kind = pyarrow.decimal256(76, scale) if is_wide else pyarrow.decimal128(38, scale)
@@ -135,7 +141,7 @@ def _total_of_decimals(column: Column, groups: Groups, has_values: Vector) -> Co
 
 
 def _terms(floats: Vector, numbers: Vector, has_values: Vector) -> Column:
-    """For each group, a few floats other than zero with the exact sum of its floats."""
+    """Return for each group a short list of nonzero floats that add up to its exact sum."""
     layers = []
     lengths = numpy.zeros(len(has_values), "int64")
     for sums in _sums_of_layers(floats, numbers, len(has_values)):
@@ -150,8 +156,10 @@ def _terms(floats: Vector, numbers: Vector, has_values: Vector) -> Column:
 
 
 def _sums_of_layers(floats: Vector, numbers: Vector, groups: int) -> Iterator[Vector]:
-    """Splits the floats into layers, from their highest bits down. Within a layer every sum is
-    exact, because its floats are multiples of one power of two and leave room for the carries.
+    """Split floats into layers of bits, from high to low, and yield each layer's group sums.
+
+    Sums within a layer are exact, because its floats are multiples of one power of two and
+    leave spare bits for the carries.
 
     Source: Rump, Ogita and Oishi, "Accurate floating-point summation" (2008), ExtractVector.
     """
@@ -174,7 +182,7 @@ def _sums_of_layers(floats: Vector, numbers: Vector, groups: int) -> Iterator[Ve
 
 
 def _final_total(totals: Column, groups: Groups) -> Column:
-    """The sums of some results of `total`. Floats are rounded once, as by `math.fsum`."""
+    """Combine partial sums from `total`. Floats are rounded once, as by `math.fsum`."""
     if not types.is_large_list(totals.type):
         return total(totals, groups)
     has_values = _has_values(totals, groups)
@@ -183,7 +191,8 @@ def _final_total(totals: Column, groups: Groups) -> Column:
     lengths = vector_of(terms.value_lengths())
     owners = numpy.arange(groups.count).repeat(lengths)
     sums = numpy.bincount(owners, vector_of(terms.flatten()), groups.count).astype("float64")
-    long = numpy.flatnonzero(lengths > 2)  # the sum of two floats is rounded once anyway
+    # Only sums of three or more terms need fsum, because one addition rounds only once.
+    long = numpy.flatnonzero(lengths > 2)
     sums[long] = list(map(math.fsum, vectors.take([terms], long)[0].to_pylist()))
     return column_of(sums, has_values)
 
@@ -193,7 +202,7 @@ def _final_total(totals: Column, groups: Groups) -> Column:
 
 def _partial_mean(column: Column, groups: Groups) -> Made:
     if types.is_integer(column.type) or types.is_boolean(column.type):
-        column = column.cast(pyarrow.float64(), safe=False)  # as `math.fsum` does
+        column = column.cast(pyarrow.float64(), safe=False)  # round like `math.fsum`
     return Made("mean", (count(column, groups), total(column, groups)))
 
 
@@ -213,7 +222,10 @@ def _final_mean(partials: Made, groups: Groups) -> Column:
 
 
 class Fold(NamedTuple):
-    """A result of `aggregate`. The message of a `NeedsRows` continues the name of the column."""
+    """A columnar aggregate function: a step for partial results, and a step to combine them.
+
+    If either raises `NeedsRows`, the message is worded to follow the column's name.
+    """
 
     partial: Callable[[Column, Groups], Layout]
     final: Callable[[Layout, Groups], Column]

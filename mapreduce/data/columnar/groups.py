@@ -1,8 +1,7 @@
-"""Which keys of a table are equal, and their order: that of
-`mapreduce.values.canonical.comparable`.
+"""Groups and sorts a table's keys, in the order of `mapreduce.values.canonical.comparable`.
 
-Arrow's own rules differ for nulls, NaN and -0.0. So each key becomes an integer, its *code*: equal
-keys have equal codes, and lesser keys lesser ones. All else is arithmetic on codes.
+Arrow's own rules differ for nulls, NaN and -0.0. So each key is mapped to an integer, its
+*code*, that preserves equality and order. Grouping and sorting then work on the codes.
 """
 
 import functools
@@ -18,46 +17,48 @@ from mapreduce.data.columnar.tables import Column, ItemTable, Same
 from mapreduce.data.columnar.vectors import Vector, column_of, starts_of, validity_of, vector_of
 
 Directions = Iterable[bool] | None
-"""For each part of a key, True if it descends. None: any order will do."""
+"""A flag for each part of a key, True for descending. None means that order is irrelevant."""
 ASCENDING = itertools.repeat(False)
 DESCENDING = itertools.repeat(True)
 
 _SPAN_LIMIT = 1 << 62
 _PLACES_PER_ROW = 4
-"""Codes that are this close together index an array, which is faster than to sort or hash them."""
+"""The maximum range of codes per row for which a lookup array beats sorting or hashing."""
 _EARLY_ROWS = 32
-"""Mostly each group begins within so many times as many rows as there are groups."""
+"""How many rows per group `Groups.firsts` scans before it resorts to scanning all rows."""
 _SAMPLE_ROWS = 1 << 14
-"""So many rows show whether values repeat."""
+"""The number of rows that are sampled to estimate whether values repeat often."""
 _GREATEST = numpy.iinfo("int64").max
 
 
 class Codes(NamedTuple):
-    """Integers of 64 bits, from 0 to below `span`."""
+    """Keys encoded as 64-bit integers in `range(span)`, where equal keys have equal codes."""
 
     numbers: Vector
     span: int
     is_dense: bool = False
-    """True if each of these is known to occur."""
+    """True if every code in `range(span)` is known to occur."""
     former: Vector | None = None
-    """After `dense` has closed gaps, the code that each of these was before."""
+    """The original code for each new code, if `dense` renumbered them with a lookup array."""
 
     def order(self) -> Vector:
-        """The places of the codes from the least on. Equal ones keep their order."""
+        """Return the indexes that sort the codes stably in ascending order."""
         size = len(self.numbers)
         bits = size.bit_length()
         if self.span <= 1 << 8:
-            return self.numbers.astype("uint8").argsort(kind="stable")  # a radix sort
+            # NumPy uses a radix sort here
+            return self.numbers.astype("uint8").argsort(kind="stable")
         if self.span << bits > _SPAN_LIMIT:
-            order = self.numbers.argsort()  # which is stable if no two codes are equal
+            order = self.numbers.argsort()  # an unstable sort suffices if all codes differ
             return order if numpy.diff(self.numbers[order]).all() else self.dense().order()
-        # With its place in the lowest bits each code is unique, so the fastest sort is stable.
+        # Pack each row's index into the low bits. All values are then unique, so the fast
+        # unstable sort gives a stable result.
         packed = self.numbers << bits | numpy.arange(size)
         packed.sort()
         return packed & ((1 << bits) - 1)
 
     def dense(self) -> "Codes":
-        """Codes of the same order without gaps."""
+        """Renumber the codes consecutively from 0, preserving their order."""
         if self.is_dense:
             return self
         if self.span > _PLACES_PER_ROW * len(self.numbers):
@@ -76,14 +77,14 @@ class Codes(NamedTuple):
         return Codes(self.span - 1 - self.numbers, self.span, self.is_dense)
 
     def then(self, other: "Codes") -> "Codes":
-        """The codes of pairs."""
+        """Return the codes of a compound key, ordered by `self` and then by `other`."""
         if self.span * other.span > _SPAN_LIMIT:
             return self.dense().then(other.dense())
         return Codes(self.numbers * other.span + other.numbers, self.span * other.span)
 
 
 def codes_of(keys: ItemTable, directions: Directions) -> Codes:
-    """For keys that are values or flat tuples."""
+    """Encode keys, which are scalars or flat tuples, as integer codes."""
     parts = keys.layout if type(keys.layout) is tuple else (keys.layout,)
     each = []
     for part, descends in zip(parts, directions or ASCENDING):
@@ -130,7 +131,11 @@ def _of_numbers(numbers: Vector) -> Codes:
 
 
 def _ranks(numbers: Vector) -> Codes:
-    """A hash table beats a sort while it fits into the processor's caches."""
+    """Return the dense rank of each number.
+
+    Hashing is used if values repeat often, because it beats sorting while the hash table fits
+    in the CPU caches.
+    """
     if 2 * len(column_of(numbers[:_SAMPLE_ROWS]).unique()) < min(len(numbers), _SAMPLE_ROWS):
         return _by_hashing(column_of(numbers), is_ordered=True)
     different, ranks = numpy.unique(numbers, return_inverse=True)
@@ -144,7 +149,7 @@ def _are_integers(keys: ItemTable) -> bool:
 
 
 class Groups:
-    """The groups of equal keys in a table that is not empty, numbered in the order of the keys.
+    """The groups of equal keys in a non-empty table; in key order if `directions` is given.
 
     >>> groups = Groups(ItemTable.of(pyarrow.array([2.5, -0.0, None, 0.0]), 4), ASCENDING)
     >>> groups.numbers.tolist(), list(groups.keys)
@@ -157,7 +162,10 @@ class Groups:
         self.numbers, self.count = codes.numbers, codes.span
         """The group of each row, and the number of groups."""
         self._distances = codes.former if directions is None and _are_integers(keys) else None
-        """Of each group's key from the least one. They spare the search for first rows."""
+        """For integer keys, each group's key minus the smallest key.
+
+        `keys` uses these to rebuild the keys without searching for each group's first row.
+        """
 
     @functools.cached_property
     def sizes(self) -> Vector:
@@ -165,7 +173,7 @@ class Groups:
 
     @functools.cached_property
     def firsts(self) -> Vector:
-        """The place of each group's first row."""
+        """The index of each group's first row."""
         size = len(self.numbers)
         if (early := _EARLY_ROWS * self.count) < size:
             firsts = self.first_of(numpy.arange(early))
@@ -183,27 +191,28 @@ class Groups:
         return ItemTable.of(column_of(self._distances + least).cast(column.type), self.count)
 
     def first_of(self, places: Vector) -> Vector:
-        """For each group, the first of some ascending places that is in it; -1 if none is."""
+        """Return each group's first row among the ascending indexes `places`, or -1."""
         numbers = self.numbers if len(places) == len(self.numbers) else self.numbers[places]
         firsts = numpy.full(self.count, -1)
-        firsts[numbers[::-1]] = places[::-1]  # the last assignment stays
+        firsts[numbers[::-1]] = places[::-1]  # reversed, because the last assignment wins
         return firsts
 
     def order(self) -> Vector:
-        """The places of all rows, group by group."""
+        """Return the indexes of all rows, sorted by group."""
         if self.count == len(self.numbers):
             return self.firsts
         return Codes(self.numbers, self.count).order()
 
     def largest(self) -> tuple[object, int]:
-        """The key with the most rows, and their number."""
+        """Return the key of the largest group, and its number of rows."""
         group = self.sizes.argmax()
         return self._keys.item(int((self.numbers == group).argmax())), int(self.sizes[group])
 
 
 def divide(table: ItemTable, numbers: Vector, span: int) -> Iterator[tuple[int, ItemTable]]:
-    """Each of the `numbers` that occurs, with the items that have it."""
-    ordered = table.take(Codes(numbers, span).order())  # a column stays in the cache meanwhile
+    """Split a table by each item's entry in `numbers`, yielding (number, its items)."""
+    # Reorder each column in one pass, while it is in the CPU cache, and then slice.
+    ordered = table.take(Codes(numbers, span).order())
     sizes = numpy.bincount(numbers, minlength=span)
     for number, (start, size) in enumerate(zip(starts_of(sizes).tolist(), sizes.tolist())):
         if size:
@@ -211,13 +220,13 @@ def divide(table: ItemTable, numbers: Vector, span: int) -> Iterator[tuple[int, 
 
 
 def first_pairs(pairs: ItemTable) -> ItemTable:
-    """The first pair of each key."""
+    """Keep only the first pair of each key."""
     groups = Groups(pairs.keys)
     return pairs if groups.count == pairs.size else pairs.take(groups.firsts)
 
 
 def largest(keys: ItemTable, count: int) -> Vector:
-    """The places of the `count` largest keys, as from `heapq.nlargest`."""
+    """Return the indexes of the `count` largest keys, in the order of `heapq.nlargest`."""
     numbers, span, *_ = codes_of(keys, DESCENDING)
     last = min(count, keys.size) - 1
     candidates = numpy.flatnonzero(numbers <= numpy.partition(numbers, last)[last])

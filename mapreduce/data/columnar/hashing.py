@@ -1,5 +1,8 @@
-"""`mapreduce.values.portable_hash` for the keys of a table. A key must have the same partition in a
-table as in a pair, because one task may have rows while another has tables."""
+"""Partitions a table's keys: the columnar version of `mapreduce.values.portable_hash`.
+
+Both must give a key the same partition, because one task may process rows while another
+processes tables. The hash is the CRC-32 of the key's serialized bytes, called its *form*.
+"""
 
 import functools
 from zlib import crc32
@@ -17,19 +20,19 @@ from mapreduce.data.formats.arrow.column_types import family
 from mapreduce.values.portable_hash import written
 
 _HASHED_KEYS = 1 << 14
-"""So many forms of keys are in memory at a time."""
+"""The number of keys that are serialized for hashing at a time, to limit memory."""
 _SHORT_BYTES = 40
-"""For longer forms, a call of zlib for each is faster."""
+"""The longest serialized key to hash with NumPy. For longer keys, calling zlib is faster."""
 
 
 def partitions_of(keys: ItemTable, partitions: int) -> Vector:
-    """The partition of each key."""
+    """Return the partition number of each key."""
     if _are_integers(keys.layout):
         hashes = _hashes_of_integers(vector_of(keys.layout).astype("int64", copy=False))
         if keys.layout.null_count:
             hashes[~vectors.validity_of(keys.layout)] = crc32(written(None))
     elif Groups(first := keys.slice(0, _HASHED_KEYS)).count == first.size:
-        hashes = _hashes(keys)  # keys hardly repeat, as after a fold
+        hashes = _hashes(keys)  # no key repeats in the sample, so skip deduplication
     else:
         groups = Groups(keys)
         hashes = _hashes(groups.keys)[groups.numbers]
@@ -42,7 +45,7 @@ def _hashes(keys: ItemTable) -> Vector:
 
 
 def _checksums(forms: Column) -> Vector:
-    """Short forms are summed together, byte by byte from their ends: see `_terms`."""
+    """Return the CRC-32 of each byte string. Short strings are vectorized: see `_terms`."""
     lengths = vector_of(pyarrow.compute.binary_length(forms))
     if not 0 < (longest := lengths.max()) <= _SHORT_BYTES:
         return numpy.fromiter(map(crc32, forms.to_pylist()), "uint32")
@@ -57,7 +60,7 @@ def _checksums(forms: Column) -> Vector:
 
 
 def _forms(layout: Layout, size: int) -> Column:
-    """`written` of each key."""
+    """Serialize each key to the same bytes as `portable_hash.written`."""
     if type(layout) is Same:
         return _repeat(written(layout.value), size)
     if type(layout) is tuple:
@@ -88,11 +91,11 @@ def _repeat(value: bytes, size: int) -> Column:
 
 
 # Integers ----------------------------------------------------------------------------------------
-# The form of an integer is the letter i, and then as many bytes as it needs, the highest first.
+# An integer is serialized as the letter i and then as many big-endian bytes as it needs.
 
 
 def _are_integers(layout: Layout) -> bool:
-    """True for a column of integers whose forms have at most eight bytes."""
+    """Return whether `layout` is a column of integers that serialize to at most eight bytes."""
     if not isinstance(layout, pyarrow.Array) or not types.is_integer(layout.type):
         return False
     ends = pyarrow.compute.min_max(layout).as_py().values()
@@ -126,7 +129,10 @@ def _hashes_of_integers(integers: Vector) -> Vector:
 
 @functools.cache
 def _terms(distance: int) -> Vector:
-    """CRC-32 is linear: the checksum of some bytes is that of as many zeros, XOR a term for each
-    byte. The term depends only on the byte's value and on its `distance` from the end."""
+    """Return the CRC-32 contribution of each byte value at `distance` bytes from the end.
+
+    CRC-32 is linear: a message's checksum is the checksum of as many zeros, XORed with one
+    such term for each byte.
+    """
     checksums = [crc32(bytes([byte]) + bytes(distance)) for byte in range(256)]
     return numpy.array([checksum ^ checksums[0] for checksum in checksums], "uint32")

@@ -1,7 +1,8 @@
 """Joins tables of pairs, in the order of `mapreduce.dataset.shuffles.joins`.
 
-Only the codes of keys and the places of rows are joined; then the values are taken. So values may
-have any type, and a result that is far larger than its sides comes in portions.
+The join is computed on integer key codes and row indexes, and the values are fetched
+afterwards. So values may have any type, and a result far larger than its inputs can be
+produced in chunks.
 """
 
 from collections.abc import Iterator
@@ -16,17 +17,17 @@ from mapreduce.data.columnar.tables import Column, ItemTable, Layout, Made, Same
 from mapreduce.data.columnar.vectors import Vector, column_of, starts_of
 
 ABSENT = Same(None)
-"""The values of a side that no item of a result has."""
+"""The layout of a join side that is missing from every item of a result table."""
 _PLACES_BYTES = 64
-"""What an item of a result needs while its places are computed."""
+"""The working memory per result item for computing its row indexes."""
 
 
 class _Side(NamedTuple):
-    """The values of one side. Those of a group are at `order[start : start + size]`."""
+    """One input of a join. A key group's row indexes are `order[start : start + size]`."""
 
     values: ItemTable
     order: Vector
-    """It ends with -1, where groups without values start."""
+    """The row indexes sorted by group, followed by a -1 at which empty groups start."""
     starts: Vector
     sizes: Vector
 
@@ -50,9 +51,12 @@ class _Side(NamedTuple):
 def merge(
     rights: ItemTable, lefts: ItemTable, groups: Groups, how: str, block: int, budget_bytes: int
 ) -> Iterator[ItemTable]:
-    """Pairs (key, (left value, right value)), group by group. `groups` are those of the keys of
-    `rights` and then of `lefts`. Within a group, each `block` of left values meets each of right
-    values in turn."""
+    """Join two tables of values, yielding pairs (key, (left, right)) in group order.
+
+    `groups` covers the keys of `rights` followed by those of `lefts`. Within a group, the
+    order is that of a block nested loop: each `block` left values meet each `block` right
+    values.
+    """
     right = _Side.of(rights, groups.numbers[: rights.size], groups.count)
     left = _Side.of(lefts, groups.numbers[rights.size :], groups.count)
     heights = numpy.maximum(left.sizes, how == "outer")
@@ -71,7 +75,7 @@ def merge(
 
 
 def look_up(pairs: ItemTable, small: ItemTable, how: str, budget_bytes: int) -> Iterator[ItemTable]:
-    """Pairs (key, (value, value of `small`)), in the order of `pairs`."""
+    """Join `pairs` with a small table into (key, (value, small value)), keeping their order."""
     groups = Groups(arrays.concatenate([small.keys, pairs.keys]))
     other = _Side.of(small.values, groups.numbers[: small.size], groups.count)
     return _matches(pairs, groups.numbers[small.size :], other, how, budget_bytes)
@@ -81,7 +85,8 @@ def _matches(
     pairs: ItemTable, numbers: Vector, other: _Side, how: str, budget_bytes: int
 ) -> Iterator[ItemTable]:
     counts = numpy.maximum(other.sizes, how != "inner")[numbers]
-    is_one_each = bool((counts == 1).all())  # as for a foreign key: the pairs need no copy
+    # If each pair yields one result, as with a foreign key, the pairs need not be copied.
+    is_one_each = bool((counts == 1).all())
     own_bytes = vectors.widths_of(() if is_one_each else pairs.columns, pairs.size)
     other_bytes = other.widths()
     for places, number in _count_through(counts, budget_bytes):
@@ -94,21 +99,21 @@ def _matches(
 
 
 def presence(side: Layout, size: int, is_present: bool = True) -> Column:
-    """For one side of a result: True for the items that have it, or for those that don't."""
+    """Return a mask of the join results in which `side` is present, or else absent."""
     if type(side) is Made:
         return column_of(vectors.vector_of(side.parts[0]) == is_present)
     return column_of(numpy.full(size, (where_present(side) is not None) == is_present))
 
 
 def where_present(side: Layout) -> Layout | None:
-    """The values of one side of a result, with nulls where it is absent; None if it always is."""
+    """Return a join side's values, null where it is absent, or None if it is always absent."""
     if type(side) is Made:
         return side.parts[1]
     return None if type(side) is Same and side == ABSENT else side
 
 
 def _count_through(counts: Vector, budget_bytes: int) -> Iterator[tuple[Vector, Vector]]:
-    """Each place of `counts` with each number below its count, in portions.
+    """Enumerate (i, j) for every j in `range(counts[i])`, as pairs of arrays in chunks.
 
     >>> [one.tolist() for one in next(_count_through(numpy.array([2, 0, 1]), 1000))]
     [[0, 0, 2], [0, 1, 0]]
@@ -127,7 +132,10 @@ def _count_through(counts: Vector, budget_bytes: int) -> Iterator[tuple[Vector, 
 
 
 def _cell(number: Vector, height: Vector, width: Vector, block: int) -> tuple[Vector, Vector]:
-    """The row and column of a cell in a rectangle that is counted through in squares of `block`."""
+    """Return the row and column of the `number`th cell of a grid traversed tile by tile.
+
+    The grid is `height` by `width`, and the tiles are `block` by `block`.
+    """
     if (widest := width.max()) <= block:
         return (number, 0) if widest == 1 else numpy.divmod(number, width)
     band, number = numpy.divmod(number, block * width)

@@ -1,8 +1,9 @@
 """Converts columns of strings to the types that `Dataset.read(types=)` names.
 
-Arrow and Python disagree on odd texts: only Arrow reads 0x1F, only Python reads +5. So a kernel
-gets the texts of a strict grammar, and Python converts the others. The first value of a column
-chooses the grammar, because a column has one number of decimal places and one time zone.
+Arrow and Python disagree on unusual strings: only Arrow reads 0x1F, and only Python reads +5.
+So Arrow converts the strings that match a strict grammar, and Python converts the rest. The
+first value of a column selects the grammar, because a column has one number of decimal places
+and one time zone.
 """
 
 import contextlib
@@ -23,7 +24,7 @@ from mapreduce.data.formats.arrow.column_casts import UNFIT
 from mapreduce.data.formats.arrow.column_types import DECIMAL_DIGITS
 
 Parser = Callable[[str], Any]
-"""Raises `ValueError` or `ArithmeticError` for a text that does not fit."""
+"""A function that converts a string, or raises `ValueError` or `ArithmeticError`."""
 
 _INTEGER = r"-?[1-8]?\d{1,18}"
 _FLOAT = r"-?(?:\d{1,30}(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d\d?)?"
@@ -38,16 +39,16 @@ _CAUSES: dict[type, str] = {
     datetime: "its times differ in their offsets from UTC",
     time: "a time of day has an offset from UTC",
 }
-"""Why no column holds values of a class. One always does for the other classes."""
+"""For each Python type, why its values may not fit one Arrow column. Other types always fit."""
 
 
 class _Form(NamedTuple):
-    """Texts that Arrow converts as Python does."""
+    """A pattern for strings that Arrow converts to `type` exactly as Python would."""
 
     grammar: str
     type: Any
     prepare: Callable[[Column], Column] = lambda texts: texts
-    """Makes of the texts what Arrow can cast to the type."""
+    """A function that rewrites the strings into something that Arrow can cast to `type`."""
 
 
 def is_text(column: Column) -> bool:
@@ -55,7 +56,7 @@ def is_text(column: Column) -> bool:
 
 
 def with_nulls(texts: Column, nulls: Sequence[str]) -> Column:
-    """The column with null in the place of these texts."""
+    """Replace the strings listed in `nulls` with null."""
     if not nulls:
         return texts
     if len(nulls) == 1:
@@ -86,7 +87,7 @@ def to_check(texts: Column, parser: Parser, grammar: str = "") -> Iterator[str]:
 
 
 def parse(name: str, texts: Column, parser: Parser, grammar: str = "") -> tuple[Column, list[int]]:
-    """Convert a string column, and return it with the places of the strings that `parser` refuses.
+    """Convert a string column, and return it with the indexes of the rejected strings.
 
     The refused strings become null. A parser that accepts less than Arrow needs a `grammar` for the
     strings that Arrow may convert. Raises `NeedsRows` if no column holds the values exactly.
@@ -111,14 +112,14 @@ def parse(name: str, texts: Column, parser: Parser, grammar: str = "") -> tuple[
 
 
 def all_but(places: Sequence[int], size: int) -> Column:
-    """A mask that leaves out some places."""
+    """Return a boolean mask that is true except at the indexes `places`."""
     is_kept = numpy.ones(size, bool)
     is_kept[places] = False
     return column_of(is_kept)
 
 
 def _choose_form(name: str, texts: Column, parser: Parser) -> _Form | None:
-    """The form of the first text that fits, if any does."""
+    """Choose the pattern and type from the first string that `parser` accepts, if any."""
     for text in map(str, texts):
         if (value := _parse_or_none(parser, text)) is not None:
             if (form := _form_of(value, text)) is None:
@@ -151,7 +152,7 @@ def _form_of(value: Any, text: str) -> _Form | None:
 
 
 def _decimal_form(places: int) -> _Form | None:
-    """Without -0, whose sign a column would lose."""
+    """Return the form of decimals with this many places, excluding -0, which Arrow lacks."""
     if not 0 <= places < DECIMAL_DIGITS:
         return None
     whole = rf"(?:\d|-[1-9])\d{{0,{DECIMAL_DIGITS - places - 1}}}"
@@ -161,7 +162,10 @@ def _decimal_form(places: int) -> _Form | None:
 
 
 def _zoned_form(moment: datetime) -> _Form | None:
-    """The zone is an offset, also for UTC: its name would come back as a `ZoneInfo`."""
+    """Return the form of timestamps that have the same UTC offset as `moment`.
+
+    Even UTC is typed as an offset, because a named zone would be read back as a `ZoneInfo`.
+    """
     if (found := _OFFSET.search(moment.isoformat())) is None:
         return None
     offset = found[0]
@@ -179,8 +183,11 @@ def _on_first_day(times: Column) -> Column:
 
 
 def _all_match(texts: Column, grammar: str) -> bool:
-    """One search through all texts is several times as fast as one in each. The byte between them
-    is not part of any UTF-8."""
+    """Return whether every string in the column matches `grammar`.
+
+    The strings are joined with the byte FF, which never occurs in UTF-8, because one regex
+    search is several times as fast as a search per string.
+    """
     bounds = columns.of_integers([0, len(texts)], 32)
     listed = pyarrow.ListArray.from_arrays(bounds, texts.view(pyarrow.binary()))
     joined = pyarrow.compute.binary_join(listed, strings.of_bytes([b"\xff"])[0])
@@ -208,7 +215,7 @@ def _parse_or_none(parser: Parser, text: str) -> Any:
 
 
 def _without(texts: Column, mask: Column) -> Column:
-    # With a null scalar, older pyarrow (such as 17) garbles the texts of a slice.
+    # Pass a null array: with a null scalar, older pyarrow (such as 17) garbles sliced strings.
     return pyarrow.compute.if_else(mask, pyarrow.nulls(len(texts), texts.type), texts)
 
 

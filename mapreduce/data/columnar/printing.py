@@ -1,7 +1,7 @@
-"""Writes columns as lines of CSV or TSV, with the bytes that their rows would get.
+"""Formats columns as CSV or TSV lines, byte for byte as the row writers would.
 
-A field is the `str` of its value. Kernels print the values for which Arrow has that text, or nearly
-that. Python prints the others.
+A field is the `str` of its value. Arrow formats the values for which its output equals that
+string or is easily corrected. Python formats the rest.
 """
 
 import functools
@@ -21,18 +21,18 @@ from mapreduce.data.formats.arrow.columns import values
 _LEAST_PLAIN, _MOST_PLAIN = 1e-4, 1e10
 """Between these, neither Arrow nor Python prints a float with an exponent."""
 _PLAIN_PLACES = range(7)
-"""The same for the places of a decimal."""
+"""The numbers of decimal places at which neither Arrow nor Python prints an exponent."""
 
 
 def csv_lines(columns: Sequence[Column], delimiter: str, escapes: Mapping[str, str]) -> bytes:
-    r"""`escapes` are replaced within quotes, in their order.
+    r"""Format columns as CSV lines, applying `escapes` in order inside quoted fields.
 
     >>> csv_lines([pyarrow.array([2.0, None]), pyarrow.array(["a", '5" x'])], ",", {'"': '""'})
     b'2.0,a\n,"5"" x"\n'
     """
     empty = strings.scalar("")
     fields = [_quote(_texts_of(column).fill_null(empty), delimiter, escapes) for column in columns]
-    if len(fields) == 1:  # a blank line would not be a row
+    if len(fields) == 1:  # quote a lone empty field, because readers skip blank lines
         is_empty = pyarrow.compute.equal(fields[0], empty)
         fields = [pyarrow.compute.if_else(is_empty, strings.scalar('""'), fields[0])]
     return _join(fields, delimiter)
@@ -44,8 +44,10 @@ def tsv_lines(columns: Sequence[Column], escapes: Mapping[str, str], none: str) 
 
 
 def with_prefix(column: Column, prefix: str, *, where: str, unless: str) -> Column:
-    """The texts of a column, with `prefix` before those that match only the pattern `where`. A
-    column of numbers stays as it is."""
+    """Format a column as strings, and prefix those that match `where` but not `unless`.
+
+    A numeric column is returned unchanged.
+    """
     if family(column.type) == "number":
         return column
     texts = _texts_of(column)
@@ -85,7 +87,10 @@ def _signs_in(texts: Column, signs: Iterable[str]) -> list[str]:
 
 
 def _texts_of(column: Column) -> Column:
-    """The `str` of each value but null. Raises `NeedsRows` for bytes, which are an error."""
+    """Format each non-null value as `str` would.
+
+    Raises `NeedsRows` for bytes, so that the row writer reports the error.
+    """
     kind = column.type
     if family(kind) == "bytes":
         raise NeedsRows
@@ -118,7 +123,7 @@ def _of_floats(column: Column) -> Column:
 
 
 def _of_times(column: Column, in_seconds: object, in_microseconds: object) -> Column:
-    """Python prints a fraction only if there is one."""
+    """Format times as Python does, with a fraction of a second only if it is not zero."""
     try:
         return column.cast(in_seconds).cast(pyarrow.string())
     except pyarrow.ArrowInvalid:

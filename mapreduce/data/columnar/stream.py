@@ -1,7 +1,8 @@
-"""`TableStream`: the items of a task, while they are in tables.
+"""`TableStream`, a task's stream of items in columnar form.
 
-**There is one way back to rows: to iterate.** Code that knows nothing of tables does that anyway.
-Code that knows them does it from the first table for which a kernel raises `NeedsRows`.
+**Iterating is the only way to fall back to rows.** Code that is unaware of tables simply
+iterates. Code that handles tables starts iterating at the first table for which a kernel
+raises `NeedsRows`.
 """
 
 import functools
@@ -15,26 +16,29 @@ from mapreduce.data import batching, columnar
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 
 MOST_BYTES = 1 << 30
-"""The limit of a table whatever the memory is. A column of strings can't have 2 GiB."""
+"""The size limit of a table regardless of memory, as a string column must stay below 2 GiB."""
 
 Items = Iterator[Any]
 Part = Iterable[Any]
-"""Some items: a table, or an iterator of rows."""
+"""A segment of a `TableStream`: either an `ItemTable` or an iterator of rows."""
 
 
 @functools.cache
 def has_kernels() -> bool:
-    """False in an installation with pyarrow alone."""
+    """Return whether NumPy, which the columnar kernels need besides pyarrow, is installed."""
     return importlib.util.find_spec("numpy") is not None
 
 
 class TableStream(Iterator[Any]):
-    """An iterator over the items in `parts`. Read either the items or the parts."""
+    """An iterator over the items in `parts`, each of which is a table or an iterator of rows.
+
+    Consume either the items or `parts`, not both.
+    """
 
     def __init__(
         self, parts: Iterable[Part], context: Context, *, has_rows_last: bool = False
     ) -> None:
-        """`has_rows_last`: no part follows the first one that has rows."""
+        """Wrap `parts`. `has_rows_last` promises that only the last part can be rows."""
         self._has_rows_last = has_rows_last
         self.parts = iter(parts)
         self.context = context
@@ -49,9 +53,12 @@ class TableStream(Iterator[Any]):
     def flat_map(
         self, of_table: Callable[[Any], Iterable[Part]], of_rows: Callable[[Items], Items] = iter
     ) -> "TableStream":
-        """The parts that `of_table` returns for each table. Once a call has raised `NeedsRows`, or
-        a part has rows, `of_rows` gets all remaining items. Only the call may raise that: once
-        its first part is passed on, there is no way back."""
+        """Return a stream of the parts that `of_table` returns for each table.
+
+        After a call raises `NeedsRows`, or at the first part that is rows, all remaining
+        items go to `of_rows` instead. `of_table` may raise `NeedsRows` only when called, not
+        while its result is iterated, because parts that were passed on can't be taken back.
+        """
 
         def parts() -> Iterator[Part]:
             for part in self.parts:
@@ -60,7 +67,7 @@ class TableStream(Iterator[Any]):
                 except NeedsRows as reason:
                     yield of_rows(self._back_to_rows([part], reason))
                     return
-                del part  # the results may be much smaller
+                del part  # free the input table, which may be much larger than the results
                 yield from (one for one in results if not isinstance(one, ItemTable) or one.size)
 
         return TableStream(parts(), self.context, has_rows_last=True)
@@ -68,22 +75,24 @@ class TableStream(Iterator[Any]):
     def map(
         self, of_table: Callable[[Any], Part], of_rows: Callable[[Items], Items] = iter
     ) -> "TableStream":
-        """`flat_map` with one part for each table."""
+        """Transform the stream like `flat_map`, where `of_table` returns a single part."""
         return self.flat_map(lambda table: [of_table(table)], of_rows)
 
     def map_rows(self, of_rows: Callable[[Items], Items]) -> "TableStream":
-        """The tables as they are, and what `of_rows` makes of each other part."""
+        """Apply `of_rows` to each part that is rows, and pass tables through unchanged."""
         parts = (of_rows(one) if isinstance(one, Iterator) else one for one in self.parts)
         return TableStream(parts, self.context)
 
     def map_parts(self, of_part: Callable[[Part], Part]) -> "TableStream":
-        """`of_part` must give a table for a table, and rows for rows."""
+        """Apply `of_part` to each part. It must map tables to tables and rows to rows."""
         parts = map(of_part, self.parts)
         return TableStream(parts, self.context, has_rows_last=self._has_rows_last)
 
     def gather(self, share: int, enough_items: float = float("inf")) -> "TableStream":
-        """The same items in tables of up to 1/`share` of the task's memory: each call of a kernel
-        has a fixed cost."""
+        """Combine tables until they take 1/`share` of the task's memory or `enough_items`.
+
+        Larger tables are faster because each kernel call has a fixed cost.
+        """
         budget_bytes = min(MOST_BYTES, self.context.memory_bytes // share)
 
         def cut(table: ItemTable) -> tuple[Iterable[ItemTable], ItemTable | None]:
@@ -92,7 +101,7 @@ class TableStream(Iterator[Any]):
         return self._recut(cut, enough_items, budget_bytes)
 
     def batch(self, size: int, budget_bytes: int) -> "TableStream":
-        """The same items in tables of `size`, as `batching.batches` cuts rows. 0: no budget."""
+        """Regroup items into tables of `size` items, within `budget_bytes` unless it is 0."""
 
         def cut(table: ItemTable) -> tuple[Iterable[ItemTable], ItemTable | None]:
             fitting = -(-table.size * budget_bytes // table.object_bytes) or size
@@ -103,7 +112,7 @@ class TableStream(Iterator[Any]):
         return self._recut(cut, size, budget_bytes or MOST_BYTES)
 
     def reduce(self, shrink: Callable[[ItemTable], ItemTable]) -> "TableStream":
-        """A single part. `shrink` drops items that don't matter from the tables so far."""
+        """Fold the stream into one part, calling `shrink` to drop items after each table."""
         return self._recut(lambda table: ((), shrink(table)), 1, batching.BATCH_BYTES)
 
     def _recut(
@@ -112,13 +121,16 @@ class TableStream(Iterator[Any]):
         enough_items: float,
         enough_bytes: int,
     ) -> "TableStream":
-        """Joins tables until they are large enough. `cut` returns what to pass on, and to keep."""
+        """Concatenate tables until they are large enough, then split them with `cut`.
+
+        `cut` returns the tables to pass on, and a remainder to carry over.
+        """
 
         def parts() -> Iterator[Part]:
             held: list[Any] = []
             ready: Iterable[ItemTable]
             size = size_bytes = 0
-            for part in itertools.chain(self.parts, [None]):  # None: the end
+            for part in itertools.chain(self.parts, [None]):  # None marks the end
                 held += [] if part is None else [part]
                 try:
                     if part is None:
@@ -136,14 +148,14 @@ class TableStream(Iterator[Any]):
                 held = [kept] if kept else []
                 size, size_bytes = (kept.size, kept.size_bytes) if kept else (0, 0)
                 yield from ready
-                del ready  # before the next tables are read
+                del ready  # free the memory before the next tables are read
 
         return TableStream(parts(), self.context, has_rows_last=True)
 
     def _back_to_rows(self, taken: list[Part], reason: NeedsRows) -> Items:
         self.context.reasons_for_rows.update(reason.args)
         if self._has_rows_last and len(taken) == 1 and isinstance(taken[0], Iterator):
-            return taken[0]  # with its class, such as `Copies`
+            return taken[0]  # unwrapped, to preserve an iterator class such as `Copies`
         return itertools.chain.from_iterable(itertools.chain(taken, self.parts))
 
 

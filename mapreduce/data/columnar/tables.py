@@ -1,12 +1,13 @@
-"""`ItemTable`: many items of one form, with a column in the place of each value.
+"""`ItemTable`, which stores many items of the same structure as Arrow columns.
 
 The *layout* of a table looks like one of its items:
 
     {"id": ids, "name": names}              rows
     (ids, (Same(True), {"id": ids}))        pairs such as (7, (True, {"id": 7}))
 
-So an operation on a table reads like the one on an item. Only the Python values of a column count,
-not its type: the types to write travel beside it, as for rows (`mapreduce.api.known_types`).
+So code that transforms a table looks like code that transforms an item. Only a column's
+Python values matter, not its Arrow type: the output types are tracked separately, as they are
+for rows (`mapreduce.api.known_types`).
 """
 
 import functools
@@ -20,40 +21,42 @@ from mapreduce.data.dicts import dicts_of
 from mapreduce.values.partials import Partial, PartialTotal
 
 MARK = b"Columns\0"
-"""The first bytes of a serialized table. Every pickle begins with 0x80."""
+"""The first bytes of a serialized table, which tell it from a pickle (first byte 0x80)."""
 DECODED_ITEMS = 4096
-"""At most so many items of a table are Python objects at a time."""
+"""The maximum number of a table's items that are converted to Python objects at a time."""
 
 Column = Any
 """A `pyarrow.Array` that `arrays.carried` has accepted."""
 Layout = Any
-"""A `Column`, `Same`, `Made`, or a tuple or dict of layouts."""
+"""The structure of a table's items: a `Column`, `Same`, `Made`, or a tuple or dict of these."""
 Shape = Any
-"""A layout as plain data, with the number of each column in its place."""
+"""A layout as plain data, in which each column is replaced by its index."""
 
 
 class NeedsRows(Exception):
-    """A table can't give the result that its rows would give. The message tells the user why. It is
-    empty if the rows are going to raise their own error."""
+    """Raised to fall back to rows when a columnar operation can't match their result.
+
+    The message tells the user why. It is empty if the rows are going to raise their own error.
+    """
 
 
 @dataclass(frozen=True)
 class Same:
-    """The same value in each item."""
+    """A layout node for a constant: every item has this value."""
 
     value: Any
 
 
 @dataclass(frozen=True)
 class Made:
-    """What one of `_MAKERS` makes of the values of `parts`."""
+    """A layout node for objects that a function in `_MAKERS` builds from the values of `parts`."""
 
     maker: Literal["optional", "total", "mean"]
     parts: tuple[Layout, ...]
 
 
 def _terms(total: Any) -> tuple[Any, ...]:
-    """The terms of a sum from `folds`. Zeros are left out there."""
+    """Convert a partial sum from `folds` to a tuple of terms. An empty list means 0.0."""
     return () if total is None else tuple(total or [0.0]) if type(total) is list else (total,)
 
 
@@ -66,7 +69,7 @@ _MAKERS: dict[str, Callable[..., Any]] = {
 
 @dataclass(frozen=True, eq=False)
 class ItemTable:
-    """Stands for `size` items. To iterate over it makes them.
+    """A sequence of `size` items stored as columns. Iterating creates the Python objects.
 
     >>> import pyarrow
     >>> ids = pyarrow.array([7, None])
@@ -91,12 +94,12 @@ class ItemTable:
 
     @functools.cached_property
     def size_bytes(self) -> int:
-        """An item counts at least a byte, so that a budget also limits tables without columns."""
+        """The columns' size; at least a byte per item, so that budgets limit any table."""
         return max(self.size, sum(int(column.nbytes) for column in self.columns))
 
     @property
     def object_bytes(self) -> int:
-        """About the size of the items as Python objects."""
+        """The estimated size of the items as Python objects."""
         return self.size_bytes + self.size * (len(self.columns) + 1) * batching.OBJECT_BYTES
 
     @property
@@ -107,27 +110,30 @@ class ItemTable:
         return self.size
 
     def with_layout(self, layout: Layout) -> "ItemTable":
-        """As many items of another form."""
+        """Return a table with the same number of items and a different layout."""
         return ItemTable.of(layout, self.size)
 
     @functools.cached_property
     def keys(self) -> "ItemTable":
-        """Of a table of pairs."""
+        """The keys of this table of pairs, as a table."""
         return self.with_layout(self.pair()[0])
 
     @property
     def values(self) -> "ItemTable":
-        """Of a table of pairs."""
+        """The values of this table of pairs, as a table."""
         return self.with_layout(self.pair()[1])
 
     def pair(self) -> tuple[Layout, Layout]:
-        """The layouts of the keys and of the values."""
+        """Return the key and value layouts. Raises `NeedsRows` if the items are not tuples."""
         if type(self.layout) is not tuple:
             raise NeedsRows
         return self.layout
 
     def row(self, needed: Iterable[str] = ()) -> dict[str, Column]:
-        """The columns of the items as rows (`tabular.as_row`), among which are the `needed`."""
+        """Return the columns by field name. Pairs have the fields `key` and `value`.
+
+        Raises `NeedsRows` if a `needed` field is absent, or if a field is not a plain column.
+        """
         layout = self.layout
         row = layout if type(layout) is dict else dict(zip(("key", "value"), self.pair()))
         if any(name not in row for name in needed):
@@ -146,11 +152,11 @@ class ItemTable:
         return (self.slice(start, start + size) for start in range(0, self.size, size))
 
     def divide(self, budget_bytes: int) -> Iterator["ItemTable"]:
-        """Slices of about `budget_bytes`."""
+        """Split the table into slices of about `budget_bytes`."""
         return self.slices(batching.fitting(self.size, self.size_bytes, budget_bytes))
 
     def take(self, places: Any) -> "ItemTable":
-        """The items at `places`, an array of numpy. For -1 each column has a null."""
+        """Return the items at the indexes `places`. Index -1 gives a null in each column."""
         from mapreduce.data.columnar.vectors import take  # it needs numpy
 
         return ItemTable(self.shape, take(self.columns, places), len(places))
@@ -164,7 +170,7 @@ class ItemTable:
         return next(self.slice(place, place + 1)._decode())
 
     def portions(self) -> Iterator[Iterator[Any]]:
-        """The items, in portions that fit into memory."""
+        """Convert the items to Python objects, in chunks that fit in memory."""
         size = min(DECODED_ITEMS, batching.fitting(self.size, self.object_bytes))
         return map(ItemTable._decode, self.slices(size))
 
@@ -179,7 +185,10 @@ class ItemTable:
 
 
 def _shape_of(layout: Layout, numbered: dict[int, tuple[int, Column]]) -> Shape:
-    """Adds the columns to `numbered`, by their `id`: a key is mostly a field of its row too."""
+    """Return a layout's shape, and collect its columns in `numbered`.
+
+    Columns are deduplicated by `id`, because a key is usually also a field of its row.
+    """
     match layout:
         case Same(value):
             return "same", value
@@ -206,7 +215,7 @@ def _layout_of(shape: Shape, columns: Sequence[Any]) -> Layout:
 
 
 def _items_of(layout: Layout, size: int) -> Iterable[Any]:
-    """For a layout whose columns are lists."""
+    """Assemble the items of a layout whose columns have been converted to Python lists."""
     match layout:
         case Same(value):
             return itertools.repeat(value, size)

@@ -1,4 +1,4 @@
-"""Between the columns of Arrow and the vectors of numpy, mostly without a copy.
+"""Converts between Arrow columns and NumPy arrays (*vectors*), usually without copying.
 
 These functions work on buffers, because pyarrow's own conversions import pandas.
 """
@@ -15,14 +15,17 @@ from mapreduce.data.formats.arrow.column_casts import item_type
 from mapreduce.data.formats.arrow.column_types import family
 
 Column = Any
-"""An array of pyarrow."""
+"""A `pyarrow.Array`."""
 Vector = Any
-"""An array of numpy."""
+"""A `numpy.ndarray`."""
 
 
 def vector_of(column: Column) -> Vector:
-    """The booleans, numbers or times of a column, with 0 for a null. Don't change them. A decimal
-    is a row of 32-bit digits in two's complement, the lowest first."""
+    """Return a column of booleans, numbers or times as a NumPy array, with 0 for nulls.
+
+    The result may share memory with the column, so don't modify it. A decimal becomes a row
+    of 32-bit digits in two's complement, least significant first.
+    """
     if types.is_boolean(column.type):
         return vector_of(column.cast(pyarrow.uint8())).view(bool)
     kind = column.type
@@ -41,7 +44,7 @@ def validity_of(column: Column) -> Vector:
 
 
 def column_of(vector: Vector, is_valid: Vector | None = None, kind: Any = None) -> Column:
-    """The reverse of `vector_of`."""
+    """Convert a NumPy array to an Arrow column, with nulls where `is_valid` is False."""
     data = _bitmap(vector) if vector.dtype == bool else _buffer(vector)
     kind = pyarrow.from_numpy_dtype(vector.dtype) if kind is None else kind
     return pyarrow.Array.from_buffers(kind, len(vector), [_validity(is_valid), data])
@@ -76,12 +79,12 @@ def _offsets(lengths: Vector) -> Any:
 
 
 def starts_of(lengths: Vector) -> Vector:
-    """Where each of some consecutive runs begins."""
+    """Return the start index of each of several consecutive runs with these lengths."""
     return lengths.cumsum() - lengths
 
 
 def take(columns: Sequence[Column], places: Vector) -> list[Column]:
-    """The values at `places`; null for -1."""
+    """Select the values at the indexes `places` from each column. Index -1 gives null."""
     places = numpy.asarray(places, "int64")
     indices = column_of(places, places >= 0)
     return [pyarrow.compute.take(column, indices, boundscheck=False) for column in columns]
@@ -91,8 +94,9 @@ def take(columns: Sequence[Column], places: Vector) -> list[Column]:
 
 
 def widths_of(columns: Sequence[Column], size: int) -> Vector:
-    """About the bytes of each item. An average would not do where a large item is repeated."""
-    widths = sorted(map(_widths, columns), key=numpy.ndim)  # numbers add up faster
+    """Estimate each item's size in bytes. An average would mislead if a large item repeats."""
+    # Put the scalar widths first, because they are cheaper to add than arrays.
+    widths = sorted(map(_widths, columns), key=numpy.ndim)
     return numpy.broadcast_to(sum(widths, 1), size)
 
 
@@ -114,7 +118,7 @@ def _widths(column: Column) -> Vector | int:
 
 
 def portions(widths: Vector, budget_bytes: int) -> Iterator[slice]:
-    """Consecutive items with these `widths`, about `budget_bytes` at a time."""
+    """Yield slices of consecutive items whose sizes `widths` total about `budget_bytes`."""
     ends = widths.cumsum(dtype="int64")
     start = 0
     while start < len(widths):

@@ -1,21 +1,21 @@
 """SQL expressions for `filter` and `with_columns`. DuckDB parses and evaluates them.
 
-    paths        the fields that an expression names, and which of them no row has
-    expression   `Expression`, the plain data that tasks get
-    database     the connection                                   these need DuckDB and pyarrow
-    purity       what an expression must not contain
-    nulls        where the type of a null can't change a result
-    comparisons  the warning that a string is compared with a number
-    parsing      from a text to an `Expression`, at the call
-    input_types  the types of fields
-    results      the types of results
-    evaluation   an expression on columns
-    by_rows      an expression on rows, whose values may differ in type
+    paths        references to fields, and the search for misspelt ones
+    expression   `Expression`, the parsed form that is sent to tasks
+    database     the DuckDB connection                            these need DuckDB and pyarrow
+    purity       rejects expressions that depend on more than their row
+    nulls        finds where the type of a null can't change a result
+    comparisons  warns when a string is compared with a number
+    parsing      turns SQL into an `Expression` when the pipeline is built; read this first
+    input_types  chooses the SQL types of fields
+    results      converts results to storable types
+    evaluation   evaluates an expression on columns
+    by_rows      evaluates an expression on rows, whose values may differ in type
 
 **A result depends on its row alone**, never on the batch, the clock or the machine.
 
-Other packages use those that need DuckDB as `sql.parsing`. They are then imported at
-their first use, with an error that says what to install.
+Other packages access the modules that need DuckDB as attributes, as in `sql.parsing`. They
+are then imported on first use, with an error that says what to install.
 """
 
 import importlib
@@ -39,7 +39,10 @@ def __getattr__(name: str) -> ModuleType:
 
 
 def check_libraries() -> None:
-    """Earlier versions of DuckDB have another parse tree, and other results for times."""
+    """Raise `JobError` unless pyarrow and DuckDB 2.0 or later are installed.
+
+    Earlier versions of DuckDB have a different parse tree, and different results for times.
+    """
     try:
         version = importlib.import_module("duckdb").__version__
     except ImportError:

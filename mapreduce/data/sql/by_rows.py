@@ -1,8 +1,9 @@
-"""Evaluates an expression on rows.
+"""Evaluates a SQL expression on Python rows.
 
-In one column, 3 would become 3.0 beside 0.5, and its result would depend on its neighbour. So rows
-are evaluated together only if their values have the same full types. Where `nulls` allows it, a
-null counts as a value of its field, its *stand-in*.
+In one column, 3 would become 3.0 beside 0.5, so a row's result would depend on its
+neighbours. Rows are therefore evaluated together only if their values have exactly the same
+types. Where the rules in `nulls` allow it, a null is grouped and typed like an example value
+of its field, called its *stand-in*.
 """
 
 import contextlib
@@ -31,14 +32,14 @@ from mapreduce.errors import JobError
 from mapreduce.values.snapshots import are_plain
 
 MANY_QUERIES = 64
-"""With more for one batch, the queries take several times as long as all else."""
+"""The number of queries per batch above which they dominate the run time, and we warn."""
 
 Rules = Mapping[Path, str]
-"""Those of `nulls`."""
+"""For each field path, the rule from `nulls` that says which type its nulls may be given."""
 
 _JSON_SCALARS = frozenset([bool, int, float, str])
 _ONE_TYPE = frozenset([NoneType, bool, float, str, bytes, date])
-"""The classes whose values all have the same type."""
+"""The Python classes that always map to the same Arrow type, whatever the value."""
 
 
 def evaluate(
@@ -49,7 +50,10 @@ def evaluate(
     *,
     in_pandas: bool = False,
 ) -> list[Any]:
-    """The result for each row. `in_pandas` is for times="pandas". Raises `JobError`."""
+    """Return the expression's result for each row, or raise `JobError`.
+
+    `in_pandas` is True if the action has times="pandas".
+    """
     names = dict.fromkeys(itertools.chain.from_iterable(rows))
     spellings = Counter(map(lower, names))
     rules = dict(expression.null_rules)
@@ -79,14 +83,16 @@ def evaluate(
         return results
 
     if rules and all(spellings[name] <= 1 for name in expression.fields):
-        # A stand-in may not suit the other values of its row. Only a row's own error counts.
+        # Giving nulls a borrowed type saves queries, but that type may clash with the rest of
+        # a row. After an error, retry with the real values so that only real errors are
+        # raised.
         with contextlib.suppress(JobError):
             return compute([field.with_stand_ins() for field in fields])
     return compute([field.values for field in fields])
 
 
 def _places(kinds: list[list[object]], size: int) -> dict[tuple[object, ...], list[int]]:
-    """The places of the rows that have each combination of their fields' `kinds`."""
+    """Group row indexes by their combination of field types. `kinds` has a list per field."""
     alike = defaultdict(list)
     for at, combination in enumerate(zip(*kinds) if kinds else [()] * size):
         alike[combination].append(at)
@@ -117,13 +123,16 @@ class _Field:
         return _with_stand_ins(self.values, self._at, self._paths, self._rules)
 
     def kinds(self, stand_ins: list[Any]) -> list[object]:
-        """Equal for rows that can share a column; False for those that need none."""
+        """Return a type key for each row's value, or False if the row lacks this field.
+
+        Rows with equal keys can share a column.
+        """
         kinds = map(_full_type, stand_ins) if self._whole is None else itertools.repeat(True)
         each = zip(self._rows, stand_ins, kinds)
         return [(value is not None or self.name in row) and kind for row, value, kind in each]
 
     def column(self, places: Sequence[int], stand_in: Any) -> Column:
-        """The values at some places, with the type of `stand_in`."""
+        """Build a column of the values at the indexes `places`, typed like `stand_in`."""
         if self._whole is not None:
             return self._whole.take(columns.of_integers(places))
         if stand_in is None:
@@ -140,12 +149,14 @@ class _Field:
 
 
 def _narrowed(value: Any, at: Path, paths: Paths, rules: Rules) -> Any:
-    """Without nested fields that no path leads to. They would divide batches, and may have values
-    that no column can hold."""
+    """Return a value without the nested fields that the expression does not use.
+
+    Their types would split batches needlessly, and their values may not fit any column.
+    """
     if type(value) not in (dict, list) or (() in paths and rules.get(at) != nulls.PRESENCE):
         return value
     if not (below := branches(paths)):
-        return True  # only its presence matters
+        return True  # the expression only tests whether this value is null
     if type(value) is dict and ITEM not in below:
         return {
             name: _narrowed(value[name], (*at, step), below[step], rules)
@@ -158,7 +169,10 @@ def _narrowed(value: Any, at: Path, paths: Paths, rules: Rules) -> Any:
 
 
 def _with_stand_ins(values: list[Any], at: Path, paths: Paths, rules: Rules) -> list[Any]:
-    """The `_narrowed` values of the path `at`, with a stand-in for each null that has a rule."""
+    """Replace nulls at or below the path `at` with example values, where `rules` allow it.
+
+    The `values` must have passed through `_narrowed`. The examples only determine types.
+    """
     if not (below := branches(paths)):
         if at not in rules:
             return values
@@ -178,7 +192,7 @@ def _with_stand_ins(values: list[Any], at: Path, paths: Paths, rules: Rules) -> 
 
 
 def _full_type(value: Any) -> object:
-    """Equal only for values that get the same type, each in a column of its own."""
+    """Return a key that is equal only for values whose inferred Arrow types are the same."""
     if (kind := type(value)) in _ONE_TYPE:
         return kind
     if kind is int:
@@ -194,7 +208,10 @@ def _full_type(value: Any) -> object:
 
 
 def _values(column: Column, in_pandas: bool) -> list[Any]:
-    """Elsewhere one such time makes strings of its whole column, and so of its neighbours."""
+    """Convert a result column to Python. Raises ValueError for a time that doesn't fit.
+
+    Converting the whole column to strings, as readers do, would let one row affect the others.
+    """
     if not all(columns.is_exact(one, in_pandas=in_pandas) for one in columns.times_in(column)):
         raise ValueError(
             "a result is a time with nanoseconds, or with a year that Python lacks: cast it with "

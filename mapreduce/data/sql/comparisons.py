@@ -9,7 +9,10 @@ from mapreduce.data.sql.paths import Path
 
 
 def warnings(expression: Expression, used: Mapping[Path, Column]) -> Iterator[str]:
-    """`used` has the flat columns that the expression names."""
+    """Yield a warning if the expression compares a string with a number.
+
+    `used` maps the field paths in the expression to their columns.
+    """
     families: dict[Path | str, str] = {path: family(column.type) for path, column in used.items()}
     sides = ({families.get(one, one) for one in operands} for operands in expression.comparisons)
     if any({"text", "number"} <= found for found in sides):

@@ -1,4 +1,4 @@
-"""The one door to DuckDB: a database in memory that has no files, downloads or threads."""
+"""All access to DuckDB: an in-memory database without files, downloads or extra threads."""
 
 import contextlib
 import json
@@ -15,10 +15,10 @@ VERSION = duckdb.__version__
 Error = duckdb.Error
 BinderError = duckdb.BinderException
 Node = dict[str, Any]
-"""A part of a parse tree. Expressions have a "class"."""
+"""A node of DuckDB's parse tree. Nodes that are expressions have the key "class"."""
 
 MOST_DEPTH = 1000
-"""DuckDB's limit for operations within each other. `a + b + c` is `(a + b) + c`."""
+"""DuckDB's limit on expression nesting. Chains count too: `a + b + c` is `(a + b) + c`."""
 TOO_DEEP = (
     f"an expression has fewer than {MOST_DEPTH:,} levels, and each term of a sum adds one: group "
     "the terms in parentheses, or write list_sum([a, b, c])"
@@ -48,7 +48,7 @@ def _connection() -> Any:
 
 
 def query(text: str, values: Mapping[str, Any] | None = None) -> Any:
-    """A relation. It knows its `types`, and is computed when it is read."""
+    """Return a lazy DuckDB relation, whose `types` are available without running the query."""
     return _connection().sql(text, params=values or None)
 
 
@@ -60,10 +60,11 @@ def first_column(relation: Any) -> Any:
 
 @contextlib.contextmanager
 def table_of(columns: Mapping[str, Any], size: int) -> Iterator[str]:
-    """The name by which queries can read these columns."""
+    """Register columns as a temporary DuckDB table, and yield its quoted name."""
     columns = columns or {_TABLE: pyarrow.nulls(size)}
     table = pyarrow.Table.from_arrays(list(columns.values()), list(columns))
-    # For a table itself, DuckDB would use pyarrow's scanner, with its threads and with pandas.
+    # Register only the stream interface. Given a `pyarrow.Table`, DuckDB would use pyarrow's
+    # scanner, which starts threads and imports pandas.
     _connection().register(_TABLE, SimpleNamespace(__arrow_c_stream__=table.__arrow_c_stream__))
     try:
         yield f'"{_TABLE}"'
@@ -72,7 +73,7 @@ def table_of(columns: Mapping[str, Any], size: int) -> Iterator[str]:
 
 
 def cause(error: Exception | str) -> str:
-    """A message without our query, lists of overloads, and advice on settings."""
+    """Shorten a DuckDB error by removing our query, overload lists and advice on settings."""
     if "max_expression_depth" in str(error):
         return TOO_DEEP
     ends = r'\n\nLINE |\n\tCandidate|\nPossible solutions|(, or|\sUse) "?SET '
@@ -81,7 +82,7 @@ def cause(error: Exception | str) -> str:
 
 
 def statements(text: str) -> list[Node]:
-    """The parse trees of a query. Raises ValueError for bad syntax."""
+    """Return the parse tree of each SQL statement. Raises ValueError for bad syntax."""
     serialize = "select json_serialize_sql($text::text, skip_null := true, skip_empty := true)"
     tree = _decode(query(serialize, {"text": text}).fetchall()[0][0])
     if tree["error"]:
@@ -90,7 +91,7 @@ def statements(text: str) -> list[Node]:
 
 
 def _decode(text: str) -> Any:
-    """`json.loads` at any depth. The tree of a long sum exceeds Python's limit of recursion."""
+    """Parse JSON of any depth, because a long sum's tree exceeds Python's recursion limit."""
     with contextlib.suppress(RecursionError):
         return json.loads(text)
     unclosed: list[list[Any]] = [[]]
@@ -106,12 +107,12 @@ def _decode(text: str) -> Any:
 
 
 def count_tokens(text: str) -> int:
-    """The number of names, constants and signs. It takes a hundredth of the time of parsing."""
+    """Count the tokens in SQL text, which is a hundred times as fast as parsing it."""
     return len(duckdb.tokenize(text))
 
 
 def children(tree: Any) -> Iterator[Node]:
-    """The expressions directly below a node."""
+    """Yield the expressions directly below a node of the parse tree."""
     for part in tree.values() if isinstance(tree, dict) else tree:
         if isinstance(part, dict) and "class" in part:
             yield part
@@ -120,7 +121,7 @@ def children(tree: Any) -> Iterator[Node]:
 
 
 def nodes(node: Node) -> Iterator[Node]:
-    """A node, and all expressions below it."""
+    """Yield a node and all expressions below it, in preorder."""
     waiting = [node]
     while waiting:
         yield (node := waiting.pop())
@@ -128,6 +129,6 @@ def nodes(node: Node) -> Iterator[Node]:
 
 
 def receiver(call: Node) -> list[str]:
-    """The names before the function in a call such as `who.name.upper()`."""
+    """Return the names before the function in a method call such as `who.name.upper()`."""
     names: list[str] = call["qualified_name"]["path"][:-1]
-    return [] if names == ["main"] else names  # the schema of DuckDB's functions
+    return [] if names == ["main"] else names  # "main" is DuckDB's schema, not a field

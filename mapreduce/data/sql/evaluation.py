@@ -1,7 +1,7 @@
-"""Evaluates an expression on columns of Apache Arrow.
+"""Evaluates a SQL expression on Arrow columns.
 
-DuckDB gets only the columns that the expression names, and only the result comes back. Other
-columns would not survive the trip: times would lose their zones.
+Only the columns that the expression uses are passed to DuckDB, and only the result is read
+back. A round trip would alter other columns: timestamps would lose their zones.
 """
 
 import contextlib
@@ -33,7 +33,7 @@ _OFFSETS = "::timestamp and ::date are only for times without an offset from UTC
 def of_table(
     expression: Expression, table: ItemTable, schemas: Sequence[Columns], warn: Warn
 ) -> Column:
-    """`evaluate` for a table whose rows have one of these exact columns."""
+    """Evaluate an expression on an `ItemTable` whose rows each have one of the `schemas`."""
     named = {
         name: FieldType(name, schemas).retype(column)
         for name, column in table.row().items()
@@ -43,18 +43,18 @@ def of_table(
 
 
 def result_type(expression: Expression, schema: Columns) -> str:
-    """The exact type of the results for rows with these exact columns, if they have one."""
+    """Return the type name of an expression's result for a schema, or `NO_TYPE` if unknown."""
     used = {name: kind for name, kind in schema.items() if lower(name) in expression.fields}
     try:
         return type_name(evaluate(expression, empty_columns(used), 0).type)
-    except JobError:  # values may have the types that it needs; if not, the first row fails
+    except JobError:  # the actual values may still suit the expression; if not, a task fails
         return NO_TYPE
 
 
 def evaluate(
     expression: Expression, columns: Mapping[str, Column], size: int, warn: Warn = None
 ) -> Column:
-    """The result for each of `size` rows. A field without a column is null. Raises `JobError`."""
+    """Evaluate an expression for `size` rows, or raise `JobError`. Absent fields are null."""
     used: dict[Path, Column] = {}
     null_types = {path: rule for path, rule in expression.null_rules if rule in nulls.EXAMPLES}
     with explained(expression, used):
@@ -64,7 +64,8 @@ def evaluate(
             column = pyarrow.nulls(size) if own is None else columns[own]
             column = cast(column, _completed(column.type, paths))
             used |= _leaves(column, (name,), paths)
-            named[name] = intervals.from_durations(column)  # else `day(took)` would be 0
+            # Split off whole days, or SQL's day() of a duration would always be 0.
+            named[name] = intervals.from_durations(column)
         kinds = [column.type for column in used.values()]
         with_typed_nulls = {
             name: cast(column, _with_null_types(column.type, (name,), null_types))
@@ -75,12 +76,14 @@ def evaluate(
         except BinderError:
             if not null_types:
                 raise
-            # In `day + coalesce(terms, 30)`, the null must not be a bigint.
+            # Retry with untyped nulls. In `day + coalesce(terms, 30)`, for example, DuckDB
+            # rejects a null that is typed as bigint.
             result = _compute(expression, named, size, kinds)
     if warn:
         for text in comparisons.warnings(expression, used):
             warn(text)
-    # For a null without a type, DuckDB claims that `gap + 1` is an int32.
+    # DuckDB guesses a type for expressions on untyped nulls, such as int32 for `x + 1`.
+    # Discard that guess if all results are null.
     is_guess = any(map(types.is_null, kinds)) and not expression.is_cast
     return pyarrow.nulls(size) if is_guess and result.null_count == size else result
 
@@ -92,7 +95,8 @@ def _compute(
 
     def query(named: Mapping[str, Column]) -> Column:
         with table_of(named, size) as table:
-            select = f"select {expression.text}\n as result from {table}"  # \n ends a comment
+            # The newline ends any SQL comment at the end of the expression.
+            select = f"select {expression.text}\n as result from {table}"
             return column_of(select, expression.values, keeps_decimals=keeps_decimals)
 
     try:
@@ -104,7 +108,10 @@ def _compute(
 
 
 def _is_zoned_ns(kind: Any) -> bool:
-    """DuckDB lacks some operations for this type, among them subtraction."""
+    """Return whether a type is a zoned nanosecond timestamp.
+
+    DuckDB lacks some operations for this type, including subtraction.
+    """
     return bool(types.is_timestamp(kind) and kind.tz and kind.unit == "ns")
 
 
@@ -120,7 +127,7 @@ def _in_us(times: Column) -> Column:
 
 @contextlib.contextmanager
 def explained(expression: Expression, used: Mapping[Path, Column]) -> Iterator[None]:
-    """Turns errors into a `JobError` with the types of the `used` fields, and a remedy."""
+    """Convert errors to a `JobError` that lists the `used` fields' types and a remedy."""
     try:
         yield
     except (Error, OSError, *UNFIT) as error:  # Arrow's streams raise OSError
@@ -134,11 +141,12 @@ def explained(expression: Expression, used: Mapping[Path, Column]) -> Iterator[N
 
 def _remedy(error: Exception, used: Mapping[Path, Any]) -> str:
     has_texts = any(family(kind) == "text" for kind in used.values())
-    if "convert string" in str(error) and not has_texts:  # try(...) would make all rows null
+    # Don't suggest try(...) here, because it would make every row null.
+    if "convert string" in str(error) and not has_texts:
         return "; the expression has a text where none fits: a typed field needs no nullif(..., '')"
     if not isinstance(error, BinderError):
         return "; try(...) gives null instead" if "Conversion Error" in str(error) else ""
-    if "lambda arrow" in str(error):  # its variable was taken for a field
+    if "lambda arrow" in str(error):  # the lambda's variable was mistaken for a field
         return ""
     if untyped := [dotted(path) for path, kind in used.items() if types.is_null(kind)]:
         return (
@@ -154,9 +162,10 @@ def _remedy(error: Exception, used: Mapping[Path, Any]) -> str:
 
 
 def _completed(kind: Any, paths: Paths) -> Any:
-    """A type that has all `paths`. The fields that it lacked are nulls."""
+    """Extend a type with null-typed fields so that all `paths` exist in it."""
     below = branches(paths)
-    may_be_flat = () in paths and max(map(len, paths)) < 2  # strings have items too
+    # A value that is used whole and indexed only one level deep may be a string.
+    may_be_flat = () in paths and max(map(len, paths)) < 2
     if types.is_null(kind) and not may_be_flat:
         kind = pyarrow.list_(kind) if ITEM in below else pyarrow.struct([])
     if family(kind) == "list" and ITEM in below:
@@ -182,7 +191,7 @@ def _with_null_types(kind: Any, at: Path, null_types: Mapping[Path, str]) -> Any
 
 
 def _leaves(column: Column, at: Path, paths: Paths) -> Iterator[tuple[Path, Column]]:
-    """The flat columns that the `paths` lead to."""
+    """Yield (path, flat column) for the parts of a nested column that `paths` refer to."""
     kind = column.type
     below = branches(paths)
     if types.is_struct(kind) and kind.num_fields:

@@ -1,4 +1,4 @@
-"""An expression that `parsing` has accepted. It is plain data, so reuse can fingerprint it."""
+"""A parsed and validated SQL expression. It is plain data, so reuse can fingerprint it."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -14,23 +14,23 @@ class Expression:
     text: str
     paths: Paths
     values: Mapping[str, Any]
-    """Those of its own parameters."""
+    """The values of the `$name` parameters that the expression uses."""
     has_decimals: bool
-    """True if it has a decimal value, or a cast to a decimal. A literal such as 1.19 is neither."""
+    """True if a parameter or a cast is a decimal. Literals such as 1.19 are not included."""
     is_cast: bool
-    """True if it ends with a cast, so that its type does not depend on the row."""
+    """True if the outermost operation is a cast, so the result type is the same for all rows."""
     comparisons: tuple[tuple[Path | str, ...], ...]
-    """The plain operands of each: the path of a field, or "text" or "number" for a constant."""
+    """The operands of each comparison: a field's path, "text" or "number", or "" for others."""
     duckdb_version: str
-    """Only for fingerprints: another version may compute another result."""
+    """Included for the fingerprint, because another DuckDB version may give other results."""
     orderings: tuple[tuple[Path | str, ...], ...] = ()
-    """The operands of each comparison by order, if they are fields and strings such as '10'."""
+    """The operands of comparisons such as < between fields and numeric strings like '10'."""
     null_rules: tuple[tuple[Path, str], ...] = ()
-    """The fields that have one of the rules in `nulls`."""
+    """Pairs of a field path and the rule from `nulls` for the type its nulls may be given."""
 
     @property
     def fields(self) -> Mapping[str, Paths]:
-        """The fields of a row that it names, each with the paths into its value."""
+        """The top-level fields that the expression uses, each with the paths used inside it."""
         return branches(self.paths)
 
     def __str__(self) -> str:

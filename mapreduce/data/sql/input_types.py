@@ -1,5 +1,4 @@
-"""The type that a field has in SQL: that of its column where the exact columns tell it, and
-otherwise that of its own value."""
+"""Chooses each field's SQL type: from the input's schema if known, or else from its value."""
 
 import contextlib
 from collections.abc import Iterable, Mapping, Sequence
@@ -24,30 +23,32 @@ from mapreduce.data.formats.arrow.column_types import family, parse_types
 from mapreduce.data.formats.arrow.travelling_types import Line
 
 USUAL_DIGITS = 18
-"""The precision of a decimal whose column's is unknown, if it fits. With 38 digits, DuckDB would
-round `if(sale, price * 0.9, price)` to the places of `price`."""
+"""The default precision for decimals whose column type is unknown.
+
+With 38 digits, DuckDB would round `if(sale, price * 0.9, price)` to the places of `price`.
+"""
 _OF_NULLS = {ANY_DATETIME: "timestamp[us]", ANY_DECIMAL: f"decimal({USUAL_DIGITS},0)"}
 
 
 class FieldType:
-    """What the schemas that a task has read say of one field."""
+    """The type of one field, according to the input schemas that a task has read."""
 
     def __init__(self, name: str, schemas: Iterable[Columns]) -> None:
         names = sorted(distinct_types(schema.get(name, NO_TYPE) for schema in schemas) - {UNREAD})
         self._exact = [parse_types(one)[0] for one in names if one not in _OF_NULLS]
         [self.of_nulls] = parse_types(_OF_NULLS.get(names[0], names[0]) if names else NO_TYPE)
         self.only = self._exact[0] if len(names) == len(self._exact) == 1 else None
-        """None if it is unknown, or if files disagree."""
+        """The field's Arrow type, or None if it is unknown or the schemas disagree."""
 
     def column_of(self, values: Sequence[Any]) -> Column | None:
-        """None unless the field has one type, which all values fit."""
+        """Build a column of the field's type; return None if there is none or it won't fit."""
         if self.only is not None:
             with contextlib.suppress(*UNFIT):
                 return array(values, self.only, fit=Fit.TEXTS)
         return None
 
     def retype(self, column: Column) -> Column:
-        """A column of an `ItemTable`, whose width may be an accident of the kernels before."""
+        """Cast a column to the field's type, as earlier kernels may have widened numbers."""
         if types.is_null(column.type):
             return pyarrow.nulls(len(column), self.of_nulls)
         if column.type in self._exact or family(column.type) != "number":
@@ -62,7 +63,7 @@ class FieldType:
 
 
 def with_usual_digits(column: Column) -> Column:
-    """For a column whose type was detected. Raises one of `UNFIT` if a decimal has more."""
+    """Cast inferred decimals to `USUAL_DIGITS` digits, or raise one of `UNFIT` if too long."""
     return cast(column, _usual(column.type))
 
 
@@ -80,7 +81,7 @@ def empty_columns(schema: Columns) -> dict[str, Column]:
 
 
 def hint(schema: Columns, names: Iterable[str]) -> str:
-    """The line of known types by which these fields are written with their exact types."""
+    """Return encoded type hints that make writers keep the `schema` types of these fields."""
     known = (name for name in names if schema[name] != NO_TYPE)
     return str(Line({name: parse_types(schema[name])[0] for name in known}))
 
@@ -90,7 +91,7 @@ def example_of_schema(schema: Columns) -> dict[str, Any]:
 
 
 def example_row(columns: Mapping[str, Column]) -> dict[str, Any]:
-    """A row with all nested fields of these columns, for `paths.Search`."""
+    """Return a dummy row with every nested field of these columns, for `paths.Search`."""
     return {name: _example(column.type) for name, column in columns.items()}
 
 

@@ -1,4 +1,4 @@
-"""Finds the fields whose nulls may share a query with values.
+"""Finds the fields whose null and non-null rows can be evaluated in the same query.
 
 In JSON a null has no type, and the type of its neighbours could change its result: if `a` is null
 and `b` is 1, `coalesce(a, b)::text` would be '1.0' beside floats. So each pattern of nulls takes a
@@ -18,18 +18,21 @@ from mapreduce.data.sql.database import Node
 from mapreduce.data.sql.paths import ITEM, Path
 
 Rule = str | None
-"""None: the type of a null may change the result."""
+"""Which type a null may be given: `PRESENCE`, `ANY_TYPE`, a type name, or None if unsafe."""
 
 PRESENCE = "presence"
 ANY_TYPE = "any type"
 EXAMPLES: Mapping[Rule, Any] = {"int64": 0, "string": "", "bool": False}
-"""A value for each rule that is a type."""
+"""An example value for each rule that names a type."""
 _OF_CONSTANTS = {"INTEGER": "int64", "STRING": "string", "BOOLEAN": "bool"}
-"""Without 0.5, which is a decimal in SQL and a float in JSON."""
+"""The Arrow type of each kind of literal. 0.5 is omitted: SQL reads a decimal, JSON a float."""
 
 
 def rule_of_operand(node: Node, place: int, rule_of_node: Rule) -> Rule:
-    """The rule for the operand of a node at `place`. A whole expression has `ANY_TYPE`."""
+    """Return the null rule for a node's operand at index `place`.
+
+    `rule_of_node` is the node's own rule, which is `ANY_TYPE` for the root of the expression.
+    """
     match node:
         case {"type": "OPERATOR_IS_NULL" | "OPERATOR_IS_NOT_NULL"}:
             return PRESENCE
@@ -45,8 +48,9 @@ def rule_of_operand(node: Node, place: int, rule_of_node: Rule) -> Rule:
 
 
 def rules_of_fields(uses: Iterable[tuple[Path, Rule]]) -> dict[Path, str]:
-    """For each path, the rule that satisfies all its uses, if there is one. There is none in a
-    field with lists, or in one that is used both as a whole and in parts.
+    """Return for each field path the null rule that satisfies all its uses, if there is one.
+
+    A field has no rule if its list items are accessed, or if it is used both whole and in parts.
 
     >>> rules_of_fields([(("a",), PRESENCE), (("a",), "bool"), (("b",), None), (("b",), ANY_TYPE)])
     {('a',): 'bool'}

@@ -1,4 +1,4 @@
-"""Makes an `Expression` of a text, with all checks that need no types."""
+"""Parses SQL into an `Expression`, and runs all checks that don't need the fields' types."""
 
 import re
 from collections.abc import Iterator, Mapping, Set
@@ -31,10 +31,10 @@ from mapreduce.data.sql.results import leaves
 from mapreduce.errors import JobError
 
 Scope = Mapping[str, Path | None]
-"""The variables of lambdas, each with the path of its values if these are parts of the row."""
+"""The lambda variables in scope, each with the field path it ranges over, if any."""
 
 MOST_TOKENS = 2_500_000
-"""DuckDB parses an expression again for each batch, which takes many seconds at this size."""
+"""The maximum size of an expression. DuckDB reparses it per batch, in seconds at this size."""
 
 _BARE_SELECT = {
     "type": "SELECT_NODE",
@@ -46,11 +46,13 @@ _EXTRACTIONS = ("struct_extract", "array_extract", "list_extract")
 _ORDERS = re.compile(r"compare_((less|greater)than(orequalto)?|between)|least|greatest")
 _NUMBER = re.compile(r"\s*[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?\s*")
 _CLEANINGS = ("operator_coalesce", "nullif", "trim", "replace")
-"""What these make of a number in a text is still that."""
+"""Functions that only tidy a string, so that a numeric string is still a numeric string."""
 
 
 def parse(text: str, values: Mapping[str, Any]) -> Expression:
-    """Raises `JobError` unless `text` is one expression of a row, with `values` for its parameters.
+    """Parse one SQL expression over a row's fields, or raise `JobError`.
+
+    `values` supplies the expression's `$name` parameters.
 
     >>> parse("[upper(tag.name) for tag in Tags][$n]", {"n": 1}).paths
     (('tags',), ('tags', 'ITEM', 'name'))
@@ -107,7 +109,7 @@ def _tree(text: str) -> Node:
         if alias := listed[0].get("alias"):
             remedy = "remove it, add the operator before it, or put a name with spaces in quotes"
             raise ValueError(f"{alias!r} would be an alias")
-        statements(f"select {text}\n as it")  # it may end with a comma or a semicolon
+        statements(f"select {text}\n as it")  # rejects a trailing comma or semicolon
     except ValueError as error:
         if str(error) == TOO_DEEP:
             raise
@@ -119,13 +121,14 @@ def _tree(text: str) -> Node:
 
 
 def _value(name: str, values: Mapping[str, Any]) -> Any:
-    """A copy in Python's own classes. A set gets an order that is the same in each process."""
+    """Return a parameter's value as built-in types. Sets are sorted to be deterministic."""
     if name.isdigit():
         raise ValueError('parameters need names: write $town, and pass values={"town": ...}')
     if (given := spelling(name, values)) is None:
         raise ValueError(f'${name} has no value: pass values={{"{name}": ...}}')
     value = values[given]
-    if type(value) in (int, float, str, date, Decimal):  # pyarrow would first import pandas
+    # Skip pyarrow for simple values, because converting them would import pandas.
+    if type(value) in (int, float, str, date, Decimal):
         return value
     try:
         plain = tabular.plain(sorted(value, key=repr) if isinstance(value, Set) else value)
@@ -138,7 +141,7 @@ def _value(name: str, values: Mapping[str, Any]) -> Any:
 
 
 def _check_lists(all_nodes: list[Node], values: Mapping[str, Any]) -> None:
-    """`id in ($ids)` would compare `id` with the whole list."""
+    """Reject `id in ($ids)` with a list parameter, which would compare with the whole list."""
     for node in all_nodes:
         match node:
             case {"type": "COMPARE_IN" | "COMPARE_NOT_IN", "children": [_, {"identifier": name}]}:
@@ -154,7 +157,10 @@ def _check_quotes(all_nodes: list[Node], unused: Set[str]) -> None:
 
 
 def _plain_operand(node: Node, values: Mapping[str, Any]) -> Path | str:
-    """For `Expression.comparisons`. A text of digits does not count, as no type would round it."""
+    """Classify a comparison's operand as a field path, "text", "number" or "" (other).
+
+    A string of digits is "other", because converting it to a number can't round it.
+    """
     match node:
         case {"literal": {"kind": "INTEGER" | "NUMERIC"}}:
             return "number"
@@ -186,7 +192,7 @@ def _ordered_operands(comparison: Node, values: Mapping[str, Any]) -> tuple[Path
 
 
 def _constant_text(node: Node, values: Mapping[str, Any]) -> str:
-    """Empty for other nodes."""
+    """Return the value of a string literal or string parameter, or "" for any other node."""
     match node:
         case {"literal": {"kind": "STRING", "text": str(text)}}:
             return text
@@ -209,8 +215,10 @@ def _check_clock_words(paths: Paths, text: str) -> None:
 
 
 def _uses(tree: Node) -> Iterator[tuple[Path, nulls.Rule]]:
-    """The parts of the row that are used as a whole, from left to right, with the rule for a null
-    in each place. A long sum is too deep for recursion."""
+    """Yield (path, null rule) for each field reference in an expression, left to right.
+
+    The tree is walked with an explicit stack, because a long sum is too deep for recursion.
+    """
     waiting: list[tuple[Node, Scope, nulls.Rule]] = [(tree, {}, nulls.ANY_TYPE)]
     while waiting:
         node, scope, rule = waiting.pop()
@@ -225,7 +233,7 @@ def _uses(tree: Node) -> Iterator[tuple[Path, nulls.Rule]]:
 
 
 def _indexes(field: Node) -> list[Node]:
-    """Those in `grid[x][y]`, which may name fields too."""
+    """Return the index expressions, such as x and y in `grid[x][y]`, which may use fields."""
     indexes = []
     while operands := _operands(field):
         field, index = operands
@@ -234,7 +242,7 @@ def _indexes(field: Node) -> list[Node]:
 
 
 def _path(node: Node, scope: Scope) -> Path | None:
-    """None unless the node is a field, or a part of one."""
+    """Return the path of the field or nested field that a node refers to, or None."""
     if node["class"] == "COLUMN_REF":
         first, *rest = map(lower, node["column_names"])
         start = scope.get(first, (first,))
@@ -251,7 +259,7 @@ def _path(node: Node, scope: Scope) -> Path | None:
 
 
 def _name(node: Node) -> str:
-    """That of its function or operator."""
+    """Return the name of a node's function or operator, in lower case."""
     return lower(node.get("function_name", node.get("type")))
 
 
@@ -263,7 +271,7 @@ def _operands(node: Node) -> list[Node]:
 
 
 def _in_lambda(function: Node, items: Node, scope: Scope) -> Scope:
-    """The first variable takes the `items`."""
+    """Return the scope inside a lambda, whose first variable ranges over the list `items`."""
     variables = (one for one in nodes(function["lhs"]) if one["class"] == "COLUMN_REF")
     first, *others = (lower(one["column_names"][0]) for one in variables)
     path = _path(items, scope)

@@ -1,4 +1,4 @@
-"""The fields that an expression names. `Items[1].sku` has the path `("items", ITEM, "sku")`."""
+"""Paths of the fields in an expression: `Items[1].sku` is `("items", ITEM, "sku")`."""
 
 import difflib
 import functools
@@ -9,25 +9,25 @@ from typing import Any
 from mapreduce.data.formats import tabular
 
 Path = tuple[str, ...]
-"""Its names are in `lower` case. The empty path stands for the whole value."""
+"""The lower-case names that lead to a nested field. The empty path is the whole value."""
 Paths = tuple[Path, ...]
 
 ITEM = "ITEM"
-"""The step into the items of a list. No name in a path has capitals."""
+"""The path step into a list's items. It can't clash with names, which are in lower case."""
 MOST_NAMES = 1000
-"""A suggestion is the nearest of at most so many names."""
+"""The number of field names after which no more are collected for spelling suggestions."""
 _LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
 
 
 @functools.lru_cache(maxsize=4096)
 def lower(name: object) -> str:
-    """DuckDB ignores the case of ASCII letters only."""
+    """Lower-case only the ASCII letters of a name, as DuckDB does when it compares names."""
     return str(name).translate(_LOWER)
 
 
 @functools.lru_cache(maxsize=1024)
 def branches(paths: Paths) -> Mapping[str, Paths]:
-    """The rests of the paths, by their first step.
+    """Group paths by their first step, and remove that step from each.
 
     >>> branches((("id",), ("who", "age"), ("who", "name")))
     {'id': ((),), 'who': (('age',), ('name',))}
@@ -39,7 +39,10 @@ def branches(paths: Paths) -> Mapping[str, Paths]:
 
 
 def spelling(name: str, names: Iterable[str]) -> str | None:
-    """Which of `names` a path means. Raises ValueError for several: DuckDB would take the first."""
+    """Return the entry of `names` that matches the lower-case `name`, or None.
+
+    Raises ValueError if several match, because DuckDB would silently use the first.
+    """
     found = [one for one in names if lower(one) == name]
     if len(found) > 1:
         raise ValueError(
@@ -67,7 +70,7 @@ class Search:
 
     def __init__(self, paths: Iterable[Path]) -> None:
         self.missing: dict[Path, set[Path]] = {path: set() for path in paths}
-        """For each path that no row has had, the fields that were there instead."""
+        """Maps each path not yet seen in any row to the paths seen instead, for suggestions."""
 
     def look_at(self, rows: Iterable[tabular.Row]) -> None:
         for row in rows:
@@ -77,7 +80,7 @@ class Search:
                 del self.missing[path]
 
     def nearest(self, path: Path) -> str | None:
-        """The most similar field, as SQL writes it."""
+        """Return the existing field most similar to a missing `path`, in SQL syntax, if any."""
         names = {
             lower(dotted(one)): dotted(tuple(map(_quoted, one)))
             for one in sorted(self.missing[path])
@@ -90,7 +93,8 @@ class Search:
         if path[depth] == ITEM and isinstance(value, list | tuple):
             return any(self._has(item, path, depth + 1) for item in value)
         if (fields := tabular.fields_of(value)) is None:
-            return value is not None  # the keys of a map or of a JSON text are data
+            # Keys of a map or JSON string are data, so they can't be called misspelt.
+            return value is not None
         for name in fields:
             if lower(name) == path[depth]:
                 return self._has(fields[name], path, depth + 1)

@@ -7,7 +7,7 @@ from collections import defaultdict
 from mapreduce.data.sql.database import Node, nodes, query, receiver, statements
 
 CLOCK_WORDS = ("current_date", "current_time", "current_timestamp", "localtime", "localtimestamp")
-"""DuckDB parses them as fields, and reads the clock if there is no such column."""
+"""Keywords that DuckDB parses as fields, but that read the clock if no such column exists."""
 CLOCK = 'reads the clock: write $now, and pass values={"now": datetime.now(UTC)}'
 
 _AGGREGATE = "needs many rows: use aggregate(), and join its result or pass it in values"
@@ -25,11 +25,15 @@ _FUNCTIONS = {
     r"now|today|transaction_timestamp|(get_)?current_(local)?(date|time|timestamp)": CLOCK,
     r"current_\w+|txid_current|version|getvariable": "depends on the machine: pass it in values",
 }
-"""DuckDB's catalog does not tell these from `year` and `+`, which depend on the time zone."""
+"""Patterns for the names of rejected functions, with the reasons.
+
+They are listed by hand because DuckDB's catalog does not distinguish them from allowed
+functions such as `year` and `+`, which depend only on the time zone setting.
+"""
 
 
 def objection(tree: Node) -> str | None:
-    """Why an expression is refused, with the remedy."""
+    """Return why an expression is not allowed and what to use instead, or None if it is."""
     for node in nodes(tree):
         if node["class"] in _CLASSES:
             return _CLASSES[node["class"]]
@@ -61,7 +65,7 @@ def _objection_to(function: str) -> str | None:
 
 @functools.cache
 def _catalog() -> dict[str, list[list[str]]]:
-    """The overloads of each function."""
+    """Return the kind, stability and macro body of each overload of each DuckDB function."""
     overloads = defaultdict(list)
     columns = "lower(function_name), function_type, stability, macro_definition"
     for name, *overload in query(f"select {columns} from duckdb_functions()").fetchall():

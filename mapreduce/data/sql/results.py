@@ -24,7 +24,7 @@ _REFUSED = (
     "variant",
 )
 _REPLACEMENTS = {"hugeint": "bigint", "uhugeint": "bigint"}
-"""Arrow would get these integers as decimals."""
+"""Casts for DuckDB's 128-bit integers, which would otherwise reach Arrow as decimals."""
 _MICROSECONDS = """if(
     year(result) <> 0 or month(result) <> 0,
     error('an interval with months has no fixed length: use date_diff(''month'', first, last)'),
@@ -33,7 +33,7 @@ _MICROSECONDS = """if(
 
 
 def leaves(kind: Any) -> Iterator[Any]:
-    """The flat types in a type of DuckDB."""
+    """Yield the non-nested types within a DuckDB type."""
     if kind.id not in _NESTED:
         yield kind
         return
@@ -42,7 +42,9 @@ def leaves(kind: Any) -> Iterator[Any]:
 
 
 def column_of(select: str, values: Mapping[str, Any], *, keeps_decimals: bool) -> Any:
-    """The column `result` of a query. Raises `database.Error`, or one of `column_casts.UNFIT`.
+    """Run a query and return its column `result` as an Arrow array of a storable type.
+
+    Raises `database.Error` or one of `column_casts.UNFIT`.
 
     `size * 1.19` is a decimal for an integer and a float for a float, and JSON has both in one
     field. So decimals become floats unless the user has brought decimals in.
@@ -56,13 +58,18 @@ def column_of(select: str, values: Mapping[str, Any], *, keeps_decimals: bool) -
     column = first_column(relation)
     if is_interval:
         return column.view(pyarrow.duration("us"))
-    # The first array names the children of lists. DuckDB calls them "l", which `cast` ignores.
+    # DuckDB names the item field of lists "l", and `cast` does not rename it. Concatenation
+    # does, because it takes the field names from the first array.
     empty = pyarrow.nulls(0, canonical(column.type))
     return pyarrow.concat_arrays([empty, cast(column, empty.type)])
 
 
 def _conversion(kind: Any, keeps_decimals: bool) -> str:
-    """Unlike a cast, `replace_type` needs no names of nested fields, which come from the data."""
+    """Return the SQL that converts the column `result` to a storable type.
+
+    It uses `replace_type` because a cast would have to spell out nested field names, which
+    come from the data.
+    """
     replacements = _REPLACEMENTS if keeps_decimals else _REPLACEMENTS | {"decimal": "double"}
     converted = "result"
     for name, leaf in {str(leaf): leaf for leaf in leaves(kind)}.items():

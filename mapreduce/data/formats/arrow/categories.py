@@ -1,7 +1,7 @@
 """Ordered categories, such as low < medium < high: columns of Arrow's ordered dictionary types.
 
-Rows and the columns that we write to Parquet have only the values. The order travels beside them as
-a *listing*: the categories as a stream of Arrow's IPC format, in base64.
+Python rows and the Parquet columns that we write contain only the values. The order is kept
+separately as a *listing*: the categories as an Arrow IPC stream, in base64.
 """
 
 import base64
@@ -16,14 +16,14 @@ import pyarrow.compute
 from mapreduce.data.formats.arrow.column_casts import UNFIT, cast
 
 METADATA_KEY = b"mapreduce.categories"
-"""In the footer of a Parquet file: a JSON object with the listing of each such column."""
+"""The Parquet footer key for a JSON object with the category order of each ordered column."""
 
 Listings = Mapping[str, str]
-"""Column -> its listing."""
+"""Maps a column name to its *listing*: its ordered categories, serialized as a string."""
 
 
 def listings_in(table: Any) -> Listings:
-    """Of the ordered categories in a table or record batch."""
+    """Return the serialized categories of each ordered column in a table or record batch."""
     listings = {}
     for at, field in enumerate(table.schema):
         if table.num_rows and getattr(field.type, "ordered", False):
@@ -34,7 +34,7 @@ def listings_in(table: Any) -> Listings:
 
 
 def listings_of_file(metadata: Mapping[bytes, bytes] | None) -> Listings:
-    """Those in the key-value metadata of a Parquet file."""
+    """Return the category orders stored in a Parquet file's key-value metadata."""
     return dict(json.loads((metadata or {}).get(METADATA_KEY, b"{}")))
 
 
@@ -49,24 +49,25 @@ def _listing(categories: Any) -> str:
 @functools.lru_cache(maxsize=64)
 def _categories(listing: str) -> Any:
     table = pyarrow.ipc.open_stream(base64.b64decode(listing)).read_all()
-    table.validate(full=True)  # it may come from a file
+    table.validate(full=True)  # the listing may come from a damaged file
     return table.column(0).combine_chunks()
 
 
 def common(listings: Iterable[str]) -> str | None:
-    """The listing that has the categories of all others, in their order; None if there is none."""
+    """Return the category order that contains all the others as subsequences, or None."""
     lists = {listing: _categories(listing).to_pylist() for listing in listings}
     longest = max(lists, key=lambda listing: len(lists[listing]))
     return longest if all(_is_part(one, lists[longest]) for one in lists.values()) else None
 
 
 def _is_part(part: list[Any], whole: list[Any]) -> bool:
+    """Return whether `part` is a subsequence of `whole`."""
     rest = iter(whole)
     return all(category in rest for category in part)
 
 
 def ordered(column: Any, listing: str) -> Any:
-    """An array as ordered categories; the array itself if it has a value that is not listed."""
+    """Encode an array as ordered categories; return it unchanged if a value is not listed."""
     categories = _categories(listing)
     try:
         values = cast(column, categories.type) if column.null_count == len(column) else column
@@ -79,7 +80,7 @@ def ordered(column: Any, listing: str) -> Any:
 
 
 def restored(batch: Any, listings: Listings) -> Any:
-    """A record batch in which the listed columns are ordered categories."""
+    """Convert the columns named in `listings` back to ordered categories."""
     if not listings:
         return batch
     named = zip(batch.schema.names, batch.columns)
@@ -88,7 +89,7 @@ def restored(batch: Any, listings: Listings) -> Any:
 
 
 def alike(tables: list[Any]) -> list[Any]:
-    """Tables that can be joined: a column has plain values unless all have the same categories."""
+    """Prepare tables for concatenation by decoding ordered columns whose categories differ."""
     if not any(getattr(kind, "ordered", False) for one in tables for kind in one.schema.types):
         return tables
     tables = [table for table in tables if table.num_rows] or tables[:1]
@@ -100,7 +101,7 @@ def alike(tables: list[Any]) -> list[Any]:
 
 
 def _without(table: Any, names: Collection[str]) -> Any:
-    """A table in which the columns `names` have plain values."""
+    """Decode the dictionary columns `names` of a table to plain values."""
     for at, field in enumerate(table.schema):
         if field.name in names and pyarrow.types.is_dictionary(field.type):
             table = table.set_column(at, field.name, table.column(at).cast(field.type.value_type))

@@ -1,8 +1,8 @@
-"""Makes columns of Apache Arrow from Python values, without silent loss.
+"""Builds Arrow columns from Python values, without silent loss.
 
-`pyarrow.array` changes values to make them alike: True becomes 1.0 beside a float, and a time loses
-its zone or its nanoseconds. So it only gets values of one class here. Lists and dicts are taken
-apart first, and values of several classes get their `common_type`.
+`pyarrow.array` coerces mixed values: True becomes 1.0 beside a float, and a time loses its
+zone or its nanoseconds. So this module passes it values of only one class at a time. Lists
+and dicts are taken apart first, and mixed values are then cast to their `common_type`.
 """
 
 import enum
@@ -35,24 +35,28 @@ from mapreduce.data.row_loops import classes_of
 
 _TIMES = (datetime, time, timedelta)
 _UNIFORM = frozenset([NoneType, bool, int, float, str, bytes, date, Decimal, list, tuple, dict])
-"""Frequent classes whose values all have the same variant."""
+"""Common classes whose values can be grouped by class alone, without calling `variant_of`."""
 
 
 class Fit(enum.Enum):
-    """Which values a type takes."""
+    """How strictly values must match the requested Arrow type."""
 
     EXACT = enum.auto()
-    """Those that the column gives back. Times keep their zone, in place of the type's."""
+    """Accept only values that read back unchanged. A timestamp's zone overrides the type's."""
     TEXTS = enum.auto()
-    """Also the strings that `columns.values` makes of times."""
+    """Like `EXACT`, but also accept times as the strings that `columns.values` produces."""
     DECLARED = enum.auto()
-    """The user has set the type: float32 rounds, integers may be floats or times, strings may be
-    times in any form of ISO 8601, and dicts may lack fields."""
+    """Convert leniently, because the user declared the type.
+
+    float32 rounds, integers may become floats or times, ISO 8601 strings may become times,
+    and dicts may lack fields.
+    """
 
 
 def array(values: Sequence[Any], kind: Any = None, *, fit: Fit = Fit.EXACT) -> Any:
-    """A column of the type `kind`; None: the detected one. Raises one of `column_casts.UNFIT` if a
-    value would change.
+    """Build an Arrow array of type `kind`, or of an inferred type if `kind` is None.
+
+    Raises one of `column_casts.UNFIT` if a value would change.
 
     >>> array([[1, 2.5], None]).to_pylist()
     [[1.0, 2.5], None]
@@ -75,7 +79,7 @@ def array(values: Sequence[Any], kind: Any = None, *, fit: Fit = Fit.EXACT) -> A
 
 
 def _are_alike_moments(values: Sequence[Any], classes: set[type]) -> bool:
-    """True for `datetime`s of which all or none have a zone."""
+    """Return whether the values are `datetime`s that are all aware or all naive."""
     if classes != {datetime}:
         return False
     zones = classes_of(map(attrgetter("tzinfo"), filter(None, values)))
@@ -83,7 +87,10 @@ def _are_alike_moments(values: Sequence[Any], classes: set[type]) -> bool:
 
 
 def variant_of(value: Any) -> object:
-    """What determines the type of a value: its class, and details of times and numpy's values."""
+    """Return a key that groups values which pyarrow can safely convert together.
+
+    The key is the value's class, plus the relevant details of times and NumPy values.
+    """
     if isinstance(value, _TIMES):
         return type(value), getattr(value, "tzinfo", None) is None, getattr(value, "unit", "")
     return type(value), getattr(value, "dtype", ""), getattr(value, "ndim", 0)
@@ -108,19 +115,19 @@ def _of_one_variant(values: Sequence[Any], kind: Any, fit: Fit) -> Any:
 
 
 def _is_list(value: Any) -> bool:
-    """True also for numpy's arrays and pandas' series, but not for a data frame."""
+    """Return whether a value is list-like: arrays and series are, but data frames are not."""
     is_array = hasattr(value, "dtype") and getattr(value, "ndim", 0) > 0
     return is_array or isinstance(value, list | tuple | set | ValuesView)
 
 
 def _named(values: Iterable[Any], kind: Any) -> list[Any]:
-    """Tuples and lists as dicts with the fields of a struct."""
+    """Convert tuples and lists to dicts with the field names of the struct type `kind`."""
     names = list(schema_of(kind))
     return [dict(zip(names, row, strict=True)) if _is_list(row) else row for row in values]
 
 
 def field_names(rows: Sequence[Any]) -> list[str]:
-    """The keys of all dicts, in the order in which they first occur."""
+    """Return the keys of all dicts in order of first appearance. They must be strings."""
     names = list(dict.fromkeys(chain.from_iterable(rows)))
     for name in names:
         if not isinstance(name, str):
@@ -160,7 +167,7 @@ def _lists(values: Sequence[Any], kind: Any, fit: Fit) -> Any:
 
 
 def _with_items(kind: Any, item_type: Any) -> Any:
-    """A type of lists or maps like `kind`, for items whose times may have another zone."""
+    """Return the list or map type `kind` with `item_type`, whose time zones may differ."""
     if kind is None:
         return pyarrow.list_(item_type)
     if types.is_map(kind):
@@ -171,8 +178,11 @@ def _with_items(kind: Any, item_type: Any) -> Any:
 
 
 def _are_stackable(values: Sequence[Any]) -> bool:
-    """True for numpy arrays of numbers that differ only in their length. Their items need not
-    become Python objects. `values` are of one variant."""
+    """Return whether the values are numeric NumPy arrays that differ only in length.
+
+    Such arrays can be concatenated without creating Python objects. All `values` must have
+    the same `variant_of`.
+    """
     first = values[0]
     is_array = type(first) is getattr(sys.modules.get("numpy"), "ndarray", None)
     if not is_array or first.dtype.kind not in "biuf":
@@ -181,7 +191,7 @@ def _are_stackable(values: Sequence[Any]) -> bool:
 
 
 def _of_numbers(numbers: Any, kind: Any, fit: Fit) -> Any:
-    """A column with a value for each index along the first axis of a numpy array."""
+    """Convert a NumPy array to a column whose rows are the entries along its first axis."""
     if numbers.ndim == 1:
         return _converted(pyarrow.array(numbers), kind, fit)
     if kind is not None and family(kind) != "list":
@@ -201,7 +211,7 @@ def _flat(values: Sequence[Any], first: Any, kind: Any, fit: Fit) -> Any:
     if kind is not None and types.is_temporal(kind) and isinstance(first, str):
         return _parsed(values, kind, fit)
     if fit is Fit.DECLARED and types.is_decimal(kind) and type(first) is int:
-        return pyarrow.array(values, kind)  # they may have more than 64 bits
+        return pyarrow.array(values, kind)  # convert directly, as the ints may exceed 64 bits
     column = _detected(values, first)
     if fit is not Fit.DECLARED and getattr(kind, "tz", None) and getattr(column.type, "tz", None):
         kind = _in_zone_of(values, column.type.tz, kind)
@@ -219,8 +229,11 @@ def _parsed(texts: Sequence[Any], kind: Any, fit: Fit) -> Any:
 
 
 def _in_zone_of(moments: Sequence[Any], zone: str, kind: Any) -> Any:
-    """A type of timestamps with the `zone` of the first of some moments. It stays as it is if its
-    own zone is just another name, or if the moments have several: a column has only one."""
+    """Return the timestamp type `kind` with the `zone` of the datetimes in `moments`.
+
+    `kind` is returned unchanged if its zone is an alias of `zone`, or if the datetimes have
+    several zones, which one column can't hold.
+    """
     if zone == kind.tz or len({str(one.tzinfo) for one in moments if one is not None}) > 1:
         return kind
     is_known = columns.is_known_zone(kind.tz)
@@ -230,17 +243,20 @@ def _in_zone_of(moments: Sequence[Any], zone: str, kind: Any) -> Any:
 
 def _detected(values: Sequence[Any], first: Any) -> Any:
     numpy = sys.modules.get("numpy")
-    if numpy and isinstance(first, numpy.datetime64):  # pyarrow reads days only in arrays
+    # pyarrow accepts datetime64 in units of days only inside a NumPy array.
+    if numpy and isinstance(first, numpy.datetime64):
         return pyarrow.array(numpy.array(values))
     try:
         column = pyarrow.array(values)
     except OverflowError:  # ints become int64 by default
         return pyarrow.array(values, pyarrow.uint64())
-    if getattr(first, "unit", "") == "ns":  # pyarrow takes pandas' times for Python's
+    # pyarrow treats pandas' times like Python's, which would drop the nanoseconds.
+    if getattr(first, "unit", "") == "ns":
         if types.is_duration(column.type):
             return pyarrow.array(values, pyarrow.duration("ns"))
         return pyarrow.array(values, pyarrow.timestamp("ns", column.type.tz))
-    if types.is_decimal128(column.type):  # later values may have more digits
+    # Use the maximum precision, because later values may have more digits.
+    if types.is_decimal128(column.type):
         return column.cast(pyarrow.decimal128(DECIMAL_DIGITS, column.type.scale))
     return column
 

@@ -1,6 +1,6 @@
-"""Converts columns of Apache Arrow to other types, without changing a value.
+"""Casts Arrow columns to other types without changing any value.
 
-Arrow's own casts round floats, parse texts as numbers, and drop fields of structs.
+Arrow's own casts round floats, parse strings as numbers, and drop struct fields.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -20,11 +20,11 @@ from mapreduce.data.formats.arrow.column_types import (
 )
 
 UNFIT = (pyarrow.ArrowException, TypeError, ValueError, OverflowError, RecursionError)
-"""The errors for values that don't fit a type."""
+"""The exceptions that can be raised when values don't fit an Arrow type."""
 
 
 def cast(column: Any, kind: Any) -> Any:
-    """The same values as a column of the type `kind`. Raises one of `UNFIT` if any would change.
+    """Cast a column to the type `kind`. Raises one of `UNFIT` if any value would change.
 
     >>> cast(pyarrow.array([{"a": 1}]), pyarrow.struct({"b": "string", "a": "double"})).to_pylist()
     [{'b': None, 'a': 1.0}]
@@ -49,7 +49,7 @@ def cast(column: Any, kind: Any) -> Any:
 
 
 def cast_fields(columns: Mapping[str, Any], schema: Schema, rows: int) -> dict[str, Any]:
-    """A column for each field of `schema`. Missing ones are null."""
+    """Cast columns to `schema`, filling the fields that they lack with nulls."""
     check_known(columns, schema)
     return {
         name: cast(columns[name], kind) if name in columns else pyarrow.nulls(rows, kind)
@@ -58,7 +58,7 @@ def cast_fields(columns: Mapping[str, Any], schema: Schema, rows: int) -> dict[s
 
 
 def check_known(names: Iterable[str], schema: Schema) -> None:
-    """Refuse fields that would be dropped."""
+    """Raise TypeError for a field that is not in `schema` and so would be dropped."""
     for name in names:
         if name not in schema:
             raise TypeError(f"there is a field {name!r} besides {', '.join(schema)}")
@@ -72,12 +72,13 @@ def _cast_lists(column: Any, kind: Any) -> Any:
 
 def _cast_flat(column: Any, kind: Any) -> Any:
     if types.is_integer(column.type) and types.is_decimal(kind):
-        column = column.cast(pyarrow.decimal128(20, 0))  # else Arrow wants room for any integer
-    converted = column.cast(kind)  # refuses changes, except those of floats
+        # A direct cast would require enough precision for every possible integer.
+        column = column.cast(pyarrow.decimal128(20, 0))
+    converted = column.cast(kind)  # Arrow rejects lossy casts, except of floats
     if types.is_floating(column.type) or types.is_floating(kind):
         before = column
         after = converted.cast(column.type)
-        if types.is_float16(column.type):  # which Arrow can't compare
+        if types.is_float16(column.type):  # Arrow can't compare float16
             before = before.cast("double")
             after = after.cast("double")
         differs = pyarrow.compute.or_(  # unlike not_equal, this is false for NaN
@@ -92,13 +93,13 @@ def _cast_flat(column: Any, kind: Any) -> Any:
 
 
 def has_leaf(kind: Any, is_chosen: Callable[[Any], bool]) -> bool:
-    """True for a chosen type, and for nested types that contain one."""
+    """Return whether `is_chosen` is true for an Arrow type or any type nested in it."""
     inner = (kind.field(at).type for at in range(kind.num_fields))
     return is_chosen(kind) or any(has_leaf(one, is_chosen) for one in inner)
 
 
 def map_leaves(column: Any, is_chosen: Callable[[Any], bool], convert: Callable[[Any], Any]) -> Any:
-    """The column with what `convert` makes of its flat arrays of a chosen type, at any depth."""
+    """Apply `convert` to each array, at any depth, whose type satisfies `is_chosen`."""
     if is_chosen(kind := column.type):
         return convert(column)
     if not has_leaf(kind, is_chosen) or family(kind) not in ("struct", "list", "map"):
@@ -113,13 +114,13 @@ def map_leaves(column: Any, is_chosen: Callable[[Any], bool], convert: Callable[
 
 
 def as_lists(column: Any) -> Any:
-    """Maps as lists of their entries, which more kernels take. Other columns stay."""
+    """Cast a map column to lists of entries, which more kernels support. Others pass through."""
     is_map = types.is_map(column.type)
     return column.cast(pyarrow.list_(item_type(column.type))) if is_map else column
 
 
 def structs(fields: Mapping[str, Any], is_null: Any) -> Any:
-    """A column of structs, from a column for each field."""
+    """Build a struct column from one column per field."""
     if not fields:  # `from_arrays` would not know the length
         rows = (None if null else () for null in is_null.to_pylist())
         return pyarrow.array(rows, pyarrow.struct([]))
@@ -127,7 +128,7 @@ def structs(fields: Mapping[str, Any], is_null: Any) -> Any:
 
 
 def lists(lengths: Any, items: Any, kind: Any) -> Any:
-    """A column of lists or maps, from the items of all. The length of a null is null."""
+    """Build a list or map column from flattened `items`. A null length gives a null list."""
     sizes = lengths.cast("int32")
     ends = pyarrow.compute.cumulative_sum_checked(sizes.fill_null(0))
     starts = pyarrow.compute.subtract(ends, sizes)
@@ -139,7 +140,7 @@ def lists(lengths: Any, items: Any, kind: Any) -> Any:
 
 
 def item_type(kind: Any) -> Any:
-    """The type of the items of a list, or of the entries of a map."""
+    """Return the item type of a list type, or the entry type of a map type."""
     if types.is_map(kind):
         return pyarrow.struct({"key": kind.key_type, "value": kind.item_type})
     return kind.value_type

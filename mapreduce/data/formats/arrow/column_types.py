@@ -1,4 +1,4 @@
-"""The types of columns: their names, and the common type of two.
+"""Parses and formats the names of Arrow types, and finds the common type of two.
 
     types  = type *("," type)
     fields = [field *("," field)]
@@ -22,18 +22,21 @@ import pyarrow
 from pyarrow import types
 
 Schema = Mapping[str, Any]
-"""Name -> type, of the columns of a table or the fields of a struct."""
+"""The Arrow type of each table column or struct field, by name."""
 
 DECIMAL_DIGITS = 38
 """The precision of decimal128, which is the most that Spark and DuckDB read exactly."""
 
 NAIVE_UTC = "naive-UTC"
-"""In place of a zone, it marks naive times that are known to be in UTC (`naive_utc`)."""
+"""A pseudo time zone that marks naive timestamps known to be in UTC; see `naive_utc`."""
 
 NO_FIELDS = "struct<>"
 """The type of empty dicts, which Parquet can't store."""
 PLACEHOLDER = "__no_fields__"
-"""The one field that they get in a part, until that is written again with the fields of others."""
+"""A dummy field that lets Parquet store empty structs.
+
+It is removed when the part is rewritten with the fields that other parts have.
+"""
 
 _QUOTED = r'"(?:[^"\\]|\\.)*"'
 _FIELD = re.compile(rf"\s*({_QUOTED}|\w+)\s*:(.*)")
@@ -75,7 +78,7 @@ _CONFLICTS = {
 
 
 def family(kind: Any) -> str:
-    """What a type's values are, such as "number". Types of a family differ in range or layout."""
+    """Return a type's family, such as "number", whose members differ in range or layout."""
     if types.is_timestamp(kind):
         return "local timestamp" if kind.tz in (None, NAIVE_UTC) else "timestamp"
     found = (name for name, tests in _FAMILIES.items() if any(test(kind) for test in tests))
@@ -83,7 +86,7 @@ def family(kind: Any) -> str:
 
 
 def schema_of(fields: Iterable[Any]) -> Schema:
-    """The fields of a struct type or of a `pyarrow.Schema`."""
+    """Return {name: type} for the fields of a struct type or a `pyarrow.Schema`."""
     return {field.name: field.type for field in fields}
 
 
@@ -91,7 +94,7 @@ def schema_of(fields: Iterable[Any]) -> Schema:
 
 
 def parse_types(text: str) -> list[Any]:
-    """Parse `types`. All `parse_` functions raise ValueError if the text is not valid.
+    """Parse comma-separated type names. Raises ValueError if one is invalid.
 
     >>> [str(kind) for kind in parse_types("decimal(9,2), list<float32>")]
     ['decimal128(9, 2)', 'list<item: float>']
@@ -100,7 +103,7 @@ def parse_types(text: str) -> list[Any]:
 
 
 def parse_schema(text: str) -> Schema:
-    """Parse `fields`."""
+    """Parse comma-separated name:type fields. Raises ValueError if one is invalid."""
     schema = {}
     for field in _separated(text):
         if not (match := _FIELD.fullmatch(field)):
@@ -113,7 +116,7 @@ def parse_schema(text: str) -> Schema:
 
 
 def _separated(text: str) -> list[str]:
-    """Split a text at the commas outside of brackets and quotes."""
+    """Split a string at the commas that are outside brackets and quotes."""
     items = []
     depth = 0
     start = 0
@@ -125,7 +128,7 @@ def _separated(text: str) -> list[str]:
     return [*items, text[start:]] if text else []
 
 
-@functools.lru_cache(maxsize=1024)  # it is asked for each column of each batch
+@functools.lru_cache(maxsize=1024)  # called for each column of each batch
 def _type(name: str) -> Any:
     name = name.strip()
     if match := re.fullmatch(r"(large_)?list<(?:\w+:)?(.*)>", name):
@@ -153,7 +156,7 @@ def _flat_type(name: str) -> Any:
 
 
 def type_name(kind: Any) -> str:
-    """The name of a type. Dictionaries and extension types have that of the values they store."""
+    """Return a type's name. Dictionary and extension types are named by what they store."""
     if types.is_dictionary(kind):
         return type_name(kind.value_type)
     if isinstance(kind, pyarrow.BaseExtensionType):
@@ -161,9 +164,9 @@ def type_name(kind: Any) -> str:
     return _stored_name(kind)
 
 
-@functools.lru_cache(maxsize=1024)  # it is asked several times for each column of each batch
+@functools.lru_cache(maxsize=1024)  # called several times for each column of each batch
 def _stored_name(kind: Any) -> str:
-    """Not for extension types, which may have no hash."""
+    """Return the name of a type other than an extension type, which may not be hashable."""
     if types.is_struct(kind):
         return f"struct<{schema_text(schema_of(kind))}>"
     if types.is_map(kind):
@@ -176,7 +179,7 @@ def _stored_name(kind: Any) -> str:
 
 
 def schema_text(schema: Schema) -> str:
-    """The text that `parse_schema` reads.
+    """Format a schema as the string that `parse_schema` reads.
 
     >>> schema_text({"id": pyarrow.int32(), "full name": pyarrow.string()})
     'id:int32,"full name":string'
@@ -188,13 +191,16 @@ def schema_text(schema: Schema) -> str:
 
 
 def canonical(kind: Any) -> Any:
-    """A type without the details that its name omits, such as "not null". Parts are written with
-    such types, so equal names mean equal schemas. Raises ValueError if there is none."""
+    """Return a type without the details that its name omits, such as "not null".
+
+    Parts are written with canonical types, so equal names mean equal schemas. Raises
+    ValueError for a type that has no name.
+    """
     return _type(type_name(kind))
 
 
 def detected(kind: Any) -> Any:
-    """The type that the values of a canonical one get when they come as Python objects."""
+    """Return the type that values of a canonical type have after a trip through Python."""
     match family(kind):
         case "number" if types.is_decimal(kind):
             return pyarrow.decimal128(DECIMAL_DIGITS, min(DECIMAL_DIGITS, kind.scale))
@@ -210,7 +216,7 @@ def detected(kind: Any) -> Any:
 
 
 def storable(kind: Any) -> Any:
-    """A canonical type with a `PLACEHOLDER` in each struct without fields."""
+    """Add a `PLACEHOLDER` field to each empty struct in a type, so Parquet can store it."""
     name = type_name(kind)
     if NO_FIELDS not in name:
         return kind
@@ -222,7 +228,7 @@ def storable(kind: Any) -> Any:
 
 
 def common_schema(one: Schema, other: Schema) -> Schema:
-    """The fields of both, with their common types. Raises TypeError if a field has none."""
+    """Merge two schemas field by field. Raises TypeError if a field has no common type."""
     schema = dict(one)
     for name, kind in other.items():
         try:
@@ -233,8 +239,9 @@ def common_schema(one: Schema, other: Schema) -> Schema:
 
 
 def common_type(one: Any, other: Any) -> Any:
-    """The type for a column with values of both types. Raises TypeError if there is none. Single
-    values may still not fit, such as 2**60 + 1 in a double.
+    """Return a type for a column with values of both types, or raise TypeError.
+
+    Individual values may still not fit, such as 2**60 + 1 in a double.
 
     >>> type_name(common_type(*parse_types("struct<a:int64>,struct<b:string,a:double>")))
     'struct<a:double,b:string>'
@@ -262,7 +269,7 @@ def common_type(one: Any, other: Any) -> Any:
 
 
 def conflict(one: Any, other: Any) -> TypeError:
-    """The error for values of two types that can't be in one column."""
+    """Return the error for two types whose values can't share a column."""
     both = _CONFLICTS.get(frozenset([family(one), family(other)]))
     return TypeError(f"{both or f'{type_name(one)} and {type_name(other)}'} are in one column")
 

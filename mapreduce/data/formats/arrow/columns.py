@@ -1,9 +1,9 @@
-"""Converts columns of Apache Arrow to Python values, without silent loss.
+"""Converts Arrow columns to Python values, without silent loss.
 
-Arrow's times may have nanoseconds, and years that Python's types don't support. A column is read as
-`datetime`, `date`, `time` or `timedelta` if these types represent all its values exactly, otherwise
-as texts (`mapreduce.data.formats.arrow.times`). `parse_time` reads such texts. pandas' types hold
-nanoseconds, so they can stand in for Python's.
+Arrow's times may have nanoseconds, and years that Python's types don't support. A column is
+read as `datetime`, `date`, `time` or `timedelta` if that represents all its values exactly,
+and otherwise as strings (`mapreduce.data.formats.arrow.times`), which `parse_time` reads
+back. With `in_pandas`, pandas' types are used instead, because they hold nanoseconds.
 """
 
 import array
@@ -29,7 +29,7 @@ _ZEROS = re.compile(r"(?:\.0+|(?<=\.\d{3})0+|(?<=\.\d{6})0+)(?!\d)")
 
 
 def of_integers(numbers: Sequence[int], bits: int = 64) -> Any:
-    """A column of int32 or int64. `pyarrow.array` would first import pandas."""
+    """Build an int32 or int64 column without `pyarrow.array`, which would import pandas."""
     data = pyarrow.py_buffer(array.array("q" if bits == 64 else "i", numbers))
     return pyarrow.Array.from_buffers(
         pyarrow.type_for_alias(f"int{bits}"), len(numbers), [None, data]
@@ -37,19 +37,19 @@ def of_integers(numbers: Sequence[int], bits: int = 64) -> Any:
 
 
 def has_times(kind: Any) -> bool:
-    """True for types of times, and for nested types that contain them."""
+    """Return whether a type is or contains a date, time, timestamp or duration."""
     return (types.is_temporal(kind) and not types.is_interval(kind)) or any(
         has_times(kind.field(at).type) for at in range(kind.num_fields)
     )
 
 
 def is_plain(kind: Any) -> bool:
-    """True if pyarrow's `to_pylist` returns the same as `values`."""
+    """Return whether pyarrow's `to_pylist` gives the same result as `values` for this type."""
     return not has_times(kind) or (types.is_temporal(kind) and _python_type(kind) is kind)
 
 
 def times_in(column: Any) -> list[Any]:
-    """Flat arrays with all times of an array."""
+    """Return the temporal arrays in a column, flattened out of any structs, lists or maps."""
     if not has_times(column.type):
         return []
     if types.is_temporal(column.type):
@@ -61,8 +61,7 @@ def times_in(column: Any) -> list[Any]:
 
 
 def is_exact(column: Any, *, in_pandas: bool = False) -> bool:
-    """True if Python's types, or those of pandas, represent every time in a flat column of times
-    exactly."""
+    """Return whether Python's (or pandas') types hold every time in a flat column exactly."""
     if in_pandas and _is_for_pandas(column.type) and column.type.unit == "ns":
         return True
     try:
@@ -77,7 +76,10 @@ def is_exact(column: Any, *, in_pandas: bool = False) -> bool:
 
 
 def _are_usual(counts: list[int | None], kind: Any) -> bool:
-    """True for dates and timestamps within 1,000 years of 1970. To convert them takes longer."""
+    """Return whether raw dates or timestamps are within 1,000 years of 1970.
+
+    Such values certainly fit Python's types, so a slower trial conversion is not needed.
+    """
     days = 365_000
     if types.is_timestamp(kind) and (kind.tz is None or is_known_zone(kind.tz)):
         return all(abs(count or 0) < days * 86_400 * 10 ** _DIGITS[kind.unit] for count in counts)
@@ -85,7 +87,7 @@ def _are_usual(counts: list[int | None], kind: Any) -> bool:
 
 
 def is_known_zone(zone: str) -> bool:
-    """True if this machine has the rules of a time zone."""
+    """Return whether this machine's time zone database contains `zone`."""
     try:
         _zone(zone)
     except (KeyError, ValueError):
@@ -94,7 +96,11 @@ def is_known_zone(zone: str) -> bool:
 
 
 def values(column: Any, *, times_as_text: bool = False, in_pandas: bool = False) -> list[Any]:
-    """The values of a column as Python objects. `in_pandas` is for timestamps and durations."""
+    """Convert a column to Python objects.
+
+    Times become strings with `times_as_text`. With `in_pandas`, timestamps and durations
+    become pandas objects.
+    """
     if not has_times(column.type):
         return column.to_pylist()  # type: ignore[no-any-return]
     if times_as_text and types.is_temporal(column.type):
@@ -115,14 +121,15 @@ def values(column: Any, *, times_as_text: bool = False, in_pandas: bool = False)
 
 
 def _moments(column: Any) -> list[Any]:
-    """The same as `to_pylist` of timestamps. With numpy it takes a tenth of the time."""
+    """Convert timestamps like `to_pylist`, but ten times as fast if NumPy is imported."""
     kind = column.type
     numpy = sys.modules.get("numpy")
     if numpy is None or column.null_count == len(column):
         return column.to_pylist()  # type: ignore[no-any-return]
     counts = column.cast(pyarrow.int64()).to_pylist()
     moments: list[Any] = numpy.array(counts, f"datetime64[{kind.unit}]").tolist()
-    # For a year that `datetime` lacks, numpy returns a number or None. pyarrow raises an error.
+    # For a year outside the range of `datetime`, NumPy silently returns a number or None.
+    # Fall back to pyarrow, which raises an error.
     if operator.countOf(map(type, moments), datetime) != len(column) - column.null_count:
         return column.to_pylist()  # type: ignore[no-any-return]
     if kind.tz is None:
@@ -132,7 +139,7 @@ def _moments(column: Any) -> list[Any]:
 
 
 def _value(scalar: Any, time_of: Callable[[Any], Any]) -> Any:
-    """A single value, in which `time_of` converts the times."""
+    """Convert an Arrow scalar to Python, using `time_of` for the times in it."""
     kind = scalar.type
     if not scalar.is_valid:
         return None
@@ -165,8 +172,11 @@ def _pandas_time(scalar: Any) -> Any:
 
 
 def _python_type(kind: Any) -> Any:
-    """The type to cast to, so that pyarrow returns Python's own types. It converts nanoseconds to
-    pandas objects if pandas is installed."""
+    """Return `kind` with nanoseconds replaced by microseconds.
+
+    pyarrow then returns standard library objects. It would convert nanoseconds to pandas
+    objects if pandas is installed.
+    """
     if getattr(kind, "unit", "") != "ns":
         return kind
     if types.is_timestamp(kind):
@@ -175,8 +185,11 @@ def _python_type(kind: Any) -> Any:
 
 
 def has_texts(column: Any, texts: Sequence[Any]) -> bool:
-    """True if a flat column of times gives these texts. Theirs may be from a file with a coarser
-    unit, so zeros at the end of a fraction don't count."""
+    """Return whether formatting a flat column of times yields the strings `texts`.
+
+    Trailing zeros in fractions are ignored, because the strings may come from a file with a
+    coarser unit.
+    """
     own = values(column, times_as_text=True)
     return own == texts or all(
         one is None or _ZEROS.sub("", one) == _ZEROS.sub("", other)
@@ -203,8 +216,10 @@ def _text_of_count(kind: Any, count: int) -> str:
 
 
 def _offset(nanoseconds: int, zone: str | None) -> timedelta | None:
-    """A time zone's offset from UTC at a moment; zero for an unknown zone, and for years that
-    `datetime` can't represent."""
+    """Return a time zone's UTC offset at a given time, or None without a zone.
+
+    The offset is zero for an unknown zone, and for years that `datetime` can't represent.
+    """
     if zone is None:
         return None
     try:
@@ -220,7 +235,7 @@ def _zone(name: str) -> tzinfo:
 
 
 def parse_time(text: str, kind: Any) -> int:
-    """Arrow's integer for a time that is given as text."""
+    """Parse an ISO 8601 string into the integer that Arrow stores for the type `kind`."""
     if types.is_date(kind):
         days = times.read_date(text)
         return days if types.is_date32(kind) else days * 86_400_000

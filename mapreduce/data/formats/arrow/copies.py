@@ -8,7 +8,7 @@ from pyarrow import types
 
 
 def copy_of(table: Any) -> Any:
-    """A table made of arrays of numpy is only a view, and a function may fill those again."""
+    """Copy a table, which may be a view of NumPy arrays that user code later overwrites."""
     columns = [pyarrow.chunked_array(map(_copy, one.chunks), one.type) for one in table.columns]
     return pyarrow.Table.from_arrays(columns, schema=table.schema) if columns else table
 
@@ -22,7 +22,7 @@ def _copy(column: Any) -> Any:
 
 
 def rows_at(table: Any, places: Sequence[int]) -> Any:
-    """The rows of a table at some places."""
+    """Return a copy of the table's rows at the indexes `places`."""
     columns = [_take(column, places) for column in table.columns]
     return pyarrow.Table.from_arrays(columns, schema=table.schema)
 
@@ -30,5 +30,5 @@ def rows_at(table: Any, places: Sequence[int]) -> Any:
 def _take(column: Any, places: Sequence[int]) -> Any:
     try:
         return column.take(places)
-    except pyarrow.ArrowNotImplementedError:  # as for string_view
+    except pyarrow.ArrowNotImplementedError:  # `take` does not support string_view, for example
         return pyarrow.array([column[at].as_py() for at in places], column.type)

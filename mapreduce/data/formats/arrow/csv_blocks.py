@@ -1,7 +1,7 @@
 """Parses blocks of CSV and TSV with pyarrow, many times as fast as Python does.
 
-Python's parser is the specification. pyarrow's is more lenient, so it gets only rows that were
-checked here, and Python gets the others.
+Python's parser defines the correct result. pyarrow's parser is more lenient, so it is given
+only rows that were validated here, and Python parses the rest.
 """
 
 import functools
@@ -17,7 +17,7 @@ from mapreduce.data.formats.arrow import strings
 
 
 def end_of_rows(data: bytes, delimiter: str, *, multiline: bool) -> int:
-    r"""Where the first row begins that has a misplaced quote or lacks its end.
+    r"""Return the offset of the first row that is incomplete or has a misplaced quote.
 
     >>> end_of_rows(b'5" wide,"a\nb"\n7,"c\n', ",", multiline=True)
     14
@@ -29,7 +29,7 @@ def end_of_rows(data: bytes, delimiter: str, *, multiline: bool) -> int:
 
 @functools.cache
 def _rows_pattern(delimiter: str, *, multiline: bool) -> str:
-    """For RE2, which needs one pass if there are no groups."""
+    """Return a regex for whole valid rows. It has no capture groups, so RE2 needs one pass."""
     sign = rf"\x{ord(delimiter):02x}"
     in_quotes = '[^"]' if multiline else r'[^"\n]'
     field = rf'(?:"(?:{in_quotes}|"")*"|[^"{sign}\n][^{sign}\n]*|)'
@@ -39,14 +39,16 @@ def _rows_pattern(delimiter: str, *, multiline: bool) -> str:
 def parse(
     data: bytes, names: Sequence[str], wanted: Sequence[str], delimiter: str, *, quotes: bool
 ) -> Any:
-    """A table with the `wanted` columns of whole rows, as strings. Blank lines are not rows. None
-    if Python might read other rows, or refuse them."""
+    """Parse whole rows into a table of the `wanted` string columns, skipping blank lines.
+
+    Returns None if Python's parser might read the data differently or reject it.
+    """
     has_lone_cr = b"\r" in data and data.count(b"\r") != data.count(b"\r\n")
     if has_lone_cr or b"\0" in data or data.startswith(BOM_UTF8):
         return None
-    included = wanted or names[:1]  # to pyarrow, none means all
+    included = wanted or names[:1]  # pyarrow would read all columns for an empty list
     try:
-        data.decode()  # also the columns that are not wanted
+        data.decode()  # validate the UTF-8 of all columns, including skipped ones
         table = pyarrow.csv.read_csv(
             pyarrow.BufferReader(data),
             pyarrow.csv.ReadOptions(
@@ -65,7 +67,7 @@ def parse(
 
 
 def unescape(table: Any, function: Callable[[str], str | None]) -> Any:
-    """The table with what `function` makes of the strings that have a backslash."""
+    """Apply `function` to every string in the table that contains a backslash."""
 
     def convert(texts: Any) -> Any:
         encoded = texts.dictionary_encode()

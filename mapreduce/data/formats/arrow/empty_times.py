@@ -1,7 +1,8 @@
-"""Columns of `types={name: datetime}` that have only nulls.
+"""Types the columns that are declared as `datetime` but contain only nulls.
 
-No value tells their zone. The user's function gets them as naive times, so that `.dt` works. In its
-result they lose that type again, because the times of other groups may have a zone.
+Without values, their time zone is unknown. The user's function receives them as naive
+timestamps, so that `.dt` works. That type is removed from the function's result, because
+other groups may have timestamps with a zone.
 """
 
 from collections.abc import Collection
@@ -15,12 +16,15 @@ _NAIVE = pyarrow.timestamp("us")
 
 
 def typed(table: Any, known_types: str) -> Any:
-    """A table as the function gets it."""
+    """Give all-null `datetime` columns a naive timestamp type, for the user's function."""
     return _with_type(table, _declared(table, pyarrow.null(), known_types), _NAIVE)
 
 
 def untyped(result: Any, given: Any, known_types: str) -> tuple[Any, list[str]]:
-    """The function's result for the `typed` table `given`, and the names of its empty times."""
+    """Undo `typed` in the result that the user's function returned for `argument`.
+
+    Returns the table and the names of the columns that were reset to the null type.
+    """
     names = _empty(result, _NAIVE) if _declared(given, _NAIVE, known_types) else []
     return _with_type(result, names, pyarrow.null()), names
 

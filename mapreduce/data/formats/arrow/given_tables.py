@@ -1,4 +1,4 @@
-"""Cuts a table of the user's program into blocks for tasks."""
+"""Splits an in-memory table from the user's program into blocks for tasks."""
 
 import contextlib
 from typing import Any
@@ -14,11 +14,14 @@ from mapreduce.data.formats.arrow.column_types import canonical
 from mapreduce.errors import JobError
 
 LEAST_ROWS = 1024
-"""By default a task gets at least a whole batch, unless its rows are large."""
+"""The default minimum of rows per task: one full batch. Large rows reduce the number."""
 
 
 def blocks_of(data: Any, rows: int | None) -> list[bytes]:
-    """`table_frames.encoded` tables of so many `rows`. An empty table is one, for its columns."""
+    """Split a table into Arrow IPC blocks of `rows` rows, or of a default size.
+
+    An empty table yields one block, so that its columns are preserved.
+    """
     if tabular.is_pandas(data):
         data = row_tables.as_table(data)
     try:
@@ -43,8 +46,10 @@ def _read(stream: Any) -> Any:
 
 
 def _with_durations(column: Any) -> Any:
-    """DuckDB's differences of times are intervals, which no file can hold. A column with months
-    stays as it is, for SQL or `map_batches` to convert."""
+    """Convert intervals, as DuckDB returns for time differences, to storable durations.
+
+    A column with months is returned unchanged, for SQL or `map_batches` to convert.
+    """
     if column_casts.has_leaf(column.type, types.is_interval):
         with contextlib.suppress(ValueError):
             return pyarrow.chunked_array([intervals.to_durations(column.combine_chunks())])
@@ -52,7 +57,10 @@ def _with_durations(column: Any) -> Any:
 
 
 def _for_slices(column: Any) -> Any:
-    """Each slice of views or of categories would be sent with all values of the column."""
+    """Convert view types and unordered categories to plain types.
+
+    Otherwise every slice of the column would be serialized with all of the column's values.
+    """
     if types.is_dictionary(kind := column.type):
         plain = canonical(kind)
         column = column.cast(pyarrow.dictionary(pyarrow.int32(), plain, kind.ordered))

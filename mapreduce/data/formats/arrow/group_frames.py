@@ -1,8 +1,7 @@
-"""Converts many small groups of rows to data frames at once, and tells which frames can be
-converted back together.
+"""Converts many small groups of rows to and from pandas data frames in bulk.
 
-Integers and booleans with a null have another dtype than those without. The dtypes of a group must
-not depend on its neighbours, so in real data they change from one group to the next.
+Integer and boolean columns have a different dtype if they contain a null. A group's dtypes
+must not depend on its neighbours, so they can change from one group to the next.
 """
 
 import itertools
@@ -21,11 +20,11 @@ _EQUIVALENTS = {
     **{type(pandas.api.types.pandas_dtype(name)): numpy.dtype(name.lower()) for name in _NULLABLE},
     **dict.fromkeys([pandas.BooleanDtype, type(numpy.dtype(bool))], numpy.dtype(object)),
 }
-"""The class of a dtype -> another dtype with which `pandas.concat` joins it without loss."""
+"""Maps a dtype class to a dtype with which `pandas.concat` combines it without loss."""
 
 
 def frames_of(table: Any, sizes: Sequence[int], *, in_pandas: bool) -> Iterator[Any]:
-    """The `frame_of` each run of rows with these `sizes`, none of which is 0.
+    """Split a table into data frames with the given numbers of rows, which must not be 0.
 
     >>> frames = frames_of(pyarrow.table({"n": [1, 2, None]}), [1, 2], in_pandas=False)
     >>> [frame.n.dtype.name for frame in frames]
@@ -39,7 +38,8 @@ def frames_of(table: Any, sizes: Sequence[int], *, in_pandas: bool) -> Iterator[
     unsteady = [at for at, column in enumerate(table.columns) if _dtype_depends_on_rows(column)]
     if not unsteady:
         return (whole.iloc[rows].reset_index(drop=True) for rows in groups)
-    # One frame has such columns in both dtypes, and each group takes those that suit it.
+    # Build one frame with both a nullable and a plain version of each integer or boolean
+    # column that has nulls. Each group selects the plain version unless it contains a null.
     filled = {table.field(at).name: _filled(table.column(at)) for at in unsteady}
     both = pandas.concat([whole, pandas.DataFrame(filled)], axis=1)
     places = numpy.tile(numpy.arange(table.num_columns, dtype="i4"), (len(groups), 1))
@@ -63,6 +63,6 @@ def _renumbered(frame: Any) -> Any:
 
 
 def kind_of(frame: Any) -> object:
-    """Equal for frames whose concatenation gives the same values as each of them alone."""
+    """Return a key that is equal for frames that can be concatenated with no value changed."""
     dtypes = [_EQUIVALENTS.get(type(dtype), dtype) for dtype in frame.dtypes.tolist()]
     return frame.columns.tolist(), dtypes

@@ -1,5 +1,7 @@
-"""Converts between durations, which are one number, and the intervals of SQL, which have months,
-days and a rest. Both functions also reach into nested columns."""
+"""Converts between Arrow durations and SQL intervals, including in nested columns.
+
+A duration is one number. An interval consists of months, days and nanoseconds.
+"""
 
 from importlib import import_module
 from typing import Any
@@ -10,15 +12,15 @@ from pyarrow import types
 from mapreduce.data.formats.arrow.column_casts import map_leaves
 
 _INTERVAL = [("months", "i4"), ("days", "i4"), ("nanoseconds", "i8")]
-"""Arrow's layout, as a dtype of numpy."""
+"""The memory layout of Arrow's month_day_nano interval, as a NumPy dtype."""
 _NANOSECONDS = {"s": 10**9, "ms": 10**6, "us": 10**3, "ns": 1}
 _DAY_NS = 86_400 * 10**9
 _MOST_DAYS = 100_000_000
-"""So many fit into both types."""
+"""The maximum number of days to convert, which fits in both a duration and an interval."""
 
 
 def from_durations(column: Any) -> Any:
-    """With whole days apart from the rest, as in DuckDB's difference of two times.
+    """Convert durations to intervals of whole days and a remainder, as DuckDB subtracts times.
 
     >>> from_durations(pyarrow.array([-86_401], pyarrow.duration("s")))[0].as_py()
     MonthDayNano(months=0, days=-1, nanoseconds=-1000000000)
@@ -27,7 +29,7 @@ def from_durations(column: Any) -> Any:
 
 
 def to_durations(column: Any) -> Any:
-    """In microseconds. Raises ValueError for an interval that no such duration equals."""
+    """Convert intervals to microsecond durations. Raises ValueError if that is not exact."""
     return map_leaves(column, types.is_interval, _durations)
 
 
@@ -36,7 +38,7 @@ def _intervals(durations: Any) -> Any:
     unit_ns = _NANOSECONDS[durations.type.unit]
     counts = _values(durations, "i8")
     per_day = _DAY_NS // unit_ns
-    rests = numpy.fmod(counts, per_day)  # unlike %, it keeps the sign
+    rests = numpy.fmod(counts, per_day)  # unlike %, fmod keeps the sign of `counts`
     parts = numpy.zeros(len(counts), _INTERVAL)
     parts["days"], parts["nanoseconds"] = _checked((counts - rests) // per_day), rests * unit_ns
     return _column(parts, pyarrow.month_day_nano_interval(), durations)
@@ -58,7 +60,7 @@ def _checked(days: Any) -> Any:
 
 
 def _values(column: Any, dtype: Any) -> Any:
-    """An array of numpy, with zeros for nulls. `to_numpy` would first import pandas."""
+    """Copy a column to NumPy with zeros for nulls, avoiding `to_numpy`'s import of pandas."""
     numpy = import_module("numpy")
 
     def view(array: Any, dtype: Any) -> Any:
@@ -71,5 +73,6 @@ def _values(column: Any, dtype: Any) -> Any:
 
 
 def _column(values: Any, kind: Any, with_nulls_of: Any) -> Any:
-    validity = pyarrow.concat_arrays([with_nulls_of]).buffers()[0]  # a copy has no offset
+    # Copy the column so that its validity bitmap starts at offset 0.
+    validity = pyarrow.concat_arrays([with_nulls_of]).buffers()[0]
     return pyarrow.Array.from_buffers(kind, len(values), [validity, pyarrow.py_buffer(values)])

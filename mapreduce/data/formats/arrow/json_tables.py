@@ -26,21 +26,24 @@ from mapreduce.data.slices import Slice
 from mapreduce.errors import BadRecord
 
 HEAD_BYTES = 64 << 10
-"""The lines that begin before this position are the head of a file."""
+"""The size of a file's *head*: the lines that begin in it determine the column types."""
 
 _REMEDY = "define map or map_batch instead of map_table, which get each value as it is"
 
 Lines = tuple[list[Any], list[int]]
-"""The values of lines, and their positions."""
+"""The parsed JSON values of a block of lines, and their byte offsets."""
 Path = tuple[str, ...]
 """The keys that lead to a value in nested objects. Items of an array have the path of the array."""
 
 
 def read_tables(part: Slice, parse: Callable[[Slice], Iterator[Lines]]) -> Iterator[TableBatch]:
-    """The objects in a slice as tables. `parse` reads any slice of the same file. Raises
-    `BadRecord` for a value that is not an object, and for one that does not fit its column."""
+    """Yield a slice's JSON objects as tables. `parse` must accept any slice of the file.
+
+    Raises `BadRecord` for a value that is not an object or does not fit its column.
+    """
     lines = parse(part)
-    if part.start == 0 and stop_of(part) >= HEAD_BYTES:  # some files can be read only once
+    # Take the head from the slice's own blocks, because some files can be read only once.
+    if part.start == 0 and stop_of(part) >= HEAD_BYTES:
         top = _covering_head(lines)
         lines = chain(top, lines)
     else:
@@ -54,7 +57,7 @@ def read_tables(part: Slice, parse: Callable[[Slice], Iterator[Lines]]) -> Itera
 
 
 def _covering_head(lines: Iterator[Lines]) -> list[Lines]:
-    """The first blocks of a file, up to the one in which its head ends."""
+    """Consume and return enough blocks to cover the first `HEAD_BYTES` of a file."""
     top = []
     for values, positions in lines:
         top.append((values, positions))
@@ -64,8 +67,11 @@ def _covering_head(lines: Iterator[Lines]) -> list[Lines]:
 
 
 class _ObjectTables:
-    """Makes tables of the objects in one slice. A column that the head lacks exists in all tables
-    from its first value on, because a table may be as small as one line."""
+    """Converts the JSON objects of one slice to Arrow tables.
+
+    Once a column has appeared, all later tables contain it, because a table may be as small
+    as one line.
+    """
 
     def __init__(self, part: Slice, head: Lines) -> None:
         self.part = part
@@ -75,8 +81,12 @@ class _ObjectTables:
         self._floats = _float_paths(pyarrow.struct(self._head))
 
     def tables(self, objects: list[Any], positions: list[int]) -> Iterator[TableBatch]:
-        """The next lines, as one table unless they have floats where the head has none."""
-        with contextlib.suppress(BadRecord):  # it is raised below, unless a cut resolves it
+        """Convert objects to one table, or several if a field varies between int and float.
+
+        Fields that are floats in the file's head do not cause a split.
+        """
+        # An error here is raised again below, unless splitting the table avoids it.
+        with contextlib.suppress(BadRecord):
             table = self._table(objects, positions)
             if _float_paths(pyarrow.struct(table.schema)) <= self._floats:
                 return iter([self._batch(table, positions)])
@@ -97,7 +107,7 @@ class _ObjectTables:
         }
         if arrays:
             return pyarrow.table(arrays)
-        rows = pyarrow.array(objects, pyarrow.struct([]))  # without columns, but there are rows
+        rows = pyarrow.array(objects, pyarrow.struct([]))  # keeps the row count without columns
         return pyarrow.Table.from_struct_array(rows)
 
     def _check_objects(self, objects: Sequence[Any], positions: Sequence[int]) -> None:
@@ -113,7 +123,7 @@ class _ObjectTables:
         array, reason = self._array(name, values)
         if not reason:
             return _as_before(array, self._last.get(name, array.type))
-        # If some first values don't fit together, more don't either.
+        # Find the first bad value by bisection: if a prefix fails, every longer prefix fails.
         counts = range(1, len(values))
         at = bisect.bisect_left(
             counts, True, key=lambda count: bool(self._array(name, values[:count])[1])
@@ -124,7 +134,7 @@ class _ObjectTables:
         )
 
     def _array(self, name: str, values: Sequence[Any]) -> tuple[Any, str]:
-        """A column, or the reason why these values and those in the head can't be in one."""
+        """Return (column, ""), or (None, reason) if the values and the file's head conflict."""
         try:
             name.encode()
             array = column_building.array(values)
@@ -134,7 +144,7 @@ class _ObjectTables:
 
 
 def _as_before(array: Any, kind: Any) -> Any:
-    """The column with a type that also holds values of `kind`, if that converts no value."""
+    """Widen a column to the previous table's type `kind`, unless ints would become floats."""
     with contextlib.suppress(*UNFIT):
         common = common_type(kind, array.type)
         if _float_paths(common).isdisjoint(_paths(array.type, types.is_integer)):
@@ -156,7 +166,7 @@ def _paths(kind: Any, is_wanted: Callable[[Any], bool], path: Path = ()) -> Iter
 
 
 def _runs(objects: Sequence[Any], floats: set[Path]) -> Iterator[slice]:
-    """Cut lines wherever a path changes between integers and floats, except for those in `floats`.
+    """Yield runs of objects in which no field outside `floats` mixes ints and floats.
 
     >>> list(_runs([{"a": 1}, {"b": 0.5}, {"a": 0.5}], set()))
     [slice(0, 2, None), slice(2, 3, None)]
@@ -173,7 +183,7 @@ def _runs(objects: Sequence[Any], floats: set[Path]) -> Iterator[slice]:
 
 
 def _number_types(line: Any) -> dict[Path, type]:
-    """int or float for each path with numbers; float for an array with both."""
+    """Map each numeric field's path to int or float. An array with both counts as float."""
     found: dict[Path, type] = {}
     unvisited: list[tuple[Path, Any]] = [((), line)]
     while unvisited:

@@ -1,8 +1,8 @@
-"""Naive times that are known to be moments in UTC, as Spark and Hive store them in INT96.
+"""Preserves naive timestamps that are known to be in UTC, as in Spark's and Hive's INT96.
 
-Rows and tables have them without a zone. Written like that, they would be local times for Spark,
-and in nanoseconds it would refuse them. So a Parquet file gets them as microseconds in UTC, with a
-note in its footer by which we read them without a zone again.
+Users see these timestamps without a zone. If they were written that way, Spark would read
+them as local times, or reject them if they were in nanoseconds. So they are written to
+Parquet as UTC microseconds, and a footer entry tells our reader to remove the zone again.
 
 A *marked* type has the zone `NAIVE_UTC` for these times. Only known types and the schemas of parts
 are marked; users never get such a column.
@@ -23,7 +23,7 @@ from mapreduce.data.formats.arrow.column_types import (
 )
 
 METADATA_KEY = b"mapreduce.naive_utc"
-"""In the footer of a Parquet file: the marked columns, as `fields` of `column_types`."""
+"""The Parquet footer key that lists the columns whose UTC timestamps we read as naive."""
 
 _Place = tuple[str | int, ...]
 """Where a timestamp is in a nested type: names of fields, and positions in lists and maps."""
@@ -33,7 +33,7 @@ _Place = tuple[str | int, ...]
 
 
 def marked(kind: Any, chosen: Iterable[bool]) -> Any:
-    """A type with marks. `chosen` says for each of its timestamps whether it gets one."""
+    """Give a type's timestamps the zone `NAIVE_UTC`. `chosen` has a flag for each, in order."""
     choices = iter(chosen)
     return _changed(
         kind, lambda _, one: pyarrow.timestamp(one.unit, NAIVE_UTC) if next(choices) else one
@@ -41,7 +41,7 @@ def marked(kind: Any, chosen: Iterable[bool]) -> Any:
 
 
 def with_zone(kind: Any, zone: str | None) -> Any:
-    """A type with `zone` in place of its marks.
+    """Return a type with the pseudo zone `NAIVE_UTC` replaced by `zone`.
 
     >>> with_zone(marked(pyarrow.list_(pyarrow.timestamp("us")), [True]), "UTC")
     ListType(list<item: timestamp[us, tz=UTC]>)
@@ -50,7 +50,7 @@ def with_zone(kind: Any, zone: str | None) -> Any:
 
 
 def columns_in(schema: Schema) -> dict[str, Any]:
-    """The columns that are marked."""
+    """Return the columns whose types contain a timestamp with the zone `NAIVE_UTC`."""
     return {name: kind for name, kind in schema.items() if _marks(kind)}
 
 
@@ -66,7 +66,7 @@ def _marks(kind: Any) -> set[_Place]:
 
 
 def _moved(kind: Any, places: set[_Place], old: str | None, new: str | None, unit: str = "") -> Any:
-    """A type whose timestamps in these places have the `new` zone, if they had the `old` one."""
+    """Change the zone from `old` to `new` for the timestamps at `places` in a type."""
 
     def move(place: _Place, one: Any) -> Any:
         is_chosen = place in places and one.tz == old
@@ -76,7 +76,7 @@ def _moved(kind: Any, places: set[_Place], old: str | None, new: str | None, uni
 
 
 def _changed(kind: Any, change: Callable[[_Place, Any], Any], place: _Place = ()) -> Any:
-    """A type with `change` applied to its timestamps, in order."""
+    """Return a type with `change` applied to each timestamp type in it, in order."""
 
     def inner(field: Any, step: str | int) -> Any:
         return field.with_type(_changed(field.type, change, (*place, step)))
@@ -98,8 +98,10 @@ def _changed(kind: Any, change: Callable[[_Place, Any], Any], place: _Place = ()
 
 
 def marked_like(column: Any, model: Any) -> Any:
-    """An array whose naive times are marked where those of the type `model` are. They are
-    microseconds, unless that would round one."""
+    """Mark an array's naive timestamps as `NAIVE_UTC` wherever the type `model` does.
+
+    The marked timestamps are converted to microseconds, unless that would round a value.
+    """
     places = _marks(model)
     try:
         return cast(column, _moved(column.type, places, None, NAIVE_UTC, "us"))
@@ -108,7 +110,7 @@ def marked_like(column: Any, model: Any) -> Any:
 
 
 def in_zone(batch: Any, columns: Schema, zone: str | None) -> Any:
-    """A record batch whose times have `zone` where the types of `columns` are marked."""
+    """Relabel with `zone` the batch's timestamps that `columns` marks as `NAIVE_UTC`."""
     for at, name in enumerate(batch.schema.names if columns else ()):
         if name in columns:
             batch = batch.set_column(at, name, batch[at].view(with_zone(columns[name], zone)))
@@ -119,13 +121,16 @@ def in_zone(batch: Any, columns: Schema, zone: str | None) -> Any:
 
 
 def note(schema: Schema) -> dict[bytes, str]:
-    """The key-value metadata for a file with this schema."""
+    """Return the footer metadata that lists the schema's `NAIVE_UTC` columns, if any."""
     return {METADATA_KEY: schema_text(own)} if (own := columns_in(schema)) else {}
 
 
 def noted(metadata: Mapping[bytes, bytes] | None, fields: Any) -> dict[str, Any]:
-    """The marked columns of a file with this metadata and this `pyarrow.Schema`. Another program
-    may have copied the note to a file with other columns."""
+    """Return the types of the `NAIVE_UTC` columns that a file's footer metadata lists.
+
+    The list is checked against the file's schema `fields`, because another program may have
+    copied the metadata to a file with different columns.
+    """
     models = parse_schema((metadata or {}).get(METADATA_KEY, b"").decode())
     return columns_in(
         {

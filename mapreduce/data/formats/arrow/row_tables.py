@@ -1,5 +1,7 @@
-"""Conversions between tables of Apache Arrow and rows, data frames and dicts of arrays.
-`tabular` says what these are."""
+"""Converts between Arrow tables and rows, data frames and dicts of arrays.
+
+`mapreduce.data.formats.tabular` defines these terms.
+"""
 
 import contextlib
 import functools
@@ -35,27 +37,32 @@ _LISTS = (pyarrow.ListType, pyarrow.LargeListType, pyarrow.FixedSizeListType)
 
 
 def table_of(rows: Sequence[tabular.Row], known_types: str = "") -> Any:
-    """A table with a column for each field that any of the `plain` rows has. Raises `JobError` if
-    a column can't hold its values."""
+    """Build an Arrow table with a column for each field that occurs in any row.
+
+    The rows must have passed through `tabular.plain`. Raises `JobError` if a field's values
+    don't fit one column.
+    """
     fields = ((name, [row.get(name) for row in rows]) for name in column_building.field_names(rows))
     return _table(fields, Line.array, known_types)
 
 
 def table_of_columns(named: Mapping[str, Any], known_types: str) -> Any:
-    """`table_of` for rows that are in columns already. These are copied, because the pickle of a
-    slice has all of its array."""
+    """Build a table from Arrow columns, with the types that `table_of` would choose.
+
+    The columns are copied, because pickling a slice would include its whole underlying array.
+    """
     copies = ((name, pyarrow.concat_arrays([column])) for name, column in named.items())
     return _table(copies, Line.retype, known_types)
 
 
 def empty_table(known_types: str) -> Any:
-    """A table with the exact columns, and no rows."""
+    """Return a table without rows that has the columns listed in `known_types`."""
     fields = ((name, ()) for name in exact_columns.complete_in(known_types))
     return _table(fields, Line.array, known_types)
 
 
 def empty_frame(known_types: str) -> Any:
-    """The same as a data frame, with the dtypes that Python's values would give it."""
+    """Return `empty_table` as a data frame, with the dtypes that Python values would give."""
     fields = empty_table(known_types).schema
     plain = {field.name: pyarrow.nulls(0, detected(canonical(field.type))) for field in fields}
     return pyarrow.table(plain).to_pandas()
@@ -76,8 +83,10 @@ def _table(
 
 
 def rows_of(table: Any, *, in_pandas: bool = False) -> Iterator[tabular.Row]:
-    """The rows of a table. If Python's types, or with `in_pandas` those of pandas, can't represent
-    all times of a column, these are strings.
+    """Yield the rows of an Arrow table as dicts.
+
+    A column of times becomes strings if Python's types (with `in_pandas`, pandas' types)
+    can't represent all its values.
 
     >>> list(rows_of(table_of([{"id": 7}, {"id": 8, "name": "bo"}])))
     [{'id': 7, 'name': None}, {'id': 8, 'name': 'bo'}]
@@ -111,21 +120,21 @@ def _needs_texts(chunks: Iterable[Any], in_pandas: bool) -> bool:
 
 
 def line_of(table: Any, *, in_pandas: bool = False) -> Line:
-    """The known types for the `rows_of` a `pyarrow.Table`."""
+    """Return the type hints that restore a table's column types after it has become rows."""
     schema = table.schema.remove_metadata()  # pyarrow 17 can't hash that
     line = _line(schema, frozenset(_text_columns(table, in_pandas)))
     return line._replace(orders=categories.listings_in(table))
 
 
 def orders_of(table: Any) -> str:
-    """Known types with only the orders of the categories in a table or data frame."""
+    """Return encoded type hints that hold only the category orders of a table or frame."""
     if tabular.is_pandas(table):
         named = tabular.flat_frame(table.head(1)).items()
         table = {name: column for name, column in named if getattr(column.dtype, "ordered", False)}
     return str(Line(orders=categories.listings_in(as_table(table))))
 
 
-_line = functools.lru_cache(maxsize=16)(line_for)  # it is asked for each batch
+_line = functools.lru_cache(maxsize=16)(line_for)  # called for each batch
 
 
 @contextlib.contextmanager
@@ -143,13 +152,16 @@ def _fitting(name: object) -> Iterator[None]:
 
 
 def arrays_of(table: Any, *, in_pandas: bool = False) -> dict[str, Any]:
-    """The columns as arrays of numpy."""
+    """Convert a table to a dict of NumPy arrays."""
     return {name: _array(table[name].combine_chunks(), in_pandas) for name in table.column_names}
 
 
 def _array(column: Any, in_pandas: bool = False) -> Any:
-    """A column as an array that may be changed. Lists of one length become a further dimension.
-    Missing numbers are masked, and what numpy has no type for stays Python's objects."""
+    """Convert a column to a writable NumPy array.
+
+    Lists of equal length become an extra dimension. Missing numbers are masked, and values
+    without a NumPy type become Python objects.
+    """
     if types.is_dictionary(column.type):
         column = column.dictionary_decode()
     if isinstance(column.type, pyarrow.FixedShapeTensorType):
@@ -171,7 +183,7 @@ def _array(column: Any, in_pandas: bool = False) -> Any:
 
 
 def frame_of(table: Any, *, in_pandas: bool = False) -> Any:
-    """The table as a data frame of pandas, in which no integer is rounded."""
+    """Convert a table to a pandas data frame without rounding any integer to a float."""
     pandas = import_module("pandas")
     frame = table.to_pandas()
     for name in frame.columns.intersection(table.column_names):
@@ -189,8 +201,11 @@ def _is_number(kind: Any) -> bool:
 
 
 def _loses(column: Any) -> bool:
-    """True for columns whose values pyarrow may change on the way to numpy: those that contain
-    others, except lists of numbers that are all there, and those of extension types."""
+    """Return whether pyarrow's own conversion to NumPy might change a column's values.
+
+    That applies to extension types, to unordered numeric categories with nulls, and to nested
+    types other than lists of non-null numbers.
+    """
     if isinstance(column.type, pyarrow.BaseExtensionType):
         return True
     if types.is_dictionary(column.type):
@@ -216,8 +231,10 @@ def _objects(column: Any, in_pandas: bool) -> Any:
 
 
 def as_table(value: Any, like: Any = None) -> Any:
-    """A copy of a table, a data frame or a dict of columns. Columns of Python's objects get the
-    types of their namesakes in the table `like`, if they fit."""
+    """Copy a table, a data frame or a dict of columns into an Arrow table.
+
+    A column of Python objects takes the type of the same column in the table `like`, if it fits.
+    """
     is_frame = tabular.is_pandas(value)
     if is_frame:
         value = dict(tabular.flat_frame(value).items())
@@ -233,7 +250,8 @@ def as_table(value: Any, like: Any = None) -> Any:
         has_namesake = like is not None and name in like.column_names
         known = line_of(like.select([name])) if has_namesake else Line()
         column = known.array(name, objects)
-        return column if is_frame else known.in_order(name, column)  # pandas has a type for that
+        # A data frame would use a categorical dtype if the column were still ordered.
+        return column if is_frame else known.in_order(name, column)
 
     built = {}
     for name, values in value.items():
@@ -259,7 +277,7 @@ def _column(values: Any, of_objects: Callable[[list[Any]], Any]) -> Any:
 
 
 def _nested(array: Any) -> Any:
-    """An array of any shape, such as vectors or pictures, as a column with a list for each row."""
+    """Convert an n-dimensional array, such as vectors or images, to a column of nested lists."""
     column = pyarrow.array(array.reshape(-1))
     for axis in range(array.ndim - 1, 0, -1):
         if size := array.shape[axis]:
@@ -283,7 +301,7 @@ def filter_rows(table: Any, keep: Callable[[Any], bool]) -> Any:
 
 
 def as_pairs(table: Any) -> TablePairs:
-    """Pairs without keys, whose values are the rows."""
+    """Convert a table to pairs whose keys are None and whose values are the rows."""
     keys = pyarrow.nulls(len(table))
     stored = (
         pyarrow.table(
@@ -296,7 +314,7 @@ def as_pairs(table: Any) -> TablePairs:
 
 
 def _with_named_type(name: str, column: Any) -> Any:
-    """A column with a `canonical` type. If it has none, as for a union, its values decide."""
+    """Cast a column to its `canonical` type, or else (as for unions) infer one from values."""
     with contextlib.suppress(*column_casts.UNFIT):
         kind = canonical(column.type)
         return pyarrow.chunked_array([column_casts.cast(one, kind) for one in column.chunks], kind)

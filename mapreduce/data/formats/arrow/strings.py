@@ -1,5 +1,8 @@
-"""Columns of strings. They are made from buffers, because `pyarrow.array` first imports pandas, and
-so does a kernel that gets a Python value."""
+"""Helpers for Arrow string columns that avoid importing pandas.
+
+Columns are built from buffers, because `pyarrow.array` imports pandas, as does any kernel
+that is passed a Python value.
+"""
 
 import itertools
 from collections.abc import Callable, Sequence
@@ -11,7 +14,7 @@ import pyarrow.compute
 from mapreduce.data.formats.arrow.columns import of_integers
 
 Column = Any
-"""An array of pyarrow."""
+"""A `pyarrow.Array`."""
 
 
 def of_bytes(items: Sequence[bytes]) -> Column:
@@ -21,7 +24,7 @@ def of_bytes(items: Sequence[bytes]) -> Column:
 
 
 def of_texts(texts: Sequence[Any]) -> Column:
-    """Each is a string or None. Raises `UnicodeEncodeError` for a surrogate."""
+    """Build a column from strings and Nones. Raises `UnicodeEncodeError` for a surrogate."""
     if None in texts:
         return pyarrow.array(texts, pyarrow.string())
     return of_bytes(list(map(str.encode, texts))).view(pyarrow.string())
@@ -32,20 +35,20 @@ def scalar(text: str) -> Any:
 
 
 def concatenate(*parts: Column | str, between: str = "") -> Column:
-    """For each row, its `parts` as one string; null if any of them is."""
+    """Join columns and constant strings row by row. A null part makes the result null."""
     arguments = (scalar(part) if isinstance(part, str) else part for part in (*parts, between))
     return pyarrow.compute.binary_join_element_wise(*arguments)
 
 
 def content(column: Column) -> bytes:
-    """The bytes of all strings, one after another. A null may have any bytes."""
+    """Return the concatenated bytes of a string column. Nulls may add arbitrary bytes."""
     _, offsets, data = column.buffers()
     ends = memoryview(offsets).cast("i")
     return bytes(data[ends[column.offset] : ends[column.offset + len(column)]])
 
 
 def replace(column: Column, mask: Column, kernel: Callable[[Column], Column]) -> Column:
-    """The column with what `kernel` makes of the values that `mask` chooses."""
+    """Apply `kernel` to the values where `mask` is true, leaving the others unchanged."""
     if not mask.true_count:
         return column
     return pyarrow.compute.replace_with_mask(column, mask, kernel(column.filter(mask)))

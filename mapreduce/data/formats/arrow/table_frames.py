@@ -1,5 +1,7 @@
-"""Tables between steps: frames of the format "pickle" that hold a table of Apache Arrow, and the
-conversions for a mapper that wants pairs of a table, or a table of pairs."""
+"""Passes Arrow tables between steps, as frames of the format "pickle".
+
+This module also converts between tables and pairs when the next mapper needs the other form.
+"""
 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
@@ -20,17 +22,17 @@ _PLAIN_TYPES = (
     (types.is_large_string, pyarrow.string()),
     (types.is_large_binary, pyarrow.binary()),
 )
-"""Tests for types, each with the type that such values get when they come as Python objects."""
+"""Pairs of a type test and the type that such values have after a trip through Python."""
 
 
 def divided(table: Any, size_bytes: int) -> Iterator[Any]:
-    """The rows of a table in slices of about `size_bytes`; none if it has no rows."""
+    """Split a table into slices of about `size_bytes`. An empty table yields no slices."""
     rows = max(1, table.num_rows * size_bytes // max(1, batching.array_bytes(table)))
     return (table.slice(start, rows) for start in range(0, table.num_rows, rows))
 
 
 def encoded(table: Any) -> bytes:
-    """A table as a stream of Arrow's IPC format."""
+    """Serialize a table as an Arrow IPC stream."""
     sink = pyarrow.BufferOutputStream()
     with pyarrow.ipc.new_stream(sink, table.schema) as writer:
         writer.write_table(table)
@@ -42,7 +44,7 @@ def decoded(body: bytes) -> Any:
 
 
 def as_pairs(table: Any, place: str) -> Iterator[Batch]:
-    """The rows of a table as records. Raises `BadRecord`, with `place`, if they are not pairs."""
+    """Yield a two-column table as batches of pairs, or raise a `BadRecord` naming `place`."""
     try:
         for rows in table.to_batches(PAIRS):
             yield Batch(list(TablePairs(rows)))
@@ -54,8 +56,10 @@ def as_pairs(table: Any, place: str) -> Iterator[Batch]:
 
 
 def as_table(content: Any, place: str) -> TableBatch:
-    """A table as it is, or a list of pairs as the columns `key` and `value`. Raises `BadRecord`,
-    with `place`, if a column can't hold its values."""
+    """Wrap a frame's table as a batch, or convert its pairs to the columns `key` and `value`.
+
+    Raises a `BadRecord` that names `place` if the keys or values don't fit one column.
+    """
     if isinstance(content, list):
         keys = [key for key, _ in content]
         values = [value for _, value in content]
@@ -75,7 +79,7 @@ def _column(values: Sequence[Any], name: str, place: str) -> Any:
 
 
 def _keys(table: Any) -> Iterable[Any]:
-    """What stands for the rows in messages: the first column."""
+    """Return the values that identify a table's rows in messages: its first column."""
     if not table.num_columns:
         return range(table.num_rows)
     first = table.column(0)
@@ -83,11 +87,14 @@ def _keys(table: Any) -> Iterable[Any]:
 
 
 def with_plain_types(table: Any) -> Iterable[Pair]:
-    """The pairs of a table, with the names and types that `as_table` would give them. A reduce task
-    works in columns only if its input and memory allow it, which later steps must not notice."""
+    """Normalize a table of pairs to the names and types that Python pairs would produce.
+
+    Whether a reduce task works on columns depends on its input and memory, and later steps
+    must not see a difference.
+    """
     try:
         keys, values = (column.cast(_plain_type(column.type)) for column in table.columns)
-    except pyarrow.ArrowInvalid:  # such as an integer that needs all 64 bits
+    except pyarrow.ArrowInvalid:  # for example, a uint64 that does not fit int64
         return iter(TablePairs(table))
     return TablePairs(pyarrow.table({"key": keys, "value": values}))
 

@@ -1,4 +1,4 @@
-"""The batcher's budget (`mapreduce.data.batching`) for rows that are in tables of Apache Arrow."""
+"""Estimates the memory that Arrow tables need, for `mapreduce.data.batching`."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -9,8 +9,7 @@ from mapreduce.data import batching
 
 
 def decoded_bytes(table: Any) -> int:
-    """The size of a table or record batch if each row has its own copy of its values. A column of
-    categories holds each value only once."""
+    """Estimate the size of a table or record batch with its dictionary columns expanded."""
     size_bytes = batching.array_bytes(table)
     for at, kind in enumerate(table.schema.types):
         if pyarrow.types.is_dictionary(kind):
@@ -21,12 +20,12 @@ def decoded_bytes(table: Any) -> int:
 
 
 def object_bytes(table: Any) -> int:
-    """About the size of its rows as Python objects."""
+    """Estimate the memory that a table's rows need as Python objects."""
     values: int = table.num_rows * table.num_columns
     return decoded_bytes(table) + values * batching.OBJECT_BYTES
 
 
 def for_objects(table: Any, count: int) -> Iterator[Any]:
-    """A table as record batches of at most `count` rows, which fit the budget as objects."""
+    """Split a table into batches of at most `count` rows that fit in memory as objects."""
     rows = min(count, batching.fitting(table.num_rows, object_bytes(table)))
     return iter(table.to_batches(rows))

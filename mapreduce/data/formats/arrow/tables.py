@@ -1,4 +1,4 @@
-"""Tables of Apache Arrow: the input of mappers with `map_table`, and the pairs that they return."""
+"""Arrow tables as the input and output of mappers with `map_table`."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
@@ -19,15 +19,18 @@ PAIRS = 4096
 """The number of rows that are converted to Python objects at a time."""
 
 LARGE_BYTES = 1 << 31
-"""Only a column with this many bytes, which has a very long line, gets one of Arrow's large types.
-Arrow groups by the other types several times as fast."""
+"""The block size from which lines need Arrow's large (64-bit offset) string types.
+
+Only a very long line makes a block this large. Arrow groups by the ordinary types several
+times as fast.
+"""
 
 
 # Input -------------------------------------------------------------------------------------------
 
 
 def table_of_lines(block: TextBlock, *, as_bytes: bool) -> TableBatch:
-    """The lines of a block, without their ends, with their positions in the file."""
+    """Convert a block of text to a table with the columns `position` and `line`."""
     data = block.utf8() if as_bytes else _valid_text(block)
     if b"\r" in data:
         data = data.replace(b"\r\n", b"\n")
@@ -47,7 +50,7 @@ def table_of_lines(block: TextBlock, *, as_bytes: bool) -> TableBatch:
 def table_of_rows(
     part: Slice, names: Sequence[Any], rows: Sequence[Sequence[Any]], positions: Sequence[int]
 ) -> TableBatch:
-    """Rows of texts, with a column for each name."""
+    """Convert rows of strings to a table with the columns `names`."""
     try:
         texts = list(map(strings.of_texts, zip(*rows)))
     except UnicodeEncodeError:
@@ -58,7 +61,7 @@ def table_of_rows(
 def _valid_text(block: TextBlock) -> bytes:
     text = block.text()
     if (block.encoding, block.errors) == (UTF8, "strict"):
-        return block.data  # it is valid, or `text` would have failed
+        return block.data  # valid UTF-8, because `block.text()` succeeded
     try:
         return text.encode()
     except UnicodeEncodeError:
@@ -74,16 +77,15 @@ def _invalid(part: Slice, position: int, remedy: str) -> BadRecord:
 
 
 def _split(data: bytes) -> Any:
-    """The lines of a text, split without a loop in Python."""
+    """Split bytes into an Arrow array of lines, without a Python loop."""
     kind = pyarrow.binary() if len(data) < LARGE_BYTES else pyarrow.large_binary()
     lines = pyarrow.compute.split_pattern(pyarrow.array([data], kind), "\n").flatten()
     has_end = not data or data.endswith(b"\n")
-    return lines[:-1] if has_end else lines  # nothing follows the last newline
+    return lines[:-1] if has_end else lines  # drop the empty string after the last newline
 
 
 def joined(records: Sequence[Pair]) -> Iterator[TableBatch]:
-    """Tables from some records, as `TableBatch.chosen` returns them: one for each run of records
-    with the same columns."""
+    """Join consecutive one-row tables from `TableBatch.chosen` that have the same schema."""
     for _, alike in groupby(records, lambda record: record[1].schema):
         keys, rows = zip(*alike)
         yield TableBatch(pyarrow.concat_tables(rows).combine_chunks(), keys.__iter__)
@@ -93,8 +95,10 @@ def joined(records: Sequence[Pair]) -> Iterator[TableBatch]:
 
 
 class TablePairs(Iterable[Pair]):
-    """The rows of a table or data frame as pairs of Python objects. Reading them raises `BadPair`
-    if it does not have two columns, or has a time that Python's types can't represent.
+    """A two-column table or data frame, viewed as pairs of Python objects.
+
+    Iterating raises `BadPair` if the table does not have two columns, or contains a time that
+    Python's types can't represent.
 
     >>> list(TablePairs(pyarrow.table({"word": ["to", "be"], "count": [2, None]})))
     [('to', 2), ('be', None)]
@@ -102,11 +106,11 @@ class TablePairs(Iterable[Pair]):
 
     def __init__(self, table: Any) -> None:
         self.rows = table if isinstance(table, pyarrow.Table) else _table_of_frame(table)
-        """The table, with any number of columns: another step can take it as it is."""
+        """The unchecked table. A later `map_table` step accepts any number of columns."""
 
     @property
     def table(self) -> Any:
-        """The table, which has the keys and the values."""
+        """The table, checked to have exactly two columns: the keys and the values."""
         if self.rows.num_columns != 2:
             names = ", ".join(self.rows.column_names) or "(none)"
             raise BadPair(
@@ -128,7 +132,7 @@ class TablePairs(Iterable[Pair]):
 
 
 def _table_of_frame(frame: Any) -> Any:
-    """The columns of a `RecordBatch` or a data frame, without the index that pandas has."""
+    """Convert a record batch or data frame to an Arrow table, dropping any pandas index."""
     try:
         return pyarrow.table(frame).select(range(len(frame.columns)))
     except (pyarrow.ArrowException, TypeError, ValueError, OverflowError) as error:
@@ -139,7 +143,7 @@ def _table_of_frame(frame: Any) -> Any:
 
 
 def with_constants(table: Any, columns: Mapping[str, tuple[Any, str]]) -> Any:
-    """A table or record batch with those of the `columns` that it lacks: name -> value and type."""
+    """Append constant columns, given as {name: (value, type)}, that a table does not have."""
     for name, (value, kind) in columns.items():
         if name not in table.schema.names:
             column = pyarrow.repeat(pyarrow.scalar(value, kind), table.num_rows)
@@ -148,7 +152,7 @@ def with_constants(table: Any, columns: Mapping[str, tuple[Any, str]]) -> Any:
 
 
 def with_blanks(batch: Any, names: Sequence[str], unread: Collection[str]) -> Any:
-    """A record batch with the columns `names`, of which the `unread` have only nulls."""
+    """Return a record batch with the columns `names`, filling the `unread` ones with nulls."""
     blank = pyarrow.nulls(batch.num_rows)
     chosen = [blank if name in unread else batch.column(name) for name in names]
     fields = [(name, blank.type) if name in unread else batch.field(name) for name in names]

@@ -1,5 +1,4 @@
-"""Times as texts, for values that Python's types can't represent: nanoseconds, and years before 1
-and after 9999.
+"""Formats and parses times beyond Python's types: nanoseconds, and years outside 1 to 9999.
 
     date      = year "-" month "-" day
     year      = 4 digits / sign, 4 or more digits     the year before 0001 is 0000, then -0001
@@ -18,7 +17,7 @@ SECOND = 10**9
 DAY = 24 * 60 * 60 * SECOND
 _EPOCH = datetime(1970, 1, 1)
 _CYCLE_DAYS = 146_097
-"""The days in 400 years. Then the calendar repeats, so any year maps to one of `datetime`."""
+"""The days in the calendar's 400-year cycle, by which any year maps into `datetime`'s range."""
 
 _FRACTION = r"(?:\.(?P<fraction>\d{1,9}))?"
 _MOMENT = re.compile(
@@ -29,7 +28,7 @@ _DURATION = re.compile(rf"(?P<sign>-?)PT(?P<seconds>\d+){_FRACTION}S")
 
 
 def date_text(days: int) -> str:
-    """The text of a date, given in days since 1970-01-01.
+    """Format a date, given in days since 1970-01-01.
 
     >>> date_text(0), date_text(3_000_000), date_text(-719_529)
     ('1970-01-01', '+10183-09-21', '-0001-12-31')
@@ -41,7 +40,7 @@ def date_text(days: int) -> str:
 
 
 def time_text(count: int, digits: int) -> str:
-    """The text of a time of day, with `digits` digits in the fraction of its second.
+    """Format nanoseconds since midnight as a time of day with `digits` fractional digits.
 
     >>> time_text(3_600 * SECOND + 1, 9)
     '01:00:00.000000001'
@@ -52,8 +51,9 @@ def time_text(count: int, digits: int) -> str:
 
 
 def moment_text(count: int, digits: int, offset: timedelta | None = None) -> str:
-    """The text of a moment in local time, where clocks are `offset` ahead of UTC. Without an
-    offset, `count` is already local time.
+    """Format nanoseconds since 1970 as a timestamp, local to the UTC `offset`.
+
+    Without an offset, `count` is already local time.
 
     >>> moment_text(1, 9, timedelta(hours=1))
     '1970-01-01T01:00:00.000000001+01:00'
@@ -69,7 +69,8 @@ def moment_text(count: int, digits: int, offset: timedelta | None = None) -> str
 
 
 def duration_text(count: int, digits: int) -> str:
-    """
+    """Format nanoseconds as an ISO 8601 duration with `digits` fractional digits.
+
     >>> duration_text(-1_500_000_000, 3)
     '-PT1.500S'
     """
@@ -78,7 +79,7 @@ def duration_text(count: int, digits: int) -> str:
 
 
 def read_date(text: str) -> int:
-    """Parse a date as days. All `read_` functions raise ValueError if the text is not valid."""
+    """Parse a date as days since 1970. Raises ValueError if it is invalid."""
     days, in_day = divmod(read_moment(text)[0], DAY)
     if in_day:
         raise ValueError(f"{text!r} is not a date such as 2024-05-01")
@@ -91,8 +92,9 @@ def read_time(text: str) -> int:
 
 
 def read_moment(text: str) -> tuple[int, bool]:
-    """Parse a moment as nanoseconds. Also returns whether the text has an offset; if so, the
-    nanoseconds are in UTC.
+    """Parse a timestamp into (nanoseconds since 1970, whether it has a UTC offset).
+
+    If it has an offset, the nanoseconds are in UTC.
 
     >>> read_moment("1970-01-01T01:00:00.000000001+01:00"), read_moment("1970-01-02")
     ((1, True), (86400000000000, False))

@@ -1,4 +1,6 @@
-"""The hints in `mapreduce.api.known_types`, and columns that get their types back from them.
+"""Type hints that travel with Python rows, so that columns can regain their Arrow types.
+
+The hints are lines in the text of `mapreduce.api.known_types`:
 
     text = line *(LF line)
     line = fields TAB fields [TAB JSON [TAB fields]]        `fields` as in `column_types`
@@ -40,20 +42,23 @@ _DETECTED = tuple(
     pyarrow.type_for_alias(name)
     for name in ("int64", "float64", "string", "bool", "date32", "time64[us]", "timestamp[us]")
 )
-"""Values of these types get the same type again without being known."""
+"""The Arrow types that inference from Python values recovers without a hint."""
 
 
 class Line(NamedTuple):
-    """What the rows of a table don't tell. All parts are by the names of columns."""
+    """The type hints for one table: what is lost when its rows become Python objects.
+
+    Each field maps column names to one kind of information. `str` encodes the hints as one line.
+    """
 
     schema: Schema = _NONE
     texts: Schema = _NONE
-    """The columns whose times have become strings. Elsewhere the user has made them strings."""
+    """The time columns that a reader turned into strings. Only these are parsed back."""
     orders: categories.Listings = _NONE
     losses: Mapping[str, str] = _NONE
-    """What no later table gets back, as the end of a warning that begins with the column."""
+    """Warnings about what can't be restored. Each is worded to follow the column's name."""
     in_utc: Schema = _NONE
-    """The marked types of the columns with times that are `naive_utc`."""
+    """The types of columns whose naive timestamps stand for UTC; see `naive_utc`."""
 
     @classmethod
     def parsed(cls, line: str) -> "Line":
@@ -70,37 +75,41 @@ class Line(NamedTuple):
         return line if any(self) else ""
 
     def array(self, name: str, values: Sequence[Any]) -> Any:
-        """The column `name`. Without values it has no type. Raises one of `UNFIT`."""
+        """Build the column `name`, with its hinted type if the values fit that type.
+
+        A column of only None has the null type. Raises one of `UNFIT` if no type fits.
+        """
         if name in self.schema and any(value is not None for value in values):
             kinds = dict.fromkeys([self.schema[name], self.texts.get(name, self.schema[name])])
-            for kind in kinds:  # the strings may be from a file with another zone
+            for kind in kinds:  # try both: time strings may be from a file with another zone
                 with contextlib.suppress(*UNFIT):
                     return array(values, kind, fit=Fit.TEXTS if name in self.texts else Fit.EXACT)
         return array(values)
 
     def retype(self, name: str, column: Any) -> Any:
-        """`array` for values that are in a column already. Its own type does not count."""
+        """Cast an Arrow column to the type that `array` would choose for its values."""
         if column.null_count == len(column):
             return pyarrow.nulls(len(column))
         if column.type in ([self.schema[name]] if name in self.schema else _DETECTED):
             return column
         if not pyarrow.types.is_nested(column.type):
-            with contextlib.suppress(*UNFIT):  # one value tells the type, if the others fit too
+            # Fast path: infer the type from one value, and try casting the rest to it.
+            with contextlib.suppress(*UNFIT):
                 one = self.array(name, columns.values(column.drop_null().slice(0, 1)))
                 return cast(column, one.type)
         return self.array(name, columns.values(column))
 
     def in_order(self, name: str, column: Any) -> Any:
-        """The array `name` as ordered categories, if it was that and has no other values."""
+        """Restore a column's ordered categories, if it had any and has no new values."""
         return categories.ordered(column, self.orders[name]) if name in self.orders else column
 
     def exact(self, names: Iterable[str]) -> Columns:
-        """The exact columns of its table, which has these `names`."""
+        """Return the type name of each column in `names`, or "null" if it has no hint."""
         return {name: type_name(self.schema.get(name, pyarrow.null())) for name in names}
 
 
 def line_for(fields: Iterable[Any], texts: Collection[str] = ()) -> Line:
-    """The line for a `pyarrow.Schema`, without the columns whose types have no name."""
+    """Return the type hints for Arrow fields, omitting types that have no name."""
     schema = {}
     losses = {}
     for field in fields:
@@ -118,7 +127,7 @@ def line_for(fields: Iterable[Any], texts: Collection[str] = ()) -> Line:
 
 
 def _extension(field: Any) -> str:
-    """The name of a column's extension type, unless it is one of Arrow's own."""
+    """Return the name of a field's third-party extension type, or ""."""
     kind = field.type.value_type if pyarrow.types.is_dictionary(field.type) else field.type
     unregistered = (field.metadata or {}).get(b"ARROW:extension:name", b"").decode()
     name: str = getattr(kind, "extension_name", unregistered)
@@ -126,13 +135,17 @@ def _extension(field: Any) -> str:
 
 
 def _lines(text: str) -> list[Line]:
-    """A line without a tab has exact columns, or is from the journal of an earlier release."""
+    """Parse the type hints in encoded known types.
+
+    Lines without a tab are skipped: they belong to `exact_columns`, or come from the journal
+    of an earlier release.
+    """
     return [Line.parsed(line) for line in text.split("\n") if "\t" in line]
 
 
-@functools.lru_cache(maxsize=16)  # it is asked for each block of rows
+@functools.lru_cache(maxsize=16)  # called for each block of rows
 def merged(text: str) -> Line:
-    """One line for all. A column of several tables has their common type, or else the first."""
+    """Merge all type hints in `text`. A column has the common type, or else its first type."""
     schema: dict[str, Any] = {}
     texts: dict[str, Any] = {}
     losses: dict[str, str] = {}
@@ -153,7 +166,7 @@ def merged(text: str) -> Line:
 
 @functools.lru_cache(maxsize=16)
 def without_values(text: str) -> Schema:
-    """For columns without values, the types that values would give them."""
+    """Return the types for all-null columns: the types they would have if they had values."""
     schema = dict(merged(text).schema)
     for name, exact in exact_columns.columns_in(text).items():
         if exact not in (NO_TYPE, UNREAD):
@@ -172,7 +185,7 @@ def _are_of_one_class(one: Any, other: Any) -> bool:
 
 @functools.lru_cache(maxsize=16)
 def without_numbers(text: str, kept: tuple[str, ...]) -> str:
-    """Without the types of numbers, except those of the columns `kept`."""
+    """Remove the type hints of numeric columns, except those in `kept`."""
     return "\n".join(
         str(line._replace(schema=_not_numbers(line.schema, kept))) for line in _lines(text)
     )
@@ -184,13 +197,13 @@ def _not_numbers(schema: Schema, kept: Collection[str]) -> Schema:
 
 @functools.lru_cache(maxsize=16)
 def only_utc(text: str) -> str:
-    """Only which times are in UTC."""
+    """Remove all type hints except which naive timestamps are in UTC."""
     return str(Line(in_utc=merged(text).in_utc))
 
 
 @functools.lru_cache(maxsize=16)
 def renamed(text: str, names: tuple[tuple[str, str], ...]) -> str:
-    """For columns with other names. `names` has pairs of an old name and a new one."""
+    """Rename columns in the type hints. `names` contains (old name, new name) pairs."""
     new = dict(names)
 
     def changed(part: Mapping[str, Any]) -> dict[str, Any]:
@@ -201,7 +214,7 @@ def renamed(text: str, names: tuple[tuple[str, str], ...]) -> str:
 
 
 def of_columns(text: str, is_kept: Callable[[str], bool]) -> str:
-    """Only for some columns."""
+    """Keep only the type hints of the columns for which `is_kept` is true."""
 
     def changed(part: Mapping[str, Any]) -> dict[str, Any]:
         return {name: part[name] for name in filter(is_kept, part)}

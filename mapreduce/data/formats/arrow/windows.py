@@ -1,4 +1,4 @@
-"""Cuts a stream of tables anew, into the windows from which `iter_batches` picks its rows."""
+"""Regroups a stream of tables into the windows from which `iter_batches` picks its rows."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
@@ -9,13 +9,18 @@ from mapreduce.data import batching
 from mapreduce.data.formats.arrow import categories
 
 LARGE_ROW_BYTES = 32 << 10
-"""Larger rows are picked one by one. Arrow's `take` would first copy the whole window into one
-array, which can't have more than 2 GiB."""
+"""The average row size above which rows are picked by slicing instead of with `take`.
+
+`take` would first copy the whole window into one array, which is limited to 2 GiB.
+"""
 
 
 def windows(tables: Iterable[Any], rows: int, unit: int, budget_bytes: int) -> Iterator[Any]:
-    """The same rows in tables of `rows` rows. If these would exceed the budget, they get a smaller
-    multiple of `unit` rows. The last may have any length."""
+    """Regroup tables into tables of `rows` rows.
+
+    If that would exceed the budget, a smaller multiple of `unit` rows is used. The last table
+    may have any length.
+    """
     held: list[Any] = []
     count = size_bytes = 0
     for table in tables:
@@ -39,7 +44,7 @@ def joined(tables: list[Any]) -> Any:
 
 
 def picker(window: Any) -> Callable[[Sequence[int]], Any]:
-    """A function that returns the rows at some places of a window."""
+    """Return a function that selects rows of the table `window` by index."""
     if batching.array_bytes(window) <= LARGE_ROW_BYTES * len(window):
         take: Callable[[Sequence[int]], Any] = window.combine_chunks().take
         return take
