@@ -148,11 +148,11 @@ def telling_values(column: Column) -> list[Any]:
     timestamps.
     """
     valid = column.drop_null()
-    found = values(valid.slice(0, 1)) + [None] * bool(column.null_count)
+    examples = values(valid.slice(0, 1)) + [None] * bool(column.null_count)
     if len(valid) and (types.is_integer(column.type) or types.is_timestamp(column.type)):
         for end in pyarrow.compute.min_max(valid).values():
-            found += values(pyarrow.repeat(end, 1))
-    return found
+            examples += values(pyarrow.repeat(end, 1))
+    return examples
 
 
 def bits(column: Column) -> Column:
@@ -216,7 +216,7 @@ def _widest(kind: Any) -> Any:
 
 def _name_in(layout: Layout, column: Column) -> str | None:
     if type(layout) is dict:
-        return next((name for name, one in layout.items() if one is column), None)
+        return next((name for name, field in layout.items() if field is column), None)
     parts = layout.parts if type(layout) is Made else layout if type(layout) is tuple else ()
     return next(filter(None, (_name_in(part, column) for part in parts)), None)
 

@@ -83,11 +83,11 @@ def mask_of(condition: Any, table: Any, size: int) -> Column:
                 typed = dict.fromkeys(untyped, pyarrow.nulls(size, kind))
                 return _evaluate(condition, {**named, **typed}, size)
         cause = str(error).splitlines()[0].removesuffix(" in : null")
-        found = ", ".join(f"{name!r} is {column.type}" for name, column in named.items())
+        column_types = ", ".join(f"{name!r} is {column.type}" for name, column in named.items())
         remedy = next((f"{text}, or " for sign, text in _REMEDIES.items() if sign in cause), "")
         raise JobError(
             f"filter can't compute {condition}: {cause} "
-            f"({found or 'the rows have none of its fields'}); {remedy}{_USE_SQL}"
+            f"({column_types or 'the rows have none of its fields'}); {remedy}{_USE_SQL}"
         ) from None
 
 

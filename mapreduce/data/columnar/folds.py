@@ -212,7 +212,7 @@ def _final_mean(partials: Made, groups: Groups) -> Column:
         return totals
     sizes = numpy.maximum(vector_of(counts), 1)
     if types.is_decimal(totals.type):
-        ratios = ((one or 0).as_integer_ratio() for one in totals.to_pylist())
+        ratios = ((value or 0).as_integer_ratio() for value in totals.to_pylist())
         means = numpy.array(
             [top / (low * size) for (top, low), size in zip(ratios, sizes.tolist())]
         )

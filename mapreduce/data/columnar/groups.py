@@ -86,12 +86,12 @@ class Codes(NamedTuple):
 def codes_of(keys: ItemTable, directions: Directions) -> Codes:
     """Encode keys, which are scalars or flat tuples, as integer codes."""
     parts = keys.layout if type(keys.layout) is tuple else (keys.layout,)
-    each = []
+    part_codes = []
     for part, descends in zip(parts, directions or ASCENDING):
         if type(part) is not Same:
             codes = codes_of_column(part, is_ordered=directions is not None)
-            each.append(codes.reverse() if descends else codes)
-    return functools.reduce(Codes.then, each or [Codes(numpy.zeros(keys.size, "int64"), 1)])
+            part_codes.append(codes.reverse() if descends else codes)
+    return functools.reduce(Codes.then, part_codes or [Codes(numpy.zeros(keys.size, "int64"), 1)])
 
 
 def codes_of_column(column: Column, *, is_ordered: bool = True) -> Codes:
@@ -159,8 +159,10 @@ class Groups:
     def __init__(self, keys: ItemTable, directions: Directions = None) -> None:
         self._keys = keys
         codes = codes_of(keys, directions).dense()
-        self.numbers, self.count = codes.numbers, codes.span
-        """The group of each row, and the number of groups."""
+        self.numbers = codes.numbers
+        """The group number of each row."""
+        self.count = codes.span
+        """The number of groups."""
         self._distances = codes.former if directions is None and _are_integers(keys) else None
         """For integer keys, each group's key minus the smallest key.
 

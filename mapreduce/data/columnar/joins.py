@@ -68,10 +68,10 @@ def merge(
         down, across = _cell(number, heights[group], widths[group], block)
         at_left = left.order[left.starts[group] + down]
         at_right = right.order[right.starts[group] + across]
-        for some in vectors.portions(left_bytes[at_left] + right_bytes[at_right], budget_bytes):
-            own = keys.take(group[some])
-            both = left.layout_at(at_left[some]), right.layout_at(at_right[some])
-            yield own.with_layout((own.layout, both))
+        for chunk in vectors.portions(left_bytes[at_left] + right_bytes[at_right], budget_bytes):
+            chunk_keys = keys.take(group[chunk])
+            both = left.layout_at(at_left[chunk]), right.layout_at(at_right[chunk])
+            yield chunk_keys.with_layout((chunk_keys.layout, both))
 
 
 def look_up(pairs: ItemTable, small: ItemTable, how: str, budget_bytes: int) -> Iterator[ItemTable]:
@@ -91,11 +91,11 @@ def _matches(
     other_bytes = other.widths()
     for places, number in _count_through(counts, budget_bytes):
         at_other = other.order[other.starts[numbers[places]] + number]
-        for some in vectors.portions(own_bytes[places] + other_bytes[at_other], budget_bytes):
-            at = places[some]
-            own = pairs.slice(int(at[0]), int(at[-1]) + 1) if is_one_each else pairs.take(at)
-            key, value = own.pair()
-            yield own.with_layout((key, (value, other.layout_at(at_other[some]))))
+        for chunk in vectors.portions(own_bytes[places] + other_bytes[at_other], budget_bytes):
+            at = places[chunk]
+            matched = pairs.slice(int(at[0]), int(at[-1]) + 1) if is_one_each else pairs.take(at)
+            key, value = matched.pair()
+            yield matched.with_layout((key, (value, other.layout_at(at_other[chunk]))))
 
 
 def presence(side: Layout, size: int, is_present: bool = True) -> Column:
@@ -125,8 +125,8 @@ def _count_through(counts: Vector, budget_bytes: int) -> Iterator[tuple[Vector, 
     for start in range(0, total, step):
         stop = min(total, start + step)
         first, last = ends.searchsorted([start, stop - 1], "right")
-        own = slice(first, last + 1)
-        lengths = numpy.minimum(ends[own], stop) - numpy.maximum(starts[own], start)
+        covered = slice(first, last + 1)
+        lengths = numpy.minimum(ends[covered], stop) - numpy.maximum(starts[covered], start)
         places = numpy.arange(first, last + 1).repeat(lengths)
         yield places, numpy.arange(start, stop) - starts[places]
 

@@ -166,9 +166,9 @@ def _zoned_form(moment: datetime) -> _Form | None:
 
     Even UTC is typed as an offset, because a named zone would be read back as a `ZoneInfo`.
     """
-    if (found := _OFFSET.search(moment.isoformat())) is None:
+    if (match := _OFFSET.search(moment.isoformat())) is None:
         return None
-    offset = found[0]
+    offset = match[0]
     spellings = [offset, offset.replace(":", ""), offset.removesuffix(":00")]
     zones = "|".join(map(re.escape, spellings if moment.utcoffset() else [*spellings, "Z"]))
     return _Form(f"{_MOMENT}(?:{zones})", pyarrow.timestamp("us", offset))

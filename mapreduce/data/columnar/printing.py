@@ -18,8 +18,10 @@ from mapreduce.data.formats.arrow import strings
 from mapreduce.data.formats.arrow.column_types import family
 from mapreduce.data.formats.arrow.columns import values
 
-_LEAST_PLAIN, _MOST_PLAIN = 1e-4, 1e10
-"""Between these, neither Arrow nor Python prints a float with an exponent."""
+_LEAST_PLAIN = 1e-4
+"""The smallest magnitude that both Arrow and Python print without an exponent."""
+_MOST_PLAIN = 1e10
+"""The magnitude below which neither Arrow nor Python prints a positive exponent."""
 _PLAIN_PLACES = range(7)
 """The numbers of decimal places at which neither Arrow nor Python prints an exponent."""
 
@@ -51,7 +53,7 @@ def with_prefix(column: Column, prefix: str, *, where: str, unless: str) -> Colu
     if family(column.type) == "number":
         return column
     texts = _texts_of(column)
-    matches = (pyarrow.compute.match_substring_regex(texts, one) for one in (where, unless))
+    matches = (pyarrow.compute.match_substring_regex(texts, regex) for regex in (where, unless))
     is_chosen = pyarrow.compute.and_not(*matches)
     return strings.replace(texts, is_chosen, lambda some: strings.concatenate(prefix, some))
 

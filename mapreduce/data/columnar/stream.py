@@ -68,7 +68,7 @@ class TableStream(Iterator[Any]):
                     yield of_rows(self._back_to_rows([part], reason))
                     return
                 del part  # free the input table, which may be much larger than the results
-                yield from (one for one in results if not isinstance(one, ItemTable) or one.size)
+                yield from (out for out in results if not isinstance(out, ItemTable) or out.size)
 
         return TableStream(parts(), self.context, has_rows_last=True)
 
@@ -80,7 +80,7 @@ class TableStream(Iterator[Any]):
 
     def map_rows(self, of_rows: Callable[[Items], Items]) -> "TableStream":
         """Apply `of_rows` to each part that is rows, and pass tables through unchanged."""
-        parts = (of_rows(one) if isinstance(one, Iterator) else one for one in self.parts)
+        parts = (of_rows(part) if isinstance(part, Iterator) else part for part in self.parts)
         return TableStream(parts, self.context)
 
     def map_parts(self, of_part: Callable[[Part], Part]) -> "TableStream":

@@ -57,7 +57,9 @@ class Made:
 
 def _terms(total: Any) -> tuple[Any, ...]:
     """Convert a partial sum from `folds` to a tuple of terms. An empty list means 0.0."""
-    return () if total is None else tuple(total or [0.0]) if type(total) is list else (total,)
+    if total is None:
+        return ()
+    return tuple(total or [0.0]) if type(total) is list else (total,)
 
 
 _MAKERS: dict[str, Callable[..., Any]] = {
@@ -138,7 +140,7 @@ class ItemTable:
         row = layout if type(layout) is dict else dict(zip(("key", "value"), self.pair()))
         if any(name not in row for name in needed):
             raise NeedsRows
-        if any(isinstance(one, tuple | dict | Same | Made) for one in row.values()):
+        if any(isinstance(col, tuple | dict | Same | Made) for col in row.values()):
             raise NeedsRows("pairs have a key or a value of several parts")
         return row
 
@@ -146,7 +148,7 @@ class ItemTable:
         size = len(range(self.size)[start:stop])
         if size == self.size:
             return self
-        return ItemTable(self.shape, [one.slice(start, size) for one in self.columns], size)
+        return ItemTable(self.shape, [col.slice(start, size) for col in self.columns], size)
 
     def slices(self, size: int) -> Iterator["ItemTable"]:
         return (self.slice(start, start + size) for start in range(0, self.size, size))

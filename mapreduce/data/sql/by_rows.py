@@ -75,7 +75,10 @@ def evaluate(
         for kinds, places in alike.items():
             present = itertools.compress(zip(fields, stand_ins), kinds)
             with explained(expression, {}):
-                named = {one.name: one.column(places, own[places[0]]) for one, own in present}
+                named = {
+                    field.name: field.column(places, examples[places[0]])
+                    for field, examples in present
+                }
             column = evaluate_columns(expression, named, len(places), warn)
             with explained(expression, {}):
                 for at, value in zip(places, _values(column, in_pandas), strict=True):
@@ -185,8 +188,8 @@ def _with_stand_ins(values: list[Any], at: Path, paths: Paths, rules: Rules) -> 
     fields = {}
     for name in dict.fromkeys(itertools.chain.from_iterable(dicts)):
         step = lower(name)
-        own = [one.get(name) for one in dicts]
-        fields[name] = _with_stand_ins(own, (*at, step), below[step], rules)
+        nested = [record.get(name) for record in dicts]
+        fields[name] = _with_stand_ins(nested, (*at, step), below[step], rules)
     filled = (dict(zip(fields, row)) for row in zip(*fields.values()))
     return [next(filled, value) if type(value) is dict else value for value in values]
 
@@ -212,7 +215,7 @@ def _values(column: Column, in_pandas: bool) -> list[Any]:
 
     Converting the whole column to strings, as readers do, would let one row affect the others.
     """
-    if not all(columns.is_exact(one, in_pandas=in_pandas) for one in columns.times_in(column)):
+    if not all(columns.is_exact(leaf, in_pandas=in_pandas) for leaf in columns.times_in(column)):
         raise ValueError(
             "a result is a time with nanoseconds, or with a year that Python lacks: cast it with "
             "::timestamptz, or if it has no zone with ::timestamp or ::text"

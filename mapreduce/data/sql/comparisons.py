@@ -14,8 +14,8 @@ def warnings(expression: Expression, used: Mapping[Path, Column]) -> Iterator[st
     `used` maps the field paths in the expression to their columns.
     """
     families: dict[Path | str, str] = {path: family(column.type) for path, column in used.items()}
-    sides = ({families.get(one, one) for one in operands} for operands in expression.comparisons)
-    if any({"text", "number"} <= found for found in sides):
+    sides = ({families.get(op, op) for op in operands} for operands in expression.comparisons)
+    if any({"text", "number"} <= compared for compared in sides):
         yield (
             f"`{expression}` compares a text with a number, so '19.99' may count as 20: convert "
             "the text, as with read(types=...) or ::double"

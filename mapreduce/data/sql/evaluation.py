@@ -60,8 +60,8 @@ def evaluate(
     with explained(expression, used):
         named = {}
         for name, paths in expression.fields.items():
-            own = spelling(name, columns)
-            column = pyarrow.nulls(size) if own is None else columns[own]
+            actual_name = spelling(name, columns)
+            column = pyarrow.nulls(size) if actual_name is None else columns[actual_name]
             column = cast(column, _completed(column.type, paths))
             used |= _leaves(column, (name,), paths)
             # Split off whole days, or SQL's day() of a duration would always be 0.
@@ -104,7 +104,7 @@ def _compute(
     except BinderError:
         if not any(map(_is_zoned_ns, used_types)):
             raise
-    return query({name: map_leaves(one, _is_zoned_ns, _in_us) for name, one in columns.items()})
+    return query({name: map_leaves(col, _is_zoned_ns, _in_us) for name, col in columns.items()})
 
 
 def _is_zoned_ns(kind: Any) -> bool:
@@ -132,9 +132,9 @@ def explained(expression: Expression, used: Mapping[Path, Column]) -> Iterator[N
         yield
     except (Error, OSError, *UNFIT) as error:  # Arrow's streams raise OSError
         kinds = {path: column.type for path, column in used.items()}
-        found = ", ".join(f"{dotted(path)} is {type_name(kind)}" for path, kind in kinds.items())
+        listing = ", ".join(f"{dotted(path)} is {type_name(kind)}" for path, kind in kinds.items())
         raise JobError(
-            f"can't compute {expression}: {cause(error)}{found and f' ({found})'}"
+            f"can't compute {expression}: {cause(error)}{listing and f' ({listing})'}"
             + _remedy(error, kinds)
         ) from None
 
@@ -176,8 +176,8 @@ def _completed(kind: Any, paths: Paths) -> Any:
     fields = dict(schema_of(kind))
     for name, rest in below.items():
         if name != ITEM:
-            own = spelling(name, fields) or name
-            fields[own] = _completed(fields.get(own, pyarrow.null()), rest)
+            actual_name = spelling(name, fields) or name
+            fields[actual_name] = _completed(fields.get(actual_name, pyarrow.null()), rest)
     return pyarrow.struct(fields)
 
 

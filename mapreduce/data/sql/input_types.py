@@ -35,7 +35,7 @@ class FieldType:
 
     def __init__(self, name: str, schemas: Iterable[Columns]) -> None:
         names = sorted(distinct_types(schema.get(name, NO_TYPE) for schema in schemas) - {UNREAD})
-        self._exact = [parse_types(one)[0] for one in names if one not in _OF_NULLS]
+        self._exact = [parse_types(kind)[0] for kind in names if kind not in _OF_NULLS]
         [self.of_nulls] = parse_types(_OF_NULLS.get(names[0], names[0]) if names else NO_TYPE)
         self.only = self._exact[0] if len(names) == len(self._exact) == 1 else None
         """The field's Arrow type, or None if it is unknown or the schemas disagree."""
@@ -72,8 +72,8 @@ def _usual(kind: Any) -> Any:
         return pyarrow.struct({field.name: _usual(field.type) for field in kind})
     if types.is_list(kind):
         return pyarrow.list_(_usual(kind.value_type))
-    has_room = types.is_decimal(kind) and kind.scale <= USUAL_DIGITS
-    return pyarrow.decimal128(USUAL_DIGITS, kind.scale) if has_room else kind
+    scale_fits = types.is_decimal(kind) and kind.scale <= USUAL_DIGITS
+    return pyarrow.decimal128(USUAL_DIGITS, kind.scale) if scale_fits else kind
 
 
 def empty_columns(schema: Columns) -> dict[str, Column]:

@@ -55,10 +55,10 @@ def rules_of_fields(uses: Iterable[tuple[Path, Rule]]) -> dict[Path, str]:
     >>> rules_of_fields([(("a",), PRESENCE), (("a",), "bool"), (("b",), None), (("b",), ANY_TYPE)])
     {('a',): 'bool'}
     """
-    found = defaultdict(set)
+    by_path = defaultdict(set)
     for path, rule in uses:
-        found[path].add(rule)
-    rules = {path: _strictest(own) for path, own in found.items()}
+        by_path[path].add(rule)
+    rules = {path: _strictest(candidates) for path, candidates in by_path.items()}
     whole = {path for path, rule in rules.items() if rule != PRESENCE}
     excluded = {
         path[0]

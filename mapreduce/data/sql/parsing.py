@@ -64,23 +64,27 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
             raise ValueError(reason)
         all_nodes = list(nodes(tree))
         names = (lower(node["identifier"]) for node in all_nodes if node["class"] == "PARAMETER")
-        own = {name: _value(name, values) for name in names}
-        _check_lists(all_nodes, own)
-        _check_quotes(all_nodes, set(map(lower, values)) - set(own))
+        parameters = {name: _value(name, values) for name in names}
+        _check_lists(all_nodes, parameters)
+        _check_quotes(all_nodes, set(map(lower, values)) - set(parameters))
         kinds = [lower(node["type_name"]) for node in all_nodes if node["class"] == "TYPE"]
-        kinds += (kind.id for value in own.values() for kind in leaves(_type_of(value)))
+        kinds += (kind.id for value in parameters.values() for kind in leaves(_type_of(value)))
         uses = list(_uses(tree))
         paths = tuple(dict.fromkeys(path for path, _ in uses))
         _check_clock_words(paths, text)
     except (ValueError, RecursionError, Error) as error:
         raise JobError(f"can't use the SQL {shown(text)}: {cause(error)}") from None
     operands = (_operands(node) for node in all_nodes if node["type"].startswith("COMPARE_"))
-    comparisons = tuple(tuple(_plain_operand(one, own) for one in sides) for sides in operands)
-    orderings = (_ordered_operands(one, own) for one in all_nodes if _ORDERS.fullmatch(_name(one)))
+    comparisons = tuple(
+        tuple(_plain_operand(node, parameters) for node in sides) for sides in operands
+    )
+    orderings = (
+        _ordered_operands(node, parameters) for node in all_nodes if _ORDERS.fullmatch(_name(node))
+    )
     return Expression(
         text,
         paths,
-        own,
+        parameters,
         has_decimals="decimal" in kinds,
         is_cast=tree["class"] == "CAST",
         comparisons=comparisons,
@@ -124,9 +128,9 @@ def _value(name: str, values: Mapping[str, Any]) -> Any:
     """Return a parameter's value as built-in types. Sets are sorted to be deterministic."""
     if name.isdigit():
         raise ValueError('parameters need names: write $town, and pass values={"town": ...}')
-    if (given := spelling(name, values)) is None:
+    if (key := spelling(name, values)) is None:
         raise ValueError(f'${name} has no value: pass values={{"{name}": ...}}')
-    value = values[given]
+    value = values[key]
     # Skip pyarrow for simple values, because converting them would import pandas.
     if type(value) in (int, float, str, date, Decimal):
         return value
@@ -272,7 +276,7 @@ def _operands(node: Node) -> list[Node]:
 
 def _in_lambda(function: Node, items: Node, scope: Scope) -> Scope:
     """Return the scope inside a lambda, whose first variable ranges over the list `items`."""
-    variables = (one for one in nodes(function["lhs"]) if one["class"] == "COLUMN_REF")
-    first, *others = (lower(one["column_names"][0]) for one in variables)
+    variables = (node for node in nodes(function["lhs"]) if node["class"] == "COLUMN_REF")
+    first, *others = (lower(node["column_names"][0]) for node in variables)
     path = _path(items, scope)
     return {**scope, **dict.fromkeys(others), first: path and (*path, ITEM)}

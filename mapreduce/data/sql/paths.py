@@ -35,7 +35,7 @@ def branches(paths: Paths) -> Mapping[str, Paths]:
     rests: dict[str, list[Path]] = {}
     for path in filter(None, paths):
         rests.setdefault(path[0], []).append(path[1:])
-    return {first: tuple(own) for first, own in rests.items()}
+    return {first: tuple(tails) for first, tails in rests.items()}
 
 
 def spelling(name: str, names: Iterable[str]) -> str | None:
@@ -43,12 +43,12 @@ def spelling(name: str, names: Iterable[str]) -> str | None:
 
     Raises ValueError if several match, because DuckDB would silently use the first.
     """
-    found = [one for one in names if lower(one) == name]
-    if len(found) > 1:
+    matches = [candidate for candidate in names if lower(candidate) == name]
+    if len(matches) > 1:
         raise ValueError(
-            f"the fields {found[0]!r} and {found[1]!r} differ only in case: rename one"
+            f"the fields {matches[0]!r} and {matches[1]!r} differ only in case: rename one"
         )
-    return found[0] if found else None
+    return matches[0] if matches else None
 
 
 def dotted(path: Path) -> str:
@@ -82,8 +82,8 @@ class Search:
     def nearest(self, path: Path) -> str | None:
         """Return the existing field most similar to a missing `path`, in SQL syntax, if any."""
         names = {
-            lower(dotted(one)): dotted(tuple(map(_quoted, one)))
-            for one in sorted(self.missing[path])
+            lower(dotted(seen)): dotted(tuple(map(_quoted, seen)))
+            for seen in sorted(self.missing[path])
         }
         return next(map(names.get, difflib.get_close_matches(dotted(path), names)), None)
 

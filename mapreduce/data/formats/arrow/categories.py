@@ -57,7 +57,7 @@ def common(listings: Iterable[str]) -> str | None:
     """Return the category order that contains all the others as subsequences, or None."""
     lists = {listing: _categories(listing).to_pylist() for listing in listings}
     longest = max(lists, key=lambda listing: len(lists[listing]))
-    return longest if all(_is_part(one, lists[longest]) for one in lists.values()) else None
+    return longest if all(_is_part(order, lists[longest]) for order in lists.values()) else None
 
 
 def _is_part(part: list[Any], whole: list[Any]) -> bool:
@@ -84,13 +84,13 @@ def restored(batch: Any, listings: Listings) -> Any:
     if not listings:
         return batch
     named = zip(batch.schema.names, batch.columns)
-    columns = [ordered(one, listings[name]) if name in listings else one for name, one in named]
+    columns = [ordered(col, listings[name]) if name in listings else col for name, col in named]
     return pyarrow.record_batch(columns, batch.schema.names)
 
 
 def alike(tables: list[Any]) -> list[Any]:
     """Prepare tables for concatenation by decoding ordered columns whose categories differ."""
-    if not any(getattr(kind, "ordered", False) for one in tables for kind in one.schema.types):
+    if not any(getattr(kind, "ordered", False) for table in tables for kind in table.schema.types):
         return tables
     tables = [table for table in tables if table.num_rows] or tables[:1]
     listings = [set(listings_in(table).items()) for table in tables]

@@ -187,7 +187,7 @@ def _are_stackable(values: Sequence[Any]) -> bool:
     is_array = type(first) is getattr(sys.modules.get("numpy"), "ndarray", None)
     if not is_array or first.dtype.kind not in "biuf":
         return False
-    return first.ndim == 1 or all(one.size and one.shape[1:] == first.shape[1:] for one in values)
+    return first.ndim == 1 or all(v.size and v.shape[1:] == first.shape[1:] for v in values)
 
 
 def _of_numbers(numbers: Any, kind: Any, fit: Fit) -> Any:
@@ -234,7 +234,7 @@ def _in_zone_of(moments: Sequence[Any], zone: str, kind: Any) -> Any:
     `kind` is returned unchanged if its zone is an alias of `zone`, or if the datetimes have
     several zones, which one column can't hold.
     """
-    if zone == kind.tz or len({str(one.tzinfo) for one in moments if one is not None}) > 1:
+    if zone == kind.tz or len({str(m.tzinfo) for m in moments if m is not None}) > 1:
         return kind
     is_known = columns.is_known_zone(kind.tz)
     is_same = is_known and pyarrow.scalar(pyarrow.scalar(0, kind).as_py()).type.tz == zone
@@ -291,7 +291,7 @@ def _as_declared(column: Any, kind: Any) -> Any:
 
 def _rounded(column: Any, kind: Any) -> Any:
     rounded = column.cast(kind)
-    before, after = (pyarrow.compute.is_inf(one.cast("double")) for one in (column, rounded))
+    before, after = (pyarrow.compute.is_inf(col.cast("double")) for col in (column, rounded))
     if before != after:
         raise OverflowError(f"the number is too large for {kind}")
     return rounded

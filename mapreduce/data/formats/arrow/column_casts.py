@@ -95,7 +95,7 @@ def _cast_flat(column: Any, kind: Any) -> Any:
 def has_leaf(kind: Any, is_chosen: Callable[[Any], bool]) -> bool:
     """Return whether `is_chosen` is true for an Arrow type or any type nested in it."""
     inner = (kind.field(at).type for at in range(kind.num_fields))
-    return is_chosen(kind) or any(has_leaf(one, is_chosen) for one in inner)
+    return is_chosen(kind) or any(has_leaf(child, is_chosen) for child in inner)
 
 
 def map_leaves(column: Any, is_chosen: Callable[[Any], bool], convert: Callable[[Any], Any]) -> Any:

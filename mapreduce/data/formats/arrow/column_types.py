@@ -81,8 +81,8 @@ def family(kind: Any) -> str:
     """Return a type's family, such as "number", whose members differ in range or layout."""
     if types.is_timestamp(kind):
         return "local timestamp" if kind.tz in (None, NAIVE_UTC) else "timestamp"
-    found = (name for name, tests in _FAMILIES.items() if any(test(kind) for test in tests))
-    return next(found, None) or str(kind)
+    matching = (name for name, tests in _FAMILIES.items() if any(test(kind) for test in tests))
+    return next(matching, None) or str(kind)
 
 
 def schema_of(fields: Iterable[Any]) -> Schema:
@@ -227,10 +227,10 @@ def storable(kind: Any) -> Any:
 # Common types ------------------------------------------------------------------------------------
 
 
-def common_schema(one: Schema, other: Schema) -> Schema:
+def common_schema(left: Schema, right: Schema) -> Schema:
     """Merge two schemas field by field. Raises TypeError if a field has no common type."""
-    schema = dict(one)
-    for name, kind in other.items():
+    schema = dict(left)
+    for name, kind in right.items():
         try:
             schema[name] = common_type(schema.get(name, kind), kind)
         except TypeError as error:
@@ -238,7 +238,7 @@ def common_schema(one: Schema, other: Schema) -> Schema:
     return schema
 
 
-def common_type(one: Any, other: Any) -> Any:
+def common_type(left: Any, right: Any) -> Any:
     """Return a type for a column with values of both types, or raise TypeError.
 
     Individual values may still not fit, such as 2**60 + 1 in a double.
@@ -246,48 +246,48 @@ def common_type(one: Any, other: Any) -> Any:
     >>> type_name(common_type(*parse_types("struct<a:int64>,struct<b:string,a:double>")))
     'struct<a:double,b:string>'
     """
-    if one == other or types.is_null(other):
-        return one
-    if types.is_null(one):
-        return other
-    if family(one) != family(other):
-        raise conflict(one, other)
-    match family(one):
+    if left == right or types.is_null(right):
+        return left
+    if types.is_null(left):
+        return right
+    if family(left) != family(right):
+        raise conflict(left, right)
+    match family(left):
         case "struct":
-            return pyarrow.struct(common_schema(schema_of(one), schema_of(other)))
+            return pyarrow.struct(common_schema(schema_of(left), schema_of(right)))
         case "list":
-            return pyarrow.list_(common_type(one.value_type, other.value_type))
+            return pyarrow.list_(common_type(left.value_type, right.value_type))
         case "map":
-            keys = common_type(one.key_type, other.key_type)
-            return pyarrow.map_(keys, common_type(one.item_type, other.item_type))
+            keys = common_type(left.key_type, right.key_type)
+            return pyarrow.map_(keys, common_type(left.item_type, right.item_type))
         case "number":
-            return _common_number(one, other)
+            return _common_number(left, right)
         case "timestamp" | "local timestamp":  # Parquet stores UTC, so the zone changes no value
-            zone = one.tz or other.tz
-            return _promoted(*(pyarrow.timestamp(kind.unit, zone) for kind in (one, other)))
-    return _promoted(one, other)
+            zone = left.tz or right.tz
+            return _promoted(*(pyarrow.timestamp(kind.unit, zone) for kind in (left, right)))
+    return _promoted(left, right)
 
 
-def conflict(one: Any, other: Any) -> TypeError:
+def conflict(left: Any, right: Any) -> TypeError:
     """Return the error for two types whose values can't share a column."""
-    both = _CONFLICTS.get(frozenset([family(one), family(other)]))
-    return TypeError(f"{both or f'{type_name(one)} and {type_name(other)}'} are in one column")
+    both = _CONFLICTS.get(frozenset([family(left), family(right)]))
+    return TypeError(f"{both or f'{type_name(left)} and {type_name(right)}'} are in one column")
 
 
-def _common_number(one: Any, other: Any) -> Any:
-    both = (one, other)
+def _common_number(left: Any, right: Any) -> Any:
+    both = (left, right)
     has_float = any(map(types.is_floating, both))
     if scales := [kind.scale for kind in both if types.is_decimal(kind)]:
         if has_float:
-            raise conflict(one, other)
+            raise conflict(left, right)
         if any(map(types.is_decimal256, both)):
             return pyarrow.decimal256(2 * DECIMAL_DIGITS, max(scales))
         return pyarrow.decimal128(DECIMAL_DIGITS, max(scales))
     if has_float:
         return pyarrow.float64()
-    return pyarrow.uint64() if pyarrow.uint64() in both else _promoted(one, other)
+    return pyarrow.uint64() if pyarrow.uint64() in both else _promoted(left, right)
 
 
-def _promoted(one: Any, other: Any) -> Any:
-    schemas = [pyarrow.schema({"": kind}) for kind in (one, other)]
+def _promoted(left: Any, right: Any) -> Any:
+    schemas = [pyarrow.schema({"": kind}) for kind in (left, right)]
     return pyarrow.unify_schemas(schemas, promote_options="permissive").field(0).type

@@ -190,10 +190,10 @@ def has_texts(column: Any, texts: Sequence[Any]) -> bool:
     Trailing zeros in fractions are ignored, because the strings may come from a file with a
     coarser unit.
     """
-    own = values(column, times_as_text=True)
-    return own == texts or all(
-        one is None or _ZEROS.sub("", one) == _ZEROS.sub("", other)
-        for one, other in zip(own, texts)
+    formatted = values(column, times_as_text=True)
+    return formatted == texts or all(
+        actual is None or _ZEROS.sub("", actual) == _ZEROS.sub("", expected)
+        for actual, expected in zip(formatted, texts)
     )
 
 

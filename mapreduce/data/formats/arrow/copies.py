@@ -9,7 +9,7 @@ from pyarrow import types
 
 def copy_of(table: Any) -> Any:
     """Copy a table, which may be a view of NumPy arrays that user code later overwrites."""
-    columns = [pyarrow.chunked_array(map(_copy, one.chunks), one.type) for one in table.columns]
+    columns = [pyarrow.chunked_array(map(_copy, col.chunks), col.type) for col in table.columns]
     return pyarrow.Table.from_arrays(columns, schema=table.schema) if columns else table
 
 

@@ -20,12 +20,12 @@ def typed(table: Any, known_types: str) -> Any:
     return _with_type(table, _declared(table, pyarrow.null(), known_types), _NAIVE)
 
 
-def untyped(result: Any, given: Any, known_types: str) -> tuple[Any, list[str]]:
+def untyped(result: Any, argument: Any, known_types: str) -> tuple[Any, list[str]]:
     """Undo `typed` in the result that the user's function returned for `argument`.
 
     Returns the table and the names of the columns that were reset to the null type.
     """
-    names = _empty(result, _NAIVE) if _declared(given, _NAIVE, known_types) else []
+    names = _empty(result, _NAIVE) if _declared(argument, _NAIVE, known_types) else []
     return _with_type(result, names, pyarrow.null()), names
 
 
@@ -34,12 +34,12 @@ def _declared(table: Any, kind: Any, known_types: str) -> list[str]:
         return []
     schemas = each_in(known_types)
     names = _empty(table, kind)
-    return [name for name in names if any(one.get(name) == ANY_DATETIME for one in schemas)]
+    return [name for name in names if any(schema.get(name) == ANY_DATETIME for schema in schemas)]
 
 
 def _empty(table: Any, kind: Any) -> list[str]:
     named = zip(table.column_names, table.columns)
-    return [name for name, one in named if one.type == kind and one.null_count == len(one)]
+    return [name for name, col in named if col.type == kind and col.null_count == len(col)]
 
 
 def _with_type(table: Any, names: Collection[str], kind: Any) -> Any:

@@ -68,4 +68,6 @@ def _for_slices(column: Any) -> Any:
     if "_view" not in str(kind):
         return column
     plain = canonical(kind)
-    return pyarrow.chunked_array([column_casts.cast(one, plain) for one in column.chunks], plain)
+    return pyarrow.chunked_array(
+        [column_casts.cast(chunk, plain) for chunk in column.chunks], plain
+    )

@@ -46,7 +46,7 @@ def frames_of(table: Any, sizes: Sequence[int], *, in_pandas: bool) -> Iterator[
     for of_filled, at in enumerate(unsteady, table.num_columns):
         is_full = numpy.logical_and.reduceat(table.column(at).is_valid().to_numpy(), bounds[:-1])
         places[is_full, at] = of_filled
-    return (_renumbered(both.iloc[rows].take(own, axis=1)) for rows, own in zip(groups, places))
+    return (_renumbered(both.iloc[rows].take(picks, axis=1)) for rows, picks in zip(groups, places))
 
 
 def _dtype_depends_on_rows(column: Any) -> bool:

@@ -184,7 +184,7 @@ def _runs(objects: Sequence[Any], floats: set[Path]) -> Iterator[slice]:
 
 def _number_types(line: Any) -> dict[Path, type]:
     """Map each numeric field's path to int or float. An array with both counts as float."""
-    found: dict[Path, type] = {}
+    by_path: dict[Path, type] = {}
     unvisited: list[tuple[Path, Any]] = [((), line)]
     while unvisited:
         path, value = unvisited.pop()
@@ -192,6 +192,6 @@ def _number_types(line: Any) -> dict[Path, type]:
             unvisited += (((*path, name), field) for name, field in value.items())
         elif type(value) is list:
             unvisited += ((path, item) for item in value)
-        elif type(value) is float or (type(value) is int and path not in found):
-            found[path] = type(value)
-    return found
+        elif type(value) is float or (type(value) is int and path not in by_path):
+            by_path[path] = type(value)
+    return by_path

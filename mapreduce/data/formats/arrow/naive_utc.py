@@ -36,7 +36,7 @@ def marked(kind: Any, chosen: Iterable[bool]) -> Any:
     """Give a type's timestamps the zone `NAIVE_UTC`. `chosen` has a flag for each, in order."""
     choices = iter(chosen)
     return _changed(
-        kind, lambda _, one: pyarrow.timestamp(one.unit, NAIVE_UTC) if next(choices) else one
+        kind, lambda _, leaf: pyarrow.timestamp(leaf.unit, NAIVE_UTC) if next(choices) else leaf
     )
 
 
@@ -68,9 +68,9 @@ def _marks(kind: Any) -> set[_Place]:
 def _moved(kind: Any, places: set[_Place], old: str | None, new: str | None, unit: str = "") -> Any:
     """Change the zone from `old` to `new` for the timestamps at `places` in a type."""
 
-    def move(place: _Place, one: Any) -> Any:
-        is_chosen = place in places and one.tz == old
-        return pyarrow.timestamp(unit or one.unit, new) if is_chosen else one
+    def move(place: _Place, leaf: Any) -> Any:
+        is_chosen = place in places and leaf.tz == old
+        return pyarrow.timestamp(unit or leaf.unit, new) if is_chosen else leaf
 
     return _changed(kind, move)
 
@@ -122,7 +122,8 @@ def in_zone(batch: Any, columns: Schema, zone: str | None) -> Any:
 
 def note(schema: Schema) -> dict[bytes, str]:
     """Return the footer metadata that lists the schema's `NAIVE_UTC` columns, if any."""
-    return {METADATA_KEY: schema_text(own)} if (own := columns_in(schema)) else {}
+    utc_columns = columns_in(schema)
+    return {METADATA_KEY: schema_text(utc_columns)} if utc_columns else {}
 
 
 def noted(metadata: Mapping[bytes, bytes] | None, fields: Any) -> dict[str, Any]:

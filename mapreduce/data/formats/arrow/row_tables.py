@@ -95,7 +95,7 @@ def rows_of(table: Any, *, in_pandas: bool = False) -> Iterator[tabular.Row]:
     texts = _text_columns(table, in_pandas)
     for batch in table_sizes.for_objects(table, PAIRS):
         named = zip(names, batch.columns)
-        for fields in zip(*(_values(name, one, name in texts, in_pandas) for name, one in named)):
+        for fields in zip(*(_values(name, col, name in texts, in_pandas) for name, col in named)):
             yield dict(zip(names, fields))
 
 
@@ -209,8 +209,8 @@ def _loses(column: Any) -> bool:
     if isinstance(column.type, pyarrow.BaseExtensionType):
         return True
     if types.is_dictionary(column.type):
-        has_gaps = column.null_count and _is_number(column.type.value_type)
-        return bool(has_gaps and not column.type.ordered) or _loses(column.dictionary)
+        has_nulls = column.null_count and _is_number(column.type.value_type)
+        return bool(has_nulls and not column.type.ordered) or _loses(column.dictionary)
     if type(column.type) in _LISTS:
         inner = column.flatten()
         return bool(inner.null_count) or not _is_number(inner.type)
@@ -271,7 +271,7 @@ def _column(values: Any, of_objects: Callable[[list[Any]], Any]) -> Any:
     values = tabular.as_array(values) if tabular.is_array(values) else values
     if str(getattr(values, "dtype", "object")) == "object":
         if hasattr(values, "isna"):
-            values = [None if absent else one for one, absent in zip(values, values.isna())]
+            values = [None if absent else value for value, absent in zip(values, values.isna())]
         return of_objects(tabular.plain(list(values)))
     return _nested(values) if tabular.is_array(values) else pyarrow.array(values)
 
@@ -317,6 +317,8 @@ def _with_named_type(name: str, column: Any) -> Any:
     """Cast a column to its `canonical` type, or else (as for unions) infer one from values."""
     with contextlib.suppress(*column_casts.UNFIT):
         kind = canonical(column.type)
-        return pyarrow.chunked_array([column_casts.cast(one, kind) for one in column.chunks], kind)
+        return pyarrow.chunked_array(
+            [column_casts.cast(chunk, kind) for chunk in column.chunks], kind
+        )
     with _fitting(name):
         return column_building.array(columns.values(column.combine_chunks()))

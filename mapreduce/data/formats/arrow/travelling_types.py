@@ -95,8 +95,8 @@ class Line(NamedTuple):
         if not pyarrow.types.is_nested(column.type):
             # Fast path: infer the type from one value, and try casting the rest to it.
             with contextlib.suppress(*UNFIT):
-                one = self.array(name, columns.values(column.drop_null().slice(0, 1)))
-                return cast(column, one.type)
+                sample = self.array(name, columns.values(column.drop_null().slice(0, 1)))
+                return cast(column, sample.type)
         return self.array(name, columns.values(column))
 
     def in_order(self, name: str, column: Any) -> Any:
@@ -160,7 +160,10 @@ def merged(text: str) -> Line:
         for name, kind in line.schema.items():
             with contextlib.suppress(*UNFIT):
                 schema[name] = common_type(schema.get(name, kind), kind)
-    orders = {name: one for name, own in listings.items() if (one := categories.common(own))}
+    orders = {}
+    for name, candidates in listings.items():
+        if order := categories.common(candidates):
+            orders[name] = order
     return Line(schema, texts, orders, losses, in_utc)
 
 
@@ -176,8 +179,8 @@ def without_values(text: str) -> Schema:
     return schema
 
 
-def _are_of_one_class(one: Any, other: Any) -> bool:
-    return bool(detected(one).id == detected(other).id)
+def _are_of_one_class(left: Any, right: Any) -> bool:
+    return bool(detected(left).id == detected(right).id)
 
 
 # Changes -----------------------------------------------------------------------------------------
