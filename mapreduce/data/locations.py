@@ -135,7 +135,7 @@ def links(url: str) -> list[str]:
 def paths_in_store(output: str) -> list[str]:
     """Return the store paths that a cluster job with this `output` argument writes to.
 
-    >>> [paths_in_store(one) for one in ("/out", "dynamo://host:7400/out", "s3://out", "keys:a")]
+    >>> [paths_in_store(out) for out in ("/out", "dynamo://host:7400/out", "s3://out", "keys:a")]
     [['/out'], ['/out'], [], []]
     """
     if not is_url(output):

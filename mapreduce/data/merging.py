@@ -52,9 +52,9 @@ def merged(files: Sequence[Sorted], way: Way, descending: bool = False) -> Itera
     Raises `JobError` at the first key that is out of order in its file, and if the local disk is
     full (it is used for more than `AT_ONCE` files).
 
-    >>> one = Sorted("part-00000", lambda: iter([("2", "a"), ("10", "b")]))
+    >>> first = Sorted("part-00000", lambda: iter([("2", "a"), ("10", "b")]))
     >>> other = Sorted("part-00001", lambda: iter([("1", "c"), ("9", "d")]))
-    >>> [key for key, _ in merged([one, other], way_of([one, other]))]
+    >>> [key for key, _ in merged([first, other], way_of([first, other]))]
     ['1', '2', '9', '10']
     """
     if len(files) <= AT_ONCE:

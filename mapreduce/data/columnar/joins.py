@@ -115,7 +115,7 @@ def where_present(side: Layout) -> Layout | None:
 def _count_through(counts: Vector, budget_bytes: int) -> Iterator[tuple[Vector, Vector]]:
     """Enumerate (i, j) for every j in `range(counts[i])`, as pairs of arrays in chunks.
 
-    >>> [one.tolist() for one in next(_count_through(numpy.array([2, 0, 1]), 1000))]
+    >>> [array.tolist() for array in next(_count_through(numpy.array([2, 0, 1]), 1000))]
     [[0, 0, 2], [0, 1, 0]]
     """
     ends = counts.cumsum()

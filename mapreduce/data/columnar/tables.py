@@ -159,7 +159,7 @@ class ItemTable:
 
     def take(self, places: Any) -> "ItemTable":
         """Return the items at the indexes `places`. Index -1 gives a null in each column."""
-        from mapreduce.data.columnar.vectors import take  # it needs numpy
+        from mapreduce.data.columnar.vectors import take  # numpy is optional
 
         return ItemTable(self.shape, take(self.columns, places), len(places))
 
@@ -180,7 +180,7 @@ class ItemTable:
         return itertools.chain.from_iterable(self.portions())
 
     def _decode(self) -> Iterator[Any]:
-        from mapreduce.data.formats.arrow.columns import values  # it needs pyarrow
+        from mapreduce.data.formats.arrow.columns import values  # pyarrow is optional
 
         lists = list(map(values, self.columns))
         return iter(_items_of(_layout_of(self.shape, lists), self.size))

@@ -144,7 +144,7 @@ class TableBatch(Batch):
 
         The rows are copied so that they do not keep the whole table in memory.
         """
-        from mapreduce.data.formats.arrow.copies import rows_at  # it needs pyarrow
+        from mapreduce.data.formats.arrow.copies import rows_at  # pyarrow is optional
 
         rows = rows_at(self.table, places)
         return ((key, rows.slice(at, 1)) for at, key in enumerate(_at(places, self.keys())))

@@ -332,7 +332,7 @@ class WithColumns(ReadFormat):
         return (_with_columns(batch, part) for batch in batches)
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
-        from mapreduce.data.formats.arrow.tables import with_constants  # it needs pyarrow
+        from mapreduce.data.formats.arrow.tables import with_constants  # pyarrow is optional
 
         for batch in formats.table_reader(self._format)(part, reader):
             whole = TableBatch(with_constants(batch.table, values(part)), batch.keys)

@@ -96,7 +96,7 @@ class ReadPickle(ReadFormat):
                 for pairs in frame.content.portions():
                     yield Batch(list(pairs)).with_types(frame.column_types)
             else:
-                from mapreduce.data.formats.arrow import table_frames  # it needs pyarrow
+                from mapreduce.data.formats.arrow import table_frames  # pyarrow is optional
 
                 yield from table_frames.as_pairs(frame.content, place(part, frame.position))
 

@@ -19,6 +19,6 @@ def encoder_factory(name: str, known: KnownTypes) -> Callable[[], formats.Encode
         return lambda: write_format.dict_encoder(lambda: exact_columns.complete_in(known.text))
     if not name.startswith("parquet"):
         return None
-    from mapreduce.data.formats.parquet.writing import ParquetEncoder  # it needs pyarrow
+    from mapreduce.data.formats.parquet.writing import ParquetEncoder  # pyarrow is optional
 
     return functools.partial(ParquetEncoder, write_format, known)

@@ -112,7 +112,7 @@ class ReadCsv(ReadRows):
         return self.quotes
 
     def end_of_rows(self, block: TextBlock) -> int:
-        from mapreduce.data.formats.arrow import csv_blocks  # it needs pyarrow
+        from mapreduce.data.formats.arrow import csv_blocks  # pyarrow is optional
 
         if not (self.quotes and b'"' in block.data):
             return super().end_of_rows(block)

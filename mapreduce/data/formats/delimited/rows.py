@@ -1,6 +1,6 @@
 """Reads rows of fields: the common part of the input formats "csv" and "tsv".
 
-The key is the position of a row in its file in bytes, and the value its fields as a list of texts.
+The key is the position of a row in its file in bytes, and the value its fields as a string list.
 With header=yes the value is a dict, whose keys are the names in the file's first line below any
 title (`headers`); with header=N the names are in line N, and header=a,b,c names the fields of a
 file without a header row. With pairs=yes the first field is the key, or with key_fields=N a tuple
@@ -224,7 +224,7 @@ class ReadRows(LineFormat):
         `read_names` is called after the header is read. A plain `Batch` is yielded instead of
         a table if it returns None, or if a batch is empty or has rows of the wrong length.
         """
-        from mapreduce.data.formats.arrow.tables import table_of_rows  # it needs pyarrow
+        from mapreduce.data.formats.arrow.tables import table_of_rows  # pyarrow is optional
 
         blocks = self._content(part, reader, top.position)
         if self.header_line and part.start > top.position:
@@ -253,7 +253,7 @@ class ReadRows(LineFormat):
 
     def parse_block(self, block: TextBlock, names: Row, read_names: Row) -> Any:
         """Parse the columns `read_names` with pyarrow, or return None if Python must."""
-        from mapreduce.data.formats.arrow import csv_blocks  # it needs pyarrow
+        from mapreduce.data.formats.arrow import csv_blocks  # pyarrow is optional
 
         if block.encoding != UTF8 or self.trim:
             return None

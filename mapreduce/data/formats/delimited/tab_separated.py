@@ -92,7 +92,7 @@ class ReadTsv(ReadRows):
         return {at: line.split("\t") if line else [] for at, line in enumerate(lines)}
 
     def parse_block(self, block: TextBlock, names: Row, read_names: Row) -> Any:
-        from mapreduce.data.formats.arrow import csv_blocks  # it needs pyarrow
+        from mapreduce.data.formats.arrow import csv_blocks  # pyarrow is optional
 
         if not (table := super().parse_block(block, names, read_names)):
             return None

@@ -57,7 +57,7 @@ class ReadParquet(ReadFormat):
         return self.read_all(part, reader, ALL)
 
     def read_wanted(self, part: Slice, reader: Reader, wanted: Wanted) -> Iterator[Batch]:
-        import mapreduce.data.formats.parquet.some_columns as some_columns  # it needs pyarrow
+        import mapreduce.data.formats.parquet.some_columns as some_columns  # pyarrow is optional
 
         keeps_names = wanted.names is None or wanted.keeps_names or self.pairs or self.columns
         if keeps_names or not part.file_bytes:
@@ -236,7 +236,7 @@ class _Selection(NamedTuple):
 
     def of(self, batch: Any) -> Any:
         """Turn a batch of stored columns into the selection, adding those not in the file."""
-        from mapreduce.data.formats.arrow import naive_utc  # these need pyarrow
+        from mapreduce.data.formats.arrow import naive_utc  # pyarrow is optional
         from mapreduce.data.formats.arrow.tables import with_blanks, with_constants
 
         batch = with_constants(naive_utc.in_zone(batch, self.in_utc, None), self.in_path)
@@ -277,7 +277,7 @@ def _batches(
     file: Any, part: Slice, selection: _Selection, *, as_tables: bool
 ) -> Iterator[tuple[range, Any]]:
     """Yield (range of row numbers, record batch) for the row groups of a slice."""
-    from mapreduce.data.formats.parquet.row_groups import RowGroups  # it needs pyarrow
+    from mapreduce.data.formats.parquet.row_groups import RowGroups  # pyarrow is optional
 
     row_groups = RowGroups(file, selection.stored, as_tables=as_tables)
     for group, numbers in groups_in(file, part):

@@ -7,7 +7,7 @@
 
     text   key: the position of the line in its file in bytes; value: the line as text, or as bytes
            with bytes=yes.
-    pairs  reads the output format "text": key and value are texts, separated by the first TAB. A
+    pairs  reads the output format "text": key and value are strings, separated by the first TAB. A
            line without a TAB is a key with an empty value. separator=, sets another separator;
            a key or value that equals none=TEXT is None; with key_fields=N the key is a tuple of the
            first N fields.
