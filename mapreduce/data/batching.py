@@ -30,7 +30,7 @@ Take = Callable[[Iterator[Any], int], list[Any]]
 """A function that returns the next `count` items of an iterator, or fewer at its end."""
 
 
-def _listed(items: Iterator[Any], count: int) -> list[Any]:
+def _take_list(items: Iterator[Any], count: int) -> list[Any]:
     return list(itertools.islice(items, count))
 
 
@@ -45,10 +45,10 @@ class Batcher:
         self._budget_bytes = budget_bytes
         self._held_bytes = 0
         self._stride = 1
-        self._longest_stride = STRIDE
+        self._max_stride = STRIDE
         self._unmeasured = 0
 
-    def take(self, items: Iterator[Any], count: int, take: Take = _listed) -> list[Any]:
+    def take(self, items: Iterator[Any], count: int, take: Take = _take_list) -> list[Any]:
         """Return the next batch of at most `count` items, or [] at the end of `items`."""
         batch: list[Any] = []
         self.clear()
@@ -76,14 +76,14 @@ class Batcher:
         size_bytes = size_of(sample)
         self._held_bytes += count * size_bytes
         # Limit a stride to about a quarter of the budget.
-        if 4 * size_bytes * self._longest_stride > self._budget_bytes:
-            self._longest_stride = max(1, self._budget_bytes // (4 * size_bytes))
-        self._stride = min(self._stride + 1, self._longest_stride)
+        if 4 * size_bytes * self._max_stride > self._budget_bytes:
+            self._max_stride = max(1, self._budget_bytes // (4 * size_bytes))
+        self._stride = min(self._stride + 1, self._max_stride)
         return self._held_bytes >= self._budget_bytes
 
 
 def batches(
-    items: Iterable[Any], count: int, budget_bytes: int = BATCH_BYTES, take: Take = _listed
+    items: Iterable[Any], count: int, budget_bytes: int = BATCH_BYTES, take: Take = _take_list
 ) -> Iterator[list[Any]]:
     """Yield the items in batches of at most `count` items and about `budget_bytes`.
 

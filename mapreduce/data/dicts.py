@@ -4,7 +4,7 @@ import functools
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
-_MOST_FIELDS = 256
+_MAX_FIELDS = 256
 """The widest row for which code is generated. Wider rows would compile slowly and gain little."""
 
 
@@ -14,7 +14,7 @@ def dicts_of(names: Sequence[Any], rows: Iterable[Sequence[Any]]) -> Iterator[di
     >>> list(dicts_of(["word", "count"], [("to", 2), ("be", 1)]))
     [{'word': 'to', 'count': 2}, {'word': 'be', 'count': 1}]
     """
-    if not 0 < len(names) <= _MOST_FIELDS:
+    if not 0 < len(names) <= _MAX_FIELDS:
         return (dict(zip(names, row)) for row in rows)
     return _maker(len(names))(rows, *names)
 

@@ -106,13 +106,13 @@ def way_of(files: Sequence[Sorted], descending: bool = False, *, texts: bool = T
     Files of a text format are read until only one order is possible: up to the first key that is
     not a number, or to the end if all are numbers.
     """
-    possible: list[Way] = [_number, _with_numbers, _any] if texts else [_any]
+    possible: list[Way] = [_number, _with_numbers, _generic_rank] if texts else [_generic_rank]
     for file in files if texts else ():
         before: dict[Way, Any] = {}
         for key, _ in file.pairs():
             possible = [rank for rank in possible if _fits(rank, key, before, descending)]
             if len(possible) < 2:
-                return possible[0] if possible else _any
+                return possible[0] if possible else _generic_rank
     return possible[0]
 
 
@@ -125,13 +125,13 @@ def _fits(rank: Way, key: Any, before: dict[Way, Any], descending: bool) -> bool
         now = rank(key)
     except (TypeError, ValueError):
         return False
-    if rank in before and _is_wrong(before[rank], now, descending):
+    if rank in before and _is_out_of_order(before[rank], now, descending):
         return False
     before[rank] = now
     return True
 
 
-def _is_wrong(before: Any, now: Any, descending: bool) -> bool:
+def _is_out_of_order(before: Any, now: Any, descending: bool) -> bool:
     return bool(before < now if descending else now < before)
 
 
@@ -144,13 +144,13 @@ def _checked(file: Sorted, rank: Way, descending: bool) -> Iterator[tuple[Any, P
         except TypeError as error:
             shown = repr(pair[0])[:60]
             raise JobError(f"{file.name}: the key {shown} has no order: {error}") from None
-        if before and _is_wrong(before[0], now[0], descending):
-            raise _disorder(file, before[1][0], pair[0])
+        if before and _is_out_of_order(before[0], now[0], descending):
+            raise _unsorted_error(file, before[1][0], pair[0])
         yield now
         before = now
 
 
-def _disorder(file: Sorted, before: Any, now: Any) -> JobError:
+def _unsorted_error(file: Sorted, before: Any, now: Any) -> JobError:
     return JobError(
         f"{file.name} is not in order of its keys: {repr(now)[:60]} comes after "
         f"{repr(before)[:60]}. Either the reducer emits other keys than it receives, or the keys "
@@ -185,7 +185,7 @@ def _number_or_text(field: Any) -> Any:
         return field
 
 
-def _any(key: Any) -> Any:
+def _generic_rank(key: Any) -> Any:
     return order(_with_tuples(key))
 
 

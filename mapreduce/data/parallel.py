@@ -29,17 +29,17 @@ def in_parallel(*calls: Callable[[], object]) -> None:
     """
     *others, own = calls
     submitted = [_threads(os.getpid()).submit(call) for call in others]
-    last = _made(own)
+    last = _run_here(own)
     # Run here any call that no pool thread has started, so that nested uses can't deadlock.
     futures = [
-        _made(call) if future.cancel() else future for call, future in zip(others, submitted)
+        _run_here(call) if future.cancel() else future for call, future in zip(others, submitted)
     ]
     wait(futures)
     for future in (*futures, last):
         future.result()
 
 
-def _made(call: Callable[[], object]) -> "Future[object]":
+def _run_here(call: Callable[[], object]) -> "Future[object]":
     """Run `call` in this thread, and return a future with its result or error."""
     future: Future[object] = Future()
     try:

@@ -18,9 +18,9 @@ from mapreduce.data.formats.arrow import strings
 from mapreduce.data.formats.arrow.column_types import family
 from mapreduce.data.formats.arrow.columns import values
 
-_LEAST_PLAIN = 1e-4
+_MIN_PLAIN = 1e-4
 """The smallest magnitude that both Arrow and Python print without an exponent."""
-_MOST_PLAIN = 1e10
+_MAX_PLAIN = 1e10
 """The magnitude below which neither Arrow nor Python prints a positive exponent."""
 _PLAIN_PLACES = range(7)
 """The numbers of decimal places at which neither Arrow nor Python prints an exponent."""
@@ -114,7 +114,7 @@ def _texts_of(column: Column) -> Column:
 def _of_floats(column: Column) -> Column:
     sizes = numpy.abs(vector_of(column))
     with numpy.errstate(invalid="ignore"):
-        is_plain = (sizes == 0) | ((sizes >= _LEAST_PLAIN) & (sizes < _MOST_PLAIN))
+        is_plain = (sizes == 0) | ((sizes >= _MIN_PLAIN) & (sizes < _MAX_PLAIN))
         is_whole = is_plain & (sizes == numpy.floor(sizes)) & validity_of(column)
     texts = column.cast(pyarrow.string())
     is_odd = column_of(~is_plain)

@@ -88,12 +88,14 @@ def likely_values(folders: str) -> tuple[object, ...]:
     >>> likely_values("month=05/paid=True") == likely_values("month=5.0/paid=true")
     True
     """
-    return tuple((name, _likely_value(text)) for name, text in _texts(f"{folders}/").items())
+    return tuple(
+        (name, _likely_value(text)) for name, text in _folder_values(f"{folders}/").items()
+    )
 
 
 def _likely_value(text: str | None) -> object:
     word = "null" if text is None else text.strip().lower()
-    return Decimal(word) if _NUMBER.fullmatch(word) else _WORDS.get(word, _meaning(text))
+    return Decimal(word) if _NUMBER.fullmatch(word) else _WORDS.get(word, _parse_if_time(text))
 
 
 def _quoted(text: str) -> str:
@@ -134,7 +136,7 @@ def partitions_of(selection: object) -> Partitions:
 
 def _spellings(values: Any) -> Iterator[Any]:
     """Yield each value, and the alternative forms under which its folder may be named."""
-    for value in _several(values):
+    for value in _as_values(values):
         yield value
         if isinstance(value, float) and value.is_integer() and abs(value) < 2**63:
             yield int(value)  # pyarrow and deltalake name the folder without ".0"
@@ -150,7 +152,7 @@ class _Moment(NamedTuple):
     """The digits of the fraction of a second beyond microseconds."""
 
 
-def _meaning(text: str | None) -> _Moment | str | None:
+def _parse_if_time(text: str | None) -> _Moment | str | None:
     """Parse a timestamp, or a date as midnight. Return any other value unchanged."""
     if text and (found := _TIME.fullmatch(text)):
         with contextlib.suppress(ValueError):
@@ -158,7 +160,7 @@ def _meaning(text: str | None) -> _Moment | str | None:
     return text
 
 
-def _several(values: Any) -> Iterable[Any]:
+def _as_values(values: Any) -> Iterable[Any]:
     if isinstance(values, Set):  # a set's order differs between processes
         return sorted(values, key=str)
     return values if isinstance(values, Iterable) and not isinstance(values, str) else [values]
@@ -171,25 +173,27 @@ def chooser(partitions: Partitions, paths: Iterable[str]) -> Callable[[str], boo
     predicate raises `JobError` for a file that is not partitioned by the selected columns.
     """
     chosen = {
-        name: {_meaning(_texts(f"{segment}/")[name]) for segment in folders}
+        name: {_parse_if_time(_folder_values(f"{segment}/")[name]) for segment in folders}
         for name, folders in partitions
     }
     paths = list(paths) if chosen else []
     for name, accepted in chosen.items():
-        _check_zones(name, accepted, (_meaning(_texts(path).get(name)) for path in paths))
+        _check_zones(
+            name, accepted, (_parse_if_time(_folder_values(path).get(name)) for path in paths)
+        )
     for name, kind in types_in(paths).items():
         if kind != "string" and None in chosen.get(name, ()):
             chosen[name].add(_SQL_NULL)
 
     def is_chosen(path: str) -> bool:
-        texts = _texts(path) if chosen else {}
+        texts = _folder_values(path) if chosen else {}
         if lacking := sorted(chosen.keys() - texts.keys()):
             raise JobError(
                 f"partitions names the column {lacking[0]!r}, but {path!r} is not in a folder "
                 f"{lacking[0]}=...: move a stray file away, or choose rows by their other "
                 "fields with filter"
             )
-        return all(_meaning(texts[name]) in accepted for name, accepted in chosen.items())
+        return all(_parse_if_time(texts[name]) in accepted for name, accepted in chosen.items())
 
     return is_chosen
 
@@ -253,7 +257,7 @@ def with_columns(
     return [
         msgspec.structs.replace(
             part,
-            hive_columns=tuple((name, types[name]) for name in _texts(part.path)),
+            hive_columns=tuple((name, types[name]) for name in _folder_values(part.path)),
             widened_columns=widened.get(part.input, ()),
         )
         if reads[part.input] and part.source != "scan"
@@ -266,7 +270,7 @@ def types_in(paths: Iterable[str]) -> dict[str, str]:
     """Infer the type of each partition column from the paths of files."""
     texts: dict[str, set[str | None]] = {}
     for path in paths:
-        for name, text in _texts(path).items():
+        for name, text in _folder_values(path).items():
             texts.setdefault(name, set()).add(text)
     return {name: _column_type(spellings) for name, spellings in texts.items()}
 
@@ -327,7 +331,7 @@ class WithColumns(ReadFormat):
         batches: Iterator[Batch] = (
             read(part, reader, wanted) if read else file_format.read(part, reader)
         )
-        if not _texts(part.path) or getattr(file_format, "adds_partition_columns", False):
+        if not _folder_values(part.path) or getattr(file_format, "adds_partition_columns", False):
             return batches
         return (_with_columns(batch, part) for batch in batches)
 
@@ -350,7 +354,7 @@ def values(part: Slice) -> dict[str, tuple[int | str | None, str]]:
     """
     types = dict(part.hive_columns)
     columns = {}
-    for name, text in _texts(part.path).items():
+    for name, text in _folder_values(part.path).items():
         kind = types.get(name, "string")
         columns[name] = (text if kind == "string" else _integer(text)), kind
     return columns
@@ -362,10 +366,10 @@ def _integer(text: str | None) -> int | None:
 
 def columns_in(path: str) -> list[str]:
     """Return the names of a file's partition columns."""
-    return list(_texts(path))
+    return list(_folder_values(path))
 
 
-def _texts(path: str) -> dict[str, str | None]:
+def _folder_values(path: str) -> dict[str, str | None]:
     """Parse the name=value folders of a file's path into a dict of unescaped strings."""
     folders = (folder.partition("=") for folder in file_name(path).split("/")[:-1])
     return {

@@ -13,7 +13,7 @@ from mapreduce.data.codecs import peek
 from mapreduce.data.slices import Reader, Slice
 
 READ_ON_BYTES = 64 << 10
-READ_ON_MOST_BYTES = 4 << 20
+READ_ON_MAX_BYTES = 4 << 20
 """The maximum size of a read past a slice's end. Reads start at `READ_ON_BYTES` and double."""
 HEAD_BYTES = 64 << 10
 """How much of a file's beginning a format inspects to detect the file's layout."""
@@ -43,7 +43,7 @@ def bytes_after(part: Slice, reader: Reader, start: int) -> Iterator[bytes]:
     while block := b"".join(reader.read(part, start, start + size_bytes)):
         yield block
         start += len(block)
-        size_bytes = min(2 * size_bytes, READ_ON_MOST_BYTES)
+        size_bytes = min(2 * size_bytes, READ_ON_MAX_BYTES)
 
 
 def whole_file(name: str) -> Slice:

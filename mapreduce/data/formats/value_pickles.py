@@ -9,7 +9,7 @@ import io
 import pickle
 from typing import Any
 
-MOST_BYTES = 64 << 20
+MAX_BYTES = 64 << 20
 """The size at which `dumps` falls back to an ordinary pickle.
 
 Without references, a value whose nested parts are shared can grow exponentially.
@@ -42,6 +42,6 @@ class _OfBuiltins(pickle.Pickler):
 
 class _Limited(io.BytesIO):
     def write(self, data: Any) -> int:
-        if self.tell() > MOST_BYTES:
+        if self.tell() > MAX_BYTES:
             raise ValueError("too large")
         return super().write(data)

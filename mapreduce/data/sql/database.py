@@ -17,10 +17,10 @@ BinderError = duckdb.BinderException
 Node = dict[str, Any]
 """A node of DuckDB's parse tree. Nodes that are expressions have the key "class"."""
 
-MOST_DEPTH = 1000
+MAX_DEPTH = 1000
 """DuckDB's limit on expression nesting. Chains count too: `a + b + c` is `(a + b) + c`."""
 TOO_DEEP = (
-    f"an expression has fewer than {MOST_DEPTH:,} levels, and each term of a sum adds one: group "
+    f"an expression has fewer than {MAX_DEPTH:,} levels, and each term of a sum adds one: group "
     "the terms in parentheses, or write list_sum([a, b, c])"
 )
 

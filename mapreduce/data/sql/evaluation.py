@@ -62,7 +62,7 @@ def evaluate(
         for name, paths in expression.fields.items():
             actual_name = spelling(name, columns)
             column = pyarrow.nulls(size) if actual_name is None else columns[actual_name]
-            column = cast(column, _completed(column.type, paths))
+            column = cast(column, _with_paths(column.type, paths))
             used |= _leaves(column, (name,), paths)
             # Split off whole days, or SQL's day() of a duration would always be 0.
             named[name] = intervals.from_durations(column)
@@ -161,7 +161,7 @@ def _remedy(error: Exception, used: Mapping[Path, Any]) -> str:
     return ""
 
 
-def _completed(kind: Any, paths: Paths) -> Any:
+def _with_paths(kind: Any, paths: Paths) -> Any:
     """Extend a type with null-typed fields so that all `paths` exist in it."""
     below = branches(paths)
     # A value that is used whole and indexed only one level deep may be a string.
@@ -169,7 +169,7 @@ def _completed(kind: Any, paths: Paths) -> Any:
     if types.is_null(kind) and not may_be_flat:
         kind = pyarrow.list_(kind) if ITEM in below else pyarrow.struct([])
     if family(kind) == "list" and ITEM in below:
-        item = _completed(kind.value_type, below[ITEM])
+        item = _with_paths(kind.value_type, below[ITEM])
         return kind if item == kind.value_type else pyarrow.list_(item)
     if not types.is_struct(kind):
         return kind
@@ -177,7 +177,7 @@ def _completed(kind: Any, paths: Paths) -> Any:
     for name, rest in below.items():
         if name != ITEM:
             actual_name = spelling(name, fields) or name
-            fields[actual_name] = _completed(fields.get(actual_name, pyarrow.null()), rest)
+            fields[actual_name] = _with_paths(fields.get(actual_name, pyarrow.null()), rest)
     return pyarrow.struct(fields)
 
 

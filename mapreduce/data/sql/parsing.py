@@ -33,7 +33,7 @@ from mapreduce.errors import JobError
 Scope = Mapping[str, Path | None]
 """The lambda variables in scope, each with the field path it ranges over, if any."""
 
-MOST_TOKENS = 2_500_000
+MAX_TOKENS = 2_500_000
 """The maximum size of an expression. DuckDB reparses it per batch, in seconds at this size."""
 
 _BARE_SELECT = {
@@ -95,9 +95,9 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
 
 
 def _check_size(text: str) -> None:
-    if len(text) > MOST_TOKENS and (count := count_tokens(text)) > MOST_TOKENS:
+    if len(text) > MAX_TOKENS and (count := count_tokens(text)) > MAX_TOKENS:
         raise ValueError(
-            f"it has {count:,} names, constants and signs, and the limit is {MOST_TOKENS:,}: make "
+            f"it has {count:,} names, constants and signs, and the limit is {MAX_TOKENS:,}: make "
             'a dataset of the constants, and use join(other, "semi", on=...)'
         )
 

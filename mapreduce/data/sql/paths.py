@@ -14,7 +14,7 @@ Paths = tuple[Path, ...]
 
 ITEM = "ITEM"
 """The path step into a list's items. It can't clash with names, which are in lower case."""
-MOST_NAMES = 1000
+MAX_NAMES = 1000
 """The number of field names after which no more are collected for spelling suggestions."""
 _LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
 
@@ -98,6 +98,6 @@ class Search:
         for name in fields:
             if lower(name) == path[depth]:
                 return self._has(fields[name], path, depth + 1)
-        if len(others := self.missing[path]) < MOST_NAMES:
+        if len(others := self.missing[path]) < MAX_NAMES:
             others.update((*path[:depth], str(name), *path[depth + 1 :]) for name in fields)
         return False

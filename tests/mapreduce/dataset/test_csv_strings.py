@@ -27,7 +27,7 @@ ORDERINGS = {
 @pytest.fixture(params=["rows", "tables"])
 def path(request, tmp_path, monkeypatch):
     if request.param == "tables":
-        monkeypatch.setattr(item_tables, "LEAST_BYTES", 0)
+        monkeypatch.setattr(item_tables, "MIN_BYTES", 0)
     path = tmp_path / "in.csv"
     path.write_text("k,N,zip,year\na,9,01067,2009\na,10,80331,2011\n,NA,10115,\n")
     return path

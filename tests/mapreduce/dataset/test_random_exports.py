@@ -130,7 +130,7 @@ def refuse_rows(writer, items):
 
 @pytest.mark.parametrize("seed", lengths.first(range(1000), quick=10, in_ci=60))
 def test_tables_give_what_rows_give(seed, tmp_path, monkeypatch):
-    monkeypatch.setattr(item_tables, "LEAST_BYTES", 0)
+    monkeypatch.setattr(item_tables, "MIN_BYTES", 0)
     export = Export(seed, tmp_path / "in")
     if seed % 2:
         monkeypatch.setattr(reader, "BLOCK_BYTES", 200)

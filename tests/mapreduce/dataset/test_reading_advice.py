@@ -21,7 +21,7 @@ def in_empty_folder(tmp_path, monkeypatch):
 @pytest.fixture(params=["rows", "tables"])
 def both_paths(request, monkeypatch):
     if request.param == "tables":
-        monkeypatch.setattr(item_tables, "LEAST_BYTES", 0)
+        monkeypatch.setattr(item_tables, "MIN_BYTES", 0)
 
 
 def advice(action, pattern):

@@ -344,7 +344,7 @@ def test_a_long_sum(count):
     [("n + ", 1100, r"fewer than 1,000 levels.*c\]\)$"), ("1, ", 20_000, "the limit is 25,000")],
 )
 def test_too_large_an_expression_is_refused_with_the_limit(term, count, message, monkeypatch):
-    monkeypatch.setattr(parsing, "MOST_TOKENS", parsing.MOST_TOKENS // 100)
+    monkeypatch.setattr(parsing, "MAX_TOKENS", parsing.MAX_TOKENS // 100)
     with pytest.raises(JobError, match=message):
         rows().filter(f"n in ({term * count} 1)")
 

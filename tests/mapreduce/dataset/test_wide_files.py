@@ -32,6 +32,6 @@ def test_only_few_columns_become_tables(width, typed, tmp_path, monkeypatch):
 
 @pytest.mark.slow
 def test_an_endless_header_is_refused_with_the_limit(tmp_path):
-    (tmp_path / "a.csv").write_text("a" + "," * rows.MOST_NAMES + "\n")
+    (tmp_path / "a.csv").write_text("a" + "," * rows.MAX_NAMES + "\n")
     with pytest.raises(BadRecord, match="5,000,001 fields, and the limit is 5,000,000"):
         Dataset.read(tmp_path / "a.csv").count(**HERE)

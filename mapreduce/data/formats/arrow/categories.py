@@ -97,10 +97,10 @@ def alike(tables: list[Any]) -> list[Any]:
     differing = {
         name for name, _ in listings[0].union(*listings) - listings[0].intersection(*listings)
     }
-    return [_without(table, differing) for table in tables]
+    return [_decode_columns(table, differing) for table in tables]
 
 
-def _without(table: Any, names: Collection[str]) -> Any:
+def _decode_columns(table: Any, names: Collection[str]) -> Any:
     """Decode the dictionary columns `names` of a table to plain values."""
     for at, field in enumerate(table.schema):
         if field.name in names and pyarrow.types.is_dictionary(field.type):

@@ -13,7 +13,7 @@ from mapreduce.data.formats.arrow import column_casts, intervals, row_tables, ta
 from mapreduce.data.formats.arrow.column_types import canonical
 from mapreduce.errors import JobError
 
-LEAST_ROWS = 1024
+MIN_ROWS = 1024
 """The default minimum of rows per task: one full batch. Large rows reduce the number."""
 
 
@@ -35,7 +35,7 @@ def blocks_of(data: Any, rows: int | None) -> list[bytes]:
         ) from None
     if len(set(names := table.column_names)) < len(names):
         raise JobError(f"rows are dicts, so each column needs its own name: {names}")
-    usual = max(LEAST_ROWS, -(-len(table) // TASKS))
+    usual = max(MIN_ROWS, -(-len(table) // TASKS))
     rows = rows or min(usual, batching.fitting(len(table), table.nbytes))
     slices = (table.slice(start, rows) for start in range(0, len(table) or 1, rows))
     return list(map(table_frames.encoded, slices))

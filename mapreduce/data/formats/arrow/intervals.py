@@ -15,7 +15,7 @@ _INTERVAL = [("months", "i4"), ("days", "i4"), ("nanoseconds", "i8")]
 """The memory layout of Arrow's month_day_nano interval, as a NumPy dtype."""
 _NANOSECONDS = {"s": 10**9, "ms": 10**6, "us": 10**3, "ns": 1}
 _DAY_NS = 86_400 * 10**9
-_MOST_DAYS = 100_000_000
+_MAX_DAYS = 100_000_000
 """The maximum number of days to convert, which fits in both a duration and an interval."""
 
 
@@ -54,8 +54,8 @@ def _durations(intervals: Any) -> Any:
 
 
 def _checked(days: Any) -> Any:
-    if (abs(days) > _MOST_DAYS).any():
-        raise ValueError(f"a duration has more than {_MOST_DAYS:,} days")
+    if (abs(days) > _MAX_DAYS).any():
+        raise ValueError(f"a duration has more than {_MAX_DAYS:,} days")
     return days
 
 

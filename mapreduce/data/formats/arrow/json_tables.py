@@ -122,7 +122,7 @@ class _ObjectTables:
     def _column(self, name: str, values: Sequence[Any], positions: Sequence[int]) -> Any:
         array, reason = self._array(name, values)
         if not reason:
-            return _as_before(array, self._last.get(name, array.type))
+            return _widen_to_previous(array, self._last.get(name, array.type))
         # Find the first bad value by bisection: if a prefix fails, every longer prefix fails.
         counts = range(1, len(values))
         at = bisect.bisect_left(
@@ -143,7 +143,7 @@ class _ObjectTables:
             return None, str(error)
 
 
-def _as_before(array: Any, kind: Any) -> Any:
+def _widen_to_previous(array: Any, kind: Any) -> Any:
     """Widen a column to the previous table's type `kind`, unless ints would become floats."""
     with contextlib.suppress(*UNFIT):
         common = common_type(kind, array.type)

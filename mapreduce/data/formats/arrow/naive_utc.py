@@ -35,7 +35,7 @@ _Place = tuple[str | int, ...]
 def marked(kind: Any, chosen: Iterable[bool]) -> Any:
     """Give a type's timestamps the zone `NAIVE_UTC`. `chosen` has a flag for each, in order."""
     choices = iter(chosen)
-    return _changed(
+    return _map_timestamps(
         kind, lambda _, leaf: pyarrow.timestamp(leaf.unit, NAIVE_UTC) if next(choices) else leaf
     )
 
@@ -46,7 +46,7 @@ def with_zone(kind: Any, zone: str | None) -> Any:
     >>> with_zone(marked(pyarrow.list_(pyarrow.timestamp("us")), [True]), "UTC")
     ListType(list<item: timestamp[us, tz=UTC]>)
     """
-    return _moved(kind, _marks(kind), NAIVE_UTC, zone)
+    return _replace_zone(kind, _marks(kind), NAIVE_UTC, zone)
 
 
 def columns_in(schema: Schema) -> dict[str, Any]:
@@ -61,25 +61,27 @@ def _marks(kind: Any) -> set[_Place]:
         zones[place] = timestamp.tz
         return timestamp
 
-    _changed(kind, note_zone)
+    _map_timestamps(kind, note_zone)
     return {place for place, zone in zones.items() if zone == NAIVE_UTC}
 
 
-def _moved(kind: Any, places: set[_Place], old: str | None, new: str | None, unit: str = "") -> Any:
+def _replace_zone(
+    kind: Any, places: set[_Place], old: str | None, new: str | None, unit: str = ""
+) -> Any:
     """Change the zone from `old` to `new` for the timestamps at `places` in a type."""
 
     def move(place: _Place, leaf: Any) -> Any:
         is_chosen = place in places and leaf.tz == old
         return pyarrow.timestamp(unit or leaf.unit, new) if is_chosen else leaf
 
-    return _changed(kind, move)
+    return _map_timestamps(kind, move)
 
 
-def _changed(kind: Any, change: Callable[[_Place, Any], Any], place: _Place = ()) -> Any:
+def _map_timestamps(kind: Any, change: Callable[[_Place, Any], Any], place: _Place = ()) -> Any:
     """Return a type with `change` applied to each timestamp type in it, in order."""
 
     def inner(field: Any, step: str | int) -> Any:
-        return field.with_type(_changed(field.type, change, (*place, step)))
+        return field.with_type(_map_timestamps(field.type, change, (*place, step)))
 
     if types.is_timestamp(kind):
         return change(place, kind)
@@ -104,9 +106,9 @@ def marked_like(column: Any, model: Any) -> Any:
     """
     places = _marks(model)
     try:
-        return cast(column, _moved(column.type, places, None, NAIVE_UTC, "us"))
+        return cast(column, _replace_zone(column.type, places, None, NAIVE_UTC, "us"))
     except pyarrow.ArrowInvalid:
-        return cast(column, _moved(column.type, places, None, NAIVE_UTC))
+        return cast(column, _replace_zone(column.type, places, None, NAIVE_UTC))
 
 
 def in_zone(batch: Any, columns: Schema, zone: str | None) -> Any:
@@ -135,7 +137,7 @@ def noted(metadata: Mapping[bytes, bytes] | None, fields: Any) -> dict[str, Any]
     models = parse_schema((metadata or {}).get(METADATA_KEY, b"").decode())
     return columns_in(
         {
-            name: _moved(fields.field(name).type, _marks(model), "UTC", NAIVE_UTC)
+            name: _replace_zone(fields.field(name).type, _marks(model), "UTC", NAIVE_UTC)
             for name, model in models.items()
             if fields.names.count(name) == 1
         }

@@ -178,7 +178,7 @@ def _array(column: Any, in_pandas: bool = False) -> Any:
         masked = import_module("numpy.ma").array(_copy(filled), mask=_copy(column.is_null()))
         return masked.reshape(shape)
     has_zone = getattr(column.type, "tz", None)
-    array = _objects(column, in_pandas) if has_zone or _loses(column) else _copy(column)
+    array = _objects(column, in_pandas) if has_zone or _is_lossy_in_numpy(column) else _copy(column)
     return array.reshape(shape)
 
 
@@ -191,7 +191,7 @@ def frame_of(table: Any, *, in_pandas: bool = False) -> Any:
         if types.is_integer(column.type) and column.null_count:
             masked = _array(column)
             frame[name] = pandas.arrays.IntegerArray(masked.data, masked.mask)
-        elif _loses(column):
+        elif _is_lossy_in_numpy(column):
             frame[name] = pandas.Series(_objects(column, in_pandas), frame.index, dtype=object)
     return frame
 
@@ -200,7 +200,7 @@ def _is_number(kind: Any) -> bool:
     return bool(types.is_integer(kind) or types.is_floating(kind))
 
 
-def _loses(column: Any) -> bool:
+def _is_lossy_in_numpy(column: Any) -> bool:
     """Return whether pyarrow's own conversion to NumPy might change a column's values.
 
     That applies to extension types, to unordered numeric categories with nulls, and to nested
@@ -210,7 +210,7 @@ def _loses(column: Any) -> bool:
         return True
     if types.is_dictionary(column.type):
         has_nulls = column.null_count and _is_number(column.type.value_type)
-        return bool(has_nulls and not column.type.ordered) or _loses(column.dictionary)
+        return bool(has_nulls and not column.type.ordered) or _is_lossy_in_numpy(column.dictionary)
     if type(column.type) in _LISTS:
         inner = column.flatten()
         return bool(inner.null_count) or not _is_number(inner.type)

@@ -20,9 +20,9 @@ TITLE_ROWS = 20
 """The maximum number of title rows above a header."""
 _ROWS_WITHOUT_GAP = 2
 """The maximum number of title rows if no blank row follows them: a heading and a subtitle."""
-_LEAST_FIT = 0.5
+_MIN_FIT = 0.5
 """The fraction of rows that must match the header's width for a delimiter to be accepted."""
-_LEAST_TITLED_FIT = 0.8
+_MIN_TITLED_FIT = 0.8
 """The stricter fraction if the first line lacks the delimiter, and so may name a lone column."""
 _NUMBER = re.compile(r"\W*\d[\d\W]*")
 """Matches a cell with digits and no letters: a number, amount, date or time."""
@@ -130,9 +130,9 @@ class Reading(NamedTuple):
         if len(self.names) < 2:
             return False
         if len(self.rows[0]) != 1:
-            return self.fit >= _LEAST_FIT
+            return self.fit >= _MIN_FIT
         has_title = self.header.is_certain or self.is_at_top
-        return has_title and self.header.row + 1 < len(self.rows) and self.fit >= _LEAST_TITLED_FIT
+        return has_title and self.header.row + 1 < len(self.rows) and self.fit >= _MIN_TITLED_FIT
 
     @property
     def rank(self) -> tuple[bool, bool, bool, float]:

@@ -14,12 +14,12 @@ from mapreduce.data.formats.wanted import ItemBatch, Wanted
 from mapreduce.data.locations import file_name
 from mapreduce.data.slices import Slice
 
-LEAST_BYTES = 100_000
+MIN_BYTES = 100_000
 """The minimum average file size for parsing into tables.
 
 Smaller files are faster as rows, because each table and loading pyarrow have a fixed cost.
 """
-MOST_COLUMNS = 2000
+MAX_COLUMNS = 2000
 """The maximum number of columns to parse into tables.
 
 Wider files are faster as rows, because each column has a fixed cost and a block has few rows.
@@ -33,7 +33,7 @@ def are_worthwhile(slices: Sequence[Slice]) -> bool:
 
     A task decides once for all its files, because rows are never converted back to tables.
     """
-    return sum(map(_file_bytes, slices)) >= LEAST_BYTES * len(slices) and has_libraries()
+    return sum(map(_file_bytes, slices)) >= MIN_BYTES * len(slices) and has_libraries()
 
 
 def _file_bytes(part: Slice) -> int:
@@ -65,7 +65,7 @@ def choose_columns(names: Sequence[str], in_path: Sequence[str], wanted: Wanted)
 def read_names(columns: Columns) -> list[str] | None:
     """Return the names of the columns to parse, or None if they are too many for a table."""
     names = [name for name, kind in columns.items() if kind != UNREAD]
-    return names if len(names) <= MOST_COLUMNS else None
+    return names if len(names) <= MAX_COLUMNS else None
 
 
 def as_items(batch: TableBatch, columns: Columns) -> ItemBatch:

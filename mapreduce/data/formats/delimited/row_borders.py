@@ -97,18 +97,18 @@ def blocks_of_rows(
             return
         cell = list(lines(start, start + CELL_BYTES))
         start += CELL_BYTES
-        if (boundary := _border(cell, quoting)) is not None:
-            yield from _divided(cell, boundary)[1]
+        if (boundary := _find_boundary(cell, quoting)) is not None:
+            yield from _split_at(cell, boundary)[1]
     yield from lines(start, stop)
     for start in range(stop, part.file_bytes, CELL_BYTES):
         cell = list(lines(start, start + CELL_BYTES))
-        if (boundary := _border(cell, quoting)) is not None:
-            yield from _divided(cell, boundary)[0]
+        if (boundary := _find_boundary(cell, quoting)) is not None:
+            yield from _split_at(cell, boundary)[0]
             return
         yield from cell
 
 
-def _border(cell: Sequence[TextBlock], quoting: Quoting) -> int | None:
+def _find_boundary(cell: Sequence[TextBlock], quoting: Quoting) -> int | None:
     """Return the first offset in a cell at which a row certainly begins, or None."""
     text = "".join(block.text() for block in cell)
     if quoting.closing_quote(text, 0) == len(text):
@@ -126,7 +126,7 @@ def _border(cell: Sequence[TextBlock], quoting: Quoting) -> int | None:
     return cell[-1].position + len(cell[-1].data) if readings == {False} else None
 
 
-def _divided(cell: Sequence[TextBlock], boundary: int) -> tuple[list[TextBlock], list[TextBlock]]:
+def _split_at(cell: Sequence[TextBlock], boundary: int) -> tuple[list[TextBlock], list[TextBlock]]:
     """Split a cell's blocks into those before and those after a byte offset."""
     before = []
     after = []

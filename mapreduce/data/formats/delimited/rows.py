@@ -55,7 +55,7 @@ Rows = tuple[Sequence[Row], list[int]]
 
 OTHERS = ("comma", "semicolon", "tab", "pipe")
 """The delimiters that are detected in a header. Other characters occur in names too."""
-MOST_NAMES = 5_000_000
+MAX_NAMES = 5_000_000
 """The maximum number of header fields. Such a row takes seconds and most of a gigabyte."""
 _QUOTED = re.compile(rb'"[^"]*"')
 FOR_SPARK = 'with escapes=yes if it has \\" for a quote, as Spark writes it'
@@ -133,7 +133,7 @@ class ReadRows(LineFormat):
 
     def detect_separator(self, part: Slice, ahead: Lookahead) -> str:
         """Return the character between the fields of a file."""
-        return self._as_saved(part, ahead)[0].separator
+        return self._detect_dialect(part, ahead)[0].separator
 
     @abstractmethod
     def rows(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
@@ -145,13 +145,13 @@ class ReadRows(LineFormat):
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
         ahead = Lookahead(part, reader)
-        as_saved, top = self._as_saved(part, ahead)
+        as_saved, top = self._detect_dialect(part, ahead)
         yield from as_saved._batches(part, ahead, _Top(top, self.given_names))
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
         """Read a slice as Arrow tables, with a string column for each name in the header."""
         ahead = Lookahead(part, reader)
-        as_saved, position = self._as_saved(part, ahead)
+        as_saved, position = self._detect_dialect(part, ahead)
         top = _Top(position, self.given_names)
         batches = as_saved._tables(part, ahead, top, lambda: top.names)
         yield from (batch for batch in batches if isinstance(batch, TableBatch))
@@ -167,7 +167,7 @@ class ReadRows(LineFormat):
         return self.read(part, reader)
 
     def _items(self, part: Slice, ahead: Lookahead, wanted: Wanted) -> Iterator[Batch]:
-        as_saved, position = self._as_saved(part, ahead)
+        as_saved, position = self._detect_dialect(part, ahead)
         top = _Top(position, self.given_names)
         in_path = hive.columns_in(part.path) if self.hive else ()
         rejects = self.invalid == "bytes"  # a rejected row must keep all its fields
@@ -344,7 +344,7 @@ class ReadRows(LineFormat):
             for rows, positions in self.rows(part, blocks)
         )
 
-    def _as_saved(self, part: Slice, ahead: Lookahead) -> tuple[Self, int]:
+    def _detect_dialect(self, part: Slice, ahead: Lookahead) -> tuple[Self, int]:
         """Detect a file's dialect from its first bytes, with the same result for every slice.
 
         Returns this format with the detected options, and the offset of the header or first row.
@@ -461,10 +461,10 @@ class ReadRows(LineFormat):
         rows, positions = next((batch for batch in first if batch[0]), ([], []))
         if not rows:
             return [], batches
-        if len(rows[0]) > MOST_NAMES:
+        if len(rows[0]) > MAX_NAMES:
             raise BadRecord(
                 f"the header of {part.path!r} has {len(rows[0]):,} fields, and the limit is "
-                f"{MOST_NAMES:,}: read the file with {self.advice(part, header='no')}, or as text"
+                f"{MAX_NAMES:,}: read the file with {self.advice(part, header='no')}, or as text"
             )
         names = _numbered(rows[0])
         header = positions[0]

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 
 from mapreduce.data.formats.text.textfile import TextBlock
 
-MOST_ROW_BYTES = 4 << 20
+MAX_ROW_BYTES = 4 << 20
 """The maximum distance to search for a row's end, even if the csv module allows longer fields."""
 
 EndOfRows = Callable[[TextBlock], int]
@@ -20,7 +20,7 @@ def cut(
 
     If the end of a row can't be found, all remaining blocks are yielded as one iterator.
     """
-    row_bytes = min(csv.field_size_limit(), MOST_ROW_BYTES)
+    row_bytes = min(csv.field_size_limit(), MAX_ROW_BYTES)
     rest: TextBlock | None = None
     for block in blocks:
         if rest:

@@ -13,14 +13,14 @@ import pyarrow
 
 from mapreduce.data.formats.arrow.columns import of_integers
 
-LEAST_ROWS = 1 << 13
+MIN_ROWS = 1 << 13
 """The minimum number of rows for which sampling the columns saves more time than it costs."""
 _SAMPLE_FACTOR = 8
 """The sample size is this factor times sqrt(rows).
 
 Such a sample contains about 32 repeats if every value occurs twice in the column.
 """
-_LEAST_REPEATS = 32
+_MIN_REPEATS = 32
 
 
 def repeating_columns(table: Any) -> list[str] | bool:
@@ -31,7 +31,7 @@ def repeating_columns(table: Any) -> list[str] | bool:
     kinds = table.schema.types
     rows = table.num_rows
     # Nested columns keep the default, because the option would have to name their leaves.
-    if rows < LEAST_ROWS or any(map(pyarrow.types.is_nested, kinds)):
+    if rows < MIN_ROWS or any(map(pyarrow.types.is_nested, kinds)):
         return True
     count = _SAMPLE_FACTOR * math.isqrt(rows)
     draws = struct.unpack(f"<{count}I", random.Random(0).randbytes(4 * count))
@@ -41,6 +41,6 @@ def repeating_columns(table: Any) -> list[str] | bool:
 
 def _repeats(sample: Any) -> bool:
     try:
-        return len(sample) - len(sample.unique()) >= _LEAST_REPEATS
+        return len(sample) - len(sample.unique()) >= _MIN_REPEATS
     except pyarrow.ArrowNotImplementedError:  # extension types, for example, don't support `unique`
         return True

@@ -44,7 +44,7 @@ class RowGroups:
         for read in self._file.iter_batches(min(count, self._next_rows), [group], self._names):
             pending.append(read)
             rows = rows + read.num_rows
-            size_bytes = size_bytes + self._noted(read)
+            size_bytes = size_bytes + self._measure_read(read)
             spare_rows = rows * self._budget_bytes // max(1, size_bytes) - rows
             if rows >= count or spare_rows <= 0:
                 yield from _joined(pending)
@@ -55,7 +55,7 @@ class RowGroups:
             self._file.reader.set_batch_size(min(count - rows, spare_rows, self._next_rows))
         yield from _joined(pending)
 
-    def _noted(self, read: Any) -> int:
+    def _measure_read(self, read: Any) -> int:
         """Return the size of the rows just read, and choose the length of the next read."""
         size_bytes = self._measure(read)
         self._measured_rows += read.num_rows

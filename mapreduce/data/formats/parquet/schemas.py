@@ -72,7 +72,7 @@ def common(descriptions: Mapping[str, str], table: str = "") -> Schema:
                 f"{file} and the parts before it have no common type for {error}; yield values of "
                 f"one type, {REMEDY}"
             ) from None
-    schema = _grown(_columns(table), schema)
+    schema = _extend_schema(_columns(table), schema)
     for name, kind in schema.items():
         if storable(kind) != kind:
             raise JobError(
@@ -114,14 +114,14 @@ def of_table(descriptions: Iterable[str], without: Collection[str] = ()) -> str:
     """Combine the schema descriptions of a table's files. A column keeps its earliest type."""
     schema: Schema = {}
     for description in descriptions:
-        schema = _grown(schema, _columns(description))
+        schema = _extend_schema(schema, _columns(description))
     return describe({name: kind for name, kind in schema.items() if name not in without})
 
 
 def check_fits(description: str, table: str) -> None:
     """Raise `JobError` unless a file can be added to a table as it is."""
     own = _columns(description)
-    grown = _grown(_columns(table), own)
+    grown = _extend_schema(_columns(table), own)
     for name, kind in own.items():
         if kind != grown[name] and not types.is_null(kind):
             raise _misfit(name, grown[name], kind)
@@ -131,13 +131,16 @@ def _columns(description: str) -> Schema:
     return parse_schema(description.partition("\n")[0])
 
 
-def _grown(table: Schema, new: Schema, within: str = "") -> Schema:
+def _extend_schema(table: Schema, new: Schema, within: str = "") -> Schema:
     """Return a table's schema, extended by the additional columns of new rows."""
-    added = {name: _kept(within + name, table.get(name, kind), kind) for name, kind in new.items()}
+    added = {
+        name: _appended_type(within + name, table.get(name, kind), kind)
+        for name, kind in new.items()
+    }
     return {**table, **added}
 
 
-def _kept(name: str, old: Any, new: Any) -> Any:
+def _appended_type(name: str, old: Any, new: Any) -> Any:
     """Return the type of a table's column after values of type `new` are appended.
 
     Existing files are not rewritten, and other programs apply one file's type to all files.
@@ -150,9 +153,9 @@ def _kept(name: str, old: Any, new: Any) -> Any:
     if family(old) != family(new):
         raise _misfit(name, old, new)
     if types.is_struct(old):
-        return pyarrow.struct(_grown(schema_of(old), schema_of(new), f"{name}."))
+        return pyarrow.struct(_extend_schema(schema_of(old), schema_of(new), f"{name}."))
     if types.is_list(old):
-        return pyarrow.list_(_kept(f"{name}[]", old.value_type, new.value_type))
+        return pyarrow.list_(_appended_type(f"{name}[]", old.value_type, new.value_type))
     return old
 
 

@@ -24,7 +24,7 @@ def test_cycles_and_the_parts_of_objects_keep_their_identity():
 
 
 def test_parts_that_share_their_parts_do_not_explode(monkeypatch):
-    monkeypatch.setattr(value_pickles, "MOST_BYTES", 1 << 20)
+    monkeypatch.setattr(value_pickles, "MAX_BYTES", 1 << 20)
     tree = ()
     for _ in range(100):
         tree = tree, tree

@@ -3,10 +3,10 @@
 import pyarrow
 import pytest
 
-from mapreduce.data.formats.parquet.dictionaries import LEAST_ROWS, repeating_columns
+from mapreduce.data.formats.parquet.dictionaries import MIN_ROWS, repeating_columns
 
 
-@pytest.mark.parametrize("rows", [LEAST_ROWS, 100_000])
+@pytest.mark.parametrize("rows", [MIN_ROWS, 100_000])
 def test_values_that_repeat_get_one_in_whatever_order_they_come(rows):
     ids = range(rows)
     columns = {"id": ids, "runs": [n // 5 for n in ids], "cycles": [n % (rows // 5) for n in ids]}
@@ -14,5 +14,5 @@ def test_values_that_repeat_get_one_in_whatever_order_they_come(rows):
 
 
 def test_pyarrow_decides_for_few_rows_and_for_nested_columns():
-    assert repeating_columns(pyarrow.table({"id": range(LEAST_ROWS - 1)})) is True
-    assert repeating_columns(pyarrow.table({"ids": [[n] for n in range(LEAST_ROWS)]})) is True
+    assert repeating_columns(pyarrow.table({"id": range(MIN_ROWS - 1)})) is True
+    assert repeating_columns(pyarrow.table({"ids": [[n] for n in range(MIN_ROWS)]})) is True
