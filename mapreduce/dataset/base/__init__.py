@@ -1,1 +1,1 @@
-"""What an operation is, and what all operations share."""
+"""The base classes and shared helpers of `Dataset` operations. Start with `operations`."""

@@ -14,7 +14,10 @@ from mapreduce.errors import JobError
 
 
 def checked_needs(needs: dict[str, Any], *also: str) -> dict[str, Any]:
-    """The needs that are not 0."""
+    """Check an operation's resource arguments, such as `cpus`, and return the non-zero ones.
+
+    `also` names further arguments to accept.
+    """
     if "concurrency" in needs.keys() - also:
         raise JobError(
             "concurrency works only with an async function: define this one with async def, or "
@@ -30,7 +33,7 @@ def checked_needs(needs: dict[str, Any], *also: str) -> dict[str, Any]:
 
 
 def checked_per_task(per_task: int | None) -> int:
-    """0 for None."""
+    """Check the `per_task` argument, and return it, or 0 if it was not given."""
     if per_task is None:
         return 0
     check_count("per_task", per_task, 1)
@@ -96,7 +99,7 @@ def check_shard(shard: Any) -> None:
 
 
 def bounds_of(fractions: Sequence[float]) -> tuple[float, ...]:
-    """Where the parts of a split begin and end.
+    """Return the cumulative bounds for the fractions of `Dataset.split`.
 
     >>> bounds_of([0.75, 0.25])
     (0.0, 0.75, 1.0)

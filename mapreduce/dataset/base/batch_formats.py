@@ -1,4 +1,4 @@
-"""The forms in which the user gets a table."""
+"""The formats in which user code can receive a batch: Arrow, numpy or pandas."""
 
 from collections.abc import Callable
 from typing import Any, Literal
@@ -21,21 +21,21 @@ def check(method: str, batch_format: str) -> None:
 
 
 def row_tables() -> Any:
-    """The module of that name, which needs pyarrow."""
+    """Import and return `arrow.row_tables` lazily, because pyarrow is optional."""
     from mapreduce.data.formats.arrow import row_tables as module
 
     return module
 
 
 def empty_times() -> Any:
-    """The module of that name, which needs pyarrow."""
+    """Import and return `arrow.empty_times` lazily, because pyarrow is optional."""
     from mapreduce.data.formats.arrow import empty_times as module
 
     return module
 
 
 def group_frames() -> Any:
-    """The module of that name, which needs pandas too."""
+    """Import and return `arrow.group_frames` lazily, because pyarrow and pandas are optional."""
     from mapreduce.data.formats.arrow import group_frames as module
 
     return module
@@ -46,4 +46,7 @@ CONVERSIONS: dict[str, Callable[..., Any]] = {
     "numpy": lambda table, **options: row_tables().arrays_of(table, **options),
     "pandas": lambda table, **options: row_tables().frame_of(table, **options),
 }
-"""From a `pyarrow.Table`. The option `in_pandas` is for times that become Python objects."""
+"""For each batch format, a function that converts a `pyarrow.Table` to it.
+
+With the option `in_pandas`, times that become Python objects use pandas' types.
+"""

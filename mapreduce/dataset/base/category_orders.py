@@ -1,4 +1,4 @@
-"""Finds ordered categories in a table whose rows become items without a batch in between."""
+"""Preserves the category order of a table's ordered categoricals when its rows become items."""
 
 import contextlib
 from typing import Any
@@ -8,7 +8,7 @@ from mapreduce.errors import JobError
 
 
 def known_orders(table: Any) -> str:
-    """The orders of a table's ordered categories, as a text of `mapreduce.api.known_types`."""
+    """Return `KnownTypes` hints for a table's ordered categorical columns, or "" if it has none."""
     if tabular.is_pandas(table):
         levels = getattr(table.index, "levels", [table.index])
         kinds = [*table.dtypes, *(level.dtype for level in levels)]
@@ -16,7 +16,7 @@ def known_orders(table: Any) -> str:
         kinds = getattr(getattr(table, "schema", None), "types", [])
     if not any(getattr(kind, "ordered", False) for kind in kinds):
         return ""
-    with contextlib.suppress(ImportError, JobError):  # then no batch can have these columns
+    with contextlib.suppress(ImportError, JobError):  # hints only matter if Arrow can use them
         from mapreduce.data.formats.arrow.row_tables import orders_of  # it needs pyarrow
 
         return orders_of(table)

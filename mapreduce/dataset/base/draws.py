@@ -1,4 +1,7 @@
-"""Random numbers for items. They follow from values, as an item's place depends on the plan."""
+"""Reproducible random numbers for the items of `sample`, `shuffle` and `split`.
+
+Each number is a hash of the item's value, because an item's position depends on the plan.
+"""
 
 import hashlib
 import pickle
@@ -14,13 +17,16 @@ from mapreduce.values.canonical import (
 )
 
 REMEMBERED = 1 << 17
-"""A task recognises the copies of so many items."""
+"""How many item hashes a task remembers in order to recognise duplicates."""
 _ATOMS = frozenset([type(None), float, str, bytes])
 
 
 class Draws:
-    """Numbers from 0 to 1. The first of equal items in a task gets that of its value; the others
-    are drawn one by one, or a sample would have all copies of an item or none."""
+    """Assigns each item a random number from 0 to 1.
+
+    An item's first occurrence in a task gets a hash of its value. Duplicates get independent
+    numbers, because a sample would otherwise contain either all copies of an item or none.
+    """
 
     def __init__(self, seed: str, split: str) -> None:
         self._seeded = hashlib.blake2b(seed.encode(), digest_size=6)
@@ -28,7 +34,7 @@ class Draws:
         self._seen: set[bytes] = set()
 
     def of_value(self, item: Any) -> float:
-        """The number of all items that are equal to `item`."""
+        """Return a number that depends only on the item's value, even for duplicates."""
         return int.from_bytes(self._digest(item)) / (1 << 48)
 
     def of(self, item: Any) -> float:
@@ -47,7 +53,7 @@ class Draws:
 
 
 def _text(value: Any, depth: int = 8) -> str:
-    """Stands for a value in every process, unlike its pickle or its `repr`.
+    """Return a string for a value that is the same in every process, unlike its `repr`.
 
     >>> _text({"b": {2, 1}, "a": None})
     "['a':None,'b':[0x1,0x2]]"
@@ -57,7 +63,7 @@ def _text(value: Any, depth: int = 8) -> str:
         return hex(int(value))
     if type(value) in _ATOMS:
         return repr(value)
-    if not depth:  # it may contain itself
+    if not depth:  # limit the recursion, because a value may contain itself
         return ""
     if (fields := _compared_fields(value)) is not None:
         parts = sorted(f"{_text(name)}:{_text(one, depth - 1)}" for name, one in fields.items())
@@ -76,7 +82,10 @@ def _text(value: Any, depth: int = 8) -> str:
 
 
 def _compared_fields(value: Any) -> dict[str, Any] | None:
-    """The fields that decide whether two records are equal. A named tuple equals a plain one."""
+    """Return the fields that decide a record's equality, or None if it is not a record.
+
+    A named tuple is not treated as a record, because it equals a plain tuple.
+    """
     if compares_fields(type(value)):
         return compared_fields(value)
     if hasattr(type(value), "__attrs_attrs__"):
@@ -85,7 +94,7 @@ def _compared_fields(value: Any) -> dict[str, Any] | None:
 
 
 def _state(value: Any) -> Any:
-    """What a pickle would store of an object."""
+    """Return the state that pickling would store for an object."""
     if callable(value) and hasattr(value, "__qualname__"):
         return value.__qualname__
     try:

@@ -1,4 +1,4 @@
-"""A field's name in the place of a function."""
+"""Key functions made from field names, as in `sort("price")`."""
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
@@ -16,7 +16,7 @@ from mapreduce.errors import JobError
 
 @dataclass(frozen=True)
 class Field:
-    """Returns one column of an item, taken as a row.
+    """A key function that returns one field of an item.
 
     >>> Field("id")({"id": 7}), Field("value")(("be", 2))
     (7, 2)
@@ -44,7 +44,7 @@ class Field:
 
 @dataclass(frozen=True, repr=False)
 class Fields(Field):
-    """Returns a tuple of several columns. Its name lists them."""
+    """A key function that returns a tuple of fields. `name` joins their names with commas."""
 
     parts: tuple[Field, ...]
 
@@ -53,7 +53,7 @@ class Fields(Field):
 
 
 def near_miss(name: object, present: Iterable[object]) -> str:
-    """The end of a message about a missing field, if another differs only in spaces or case.
+    """Return a hint for a missing-field error if another field differs only in spaces or case.
 
     >>> near_miss("price", ["ID", "PRICE"])
     "; 'PRICE' differs only in case: use that name"
@@ -81,7 +81,7 @@ def nested_advice(name: str) -> str:
 def warn_of_near_misses(
     option: str, names: Iterable[object], row: Collection[object], context: Context
 ) -> None:
-    """For the fields that a row may lack without an error."""
+    """Warn about each of `names` that the row lacks, but has with other spaces or case."""
     for name in names:
         if name not in row and (cause := near_miss(name, row)):
             warning = f"{option} names the field {name!r}, which a row lacks{cause}"
@@ -94,37 +94,39 @@ def _squeezed(name: str) -> str:
 
 
 def function_of(key: Callable[[Any], Any] | Sequence[str] | None) -> Any:
-    """`key` itself, unless it is the name of a field, or a list of names."""
+    """Convert a field name or list of names to a key function; return anything else as is."""
     if isinstance(key, list | tuple) and key and all(isinstance(name, str) for name in key):
         return Fields(",".join(key), tuple(map(Field, key)))
     return Field(key) if isinstance(key, str) else key
 
 
 def names_in(function: object) -> tuple[str, ...]:
-    """The fields that a result of `function_of` returns; none for a function of the user."""
+    """Return the field names of a `Field` or `Fields` key, or () for a user's function."""
     parts = function.parts if isinstance(function, Fields) else [function]
     return tuple(part.name for part in parts if isinstance(part, Field))
 
 
 def used_by(function: object) -> Wanted:
-    """The fields that a result of `function_of` may look at."""
+    """Return the fields that a key function may read: all of them for a user's function."""
     return Wanted(tuple(dict.fromkeys(names_in(function))) or None)
 
 
 def type_of(function: object, columns: Columns) -> str:
-    """The exact type of what a result of `function_of` returns."""
+    """Return the column type of a single-field key, or `NO_TYPE` if it is unknown."""
     return columns.get(function.name, NO_TYPE) if type(function) is Field else NO_TYPE
 
 
 def key_in(table: ItemTable, function: object, *, allows_nan: bool = False) -> Layout:
-    """The keys that a `Field` returns for the items of a table. Raises `NeedsRows` unless kernels
-    can compare them."""
+    """Return the column or columns that a `Field` key selects from a table.
+
+    Raises `NeedsRows` if their values can't be compared in columnar form.
+    """
     columns = key_columns(table, names_in(function), allows_nan=allows_nan)
     return columns if isinstance(function, Fields) else columns[0]
 
 
 def key_columns(table: ItemTable, names: Sequence[str], *, allows_nan: bool = False) -> Layout:
-    """`key_in` for keys that are tuples of these fields."""
+    """Return a table's key columns as a tuple; raise `NeedsRows` if they can't be compared."""
     row = table.row(names)
     columnar.arrays.check_keys({name: row[name] for name in names}, allows_nan=allows_nan)
     return tuple(row[name] for name in names)

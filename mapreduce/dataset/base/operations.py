@@ -1,7 +1,9 @@
-"""Operations on the items of one task. Each takes an iterator and returns one.
+"""The base classes of operations, which transform an iterator over one task's items.
 
-An operation that names its fields also has a form for tables (`mapreduce.data.columnar`). Its loop
-is the specification of that form.
+An operation that names its fields also has a columnar implementation for Arrow tables (see
+`mapreduce.data.columnar`), which must give the same results as its row-by-row loop.
+
+Stored jobs contain pickled operations, so their classes and fields can't be renamed.
 """
 
 import enum
@@ -26,38 +28,40 @@ Items = Iterator[Any]
 Function = Callable[[Any], Any]
 
 MOST_LINES = 16
-"""An operation with so many lines of known types adds no more orders of categories: its function
-makes new categories for each table."""
+"""The number of type hints after which an operation stops recording category orders.
+
+This bounds the hints when a user's function creates new categories for every table.
+"""
 FOLD_SHARE = 8
-"""Tables are folded when they have 1/8 of the task's memory. Kernels take several times that."""
+"""Tables are gathered up to 1/8 of the task's memory; aggregating takes several times that."""
 
 
 class OnTables(enum.Enum):
-    """What an operation does with tables."""
+    """Whether an operation can process Arrow tables, and how much it benefits from them."""
 
     MAKES_ROWS = enum.auto()
     PASSES = enum.auto()
-    """It is hardly faster on tables: rows that follow it are better read as rows."""
+    """Tables are supported but hardly faster, so they are not read for this operation alone."""
     GAINS = enum.auto()
     FOLDS = enum.auto()
-    """It gains, and returns less for one large table than for many small ones."""
+    """Tables are faster, and one large table gives less output than many small ones."""
 
     def only_if(self, condition: object) -> "OnTables":
         return self if condition else OnTables.MAKES_ROWS
 
 
 class Aliasing(enum.IntEnum):
-    """Who else may have the results of an operation. Each level includes the one before."""
+    """How far an operation's results may share mutable state. Each level includes the previous."""
 
     NONE = enum.auto()
     REUSED = enum.auto()
     """A result may change when the operation computes the next one."""
     SHARED = enum.auto()
-    """Results may share parts with each other, or with a generator that goes on."""
+    """Results may share nested objects with each other, or with a still-running generator."""
 
 
 class TypesAround(NamedTuple):
-    """The known types of an operation's items and of its results. They grow while it runs."""
+    """The known column types of an operation's input and output, which grow as it runs."""
 
     before: KnownTypes
     after: KnownTypes
@@ -71,25 +75,25 @@ class Ordering(NamedTuple):
 
 
 class Operation:
-    """A link in the chain that a task runs. It keeps no state between runs.
+    """One stateless transformation in the sequence (the *chain*) that a task runs.
 
-    Most operations define `apply` for rows, and `of_table` if they keep tables. Those that need
-    the known types, or more than one table at a time, define `run`.
+    Most operations define `apply` for rows, and `of_table` if they support tables. Those that
+    need the known column types, or more than one table at a time, define `run`.
     """
 
     may_grow: ClassVar[bool] = False
-    """True if it may return any number of items for one."""
+    """True if the operation may produce any number of results per input item."""
     aliasing: ClassVar[Aliasing] = Aliasing.NONE
     holds: ClassVar[bool] = False
-    """True if it keeps an item while it takes the next one."""
+    """True if the operation keeps a reference to an item while it reads the next one."""
     reads_files: ClassVar[bool] = False
-    """True if it begins a chain, and makes items of the records in the user's files."""
+    """True if this is a task's first operation, which turns records of user files into items."""
     stops_early: ClassVar[bool] = False
-    """True if it may not read all its items."""
+    """True if the operation may stop before it has read all of its input."""
     completes_join: ClassVar[bool] = False
-    """True if it turns a join's internal pairs into the items that the user sees."""
+    """True if the operation turns a join's internal pairs into the items that the user sees."""
     checks_strings: bool = False
-    """True if it begins a chain that warns when CSV numbers are used as strings."""
+    """True for a reading operation whose task should warn if CSV numbers are used as strings."""
 
     @property
     def on_tables(self) -> OnTables:
@@ -97,27 +101,27 @@ class Operation:
 
     @property
     def may_change(self) -> bool:
-        """True if a function of the user gets its items."""
+        """Whether items are passed to a user's function, which might mutate them."""
         return False
 
     @property
     def label(self) -> str:
-        """How the user wrote it, for `explain` and the names of steps; "" if they did not."""
+        """The user's call, as shown by `explain` and in step names; "" for internal operations."""
         return ""
 
     @property
     def depends_on_split(self) -> bool:
-        """True if its results may change with the places where tasks begin and end."""
+        """Whether the results depend on how the input is divided among tasks."""
         return False
 
     @property
     def reads_ahead(self) -> int:
-        """How many items it may take before it returns a result for the first."""
+        """How many items the operation may read before it yields the first item's result."""
         return 0
 
     @property
     def orders(self) -> tuple[str, ...]:
-        """The fields that the user has named, and whose order decides its results."""
+        """The named fields whose values the operation sorts or ranks."""
         return ()
 
     def orderings(self, names: Collection[str]) -> list[Ordering]:
@@ -125,40 +129,48 @@ class Operation:
         return [Ordering((name,)) for name in self.orders if name in names]
 
     def wanted(self, following: Wanted) -> Wanted:
-        """What it needs of each row, if later operations need `following` of its results."""
+        """Return the input fields needed, given the output fields that later operations need."""
         return ALL
 
     def columns_after(self, columns: Columns) -> Columns:
-        """The exact columns of its results, from those of its items."""
+        """Return the names and types of the output columns, given those of the input."""
         return UNKNOWN
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
-        """The known types of its results. `types` have their columns, and the items' hints."""
+        """Adjust the known types of the results.
+
+        `types` combines the output columns from `columns_after` with the input's type hints.
+        """
         return types
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
-        """The resulting items, which are computed while they are read. `items` are a
-        `TableStream` only if the operation keeps tables."""
+        """Apply the operation lazily, to rows or to tables.
+
+        `items` is a `TableStream` only if `on_tables` says that tables are supported.
+        """
         if not isinstance(items, TableStream):
             return self.apply(items, context)
         tables = items.gather(FOLD_SHARE) if self.on_tables is OnTables.FOLDS else items
         return tables.map(self.of_table, lambda rows: self.apply(rows, context))
 
     def apply(self, items: Items, context: Context) -> Items:
-        """`run` for rows."""
+        """Apply the operation lazily to individual items."""
         raise NotImplementedError
 
     def of_table(self, table: Any, /) -> ItemTable:
-        """`apply` for an `ItemTable`, or in a reduce task for a `KeyRange`. Raises `NeedsRows`."""
+        """Apply the operation to an `ItemTable`, or to a `KeyRange` in a reduce task.
+
+        Raises `NeedsRows` to fall back to `apply`.
+        """
         raise NotImplementedError
 
 
 class KeepsRows(Operation):
-    """It chooses, orders, packs or unpacks rows, and leaves their fields alone."""
+    """An operation that filters, reorders, packs or unpacks rows without changing their fields."""
 
     @property
     def looks_at(self) -> Wanted:
-        """The fields whose values it needs itself."""
+        """The fields whose values this operation itself reads."""
         return ONLY_NAMES
 
     def wanted(self, following: Wanted) -> Wanted:
@@ -169,7 +181,7 @@ class KeepsRows(Operation):
 
 
 class MakesKeys(Operation):
-    """It makes keys, which a shuffle or a join compares."""
+    """An operation that produces the keys for a shuffle or a join."""
 
     @property
     def compares(self) -> Wanted:
@@ -197,7 +209,7 @@ class Call(Operation):
 
 
 def check_function(method: str, function: object) -> None:
-    """Raise `JobError` unless `function` can be called for a result."""
+    """Raise `JobError` unless `function` is a callable that is not async."""
     if not callable(function):
         raise JobError(
             f"{method} takes a function, not {shown(function)}: for a field of rows write "
@@ -208,7 +220,7 @@ def check_function(method: str, function: object) -> None:
 
 
 def label_of(method: str, *arguments: object) -> str:
-    """A call for people. It has no addresses or line numbers, so it is the same in each run.
+    """Format a method call for display, without addresses, so it is the same in every run.
 
     >>> label_of("top", 3, len), label_of("map", lambda x: x), label_of("sort", None)
     ('top(3, len)', 'map(lambda)', 'sort()')
@@ -219,7 +231,7 @@ def label_of(method: str, *arguments: object) -> str:
 def _name(argument: object) -> str:
     if not callable(argument) or isinstance(argument, Field):
         return str(argument)
-    function = getattr(argument, "func", argument)  # of a partial
+    function = getattr(argument, "func", argument)  # unwrap a `functools.partial`
     name: str = getattr(function, "__qualname__", type(function).__name__)
     return name.rpartition("<locals>.")[2].strip("<>")
 
@@ -227,14 +239,14 @@ def _name(argument: object) -> str:
 def fail(
     function: object, error: Exception, item: Any, context: Context, noun: str = "item"
 ) -> NoReturn:
-    """Raise the error of a user's function, with a note that names it and its argument."""
+    """Re-raise a user function's error, with a note that names the function and its argument."""
     is_file = context.input and not context.input.startswith((ITEMS, RANGE))
     source = f" from {context.input!r}" if is_file and not portion_id(context.input) else ""
     raise raised_by(function, error, f", at the {noun} {shown_as_read(item, context)}{source}")
 
 
 def shown_as_read(item: Any, context: Context) -> str:
-    """An item for a message, without the blanks that would pass for missing values."""
+    """Format an item for a message, omitting unread fields, which would look like None values."""
     unread = exact_columns.unread_in(context.input_types.text)
     if type(item) is not dict or item.keys().isdisjoint(unread):
         return shown(item)

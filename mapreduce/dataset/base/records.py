@@ -1,4 +1,4 @@
-"""The two ends of a chain: from the engine's records, which are pairs, to items, and back."""
+"""Operations that convert the engine's (key, value) records to dataset items, and back."""
 
 import operator
 from collections.abc import Iterator
@@ -32,7 +32,7 @@ __all__ = [
     "flat",
     "unpacked",
 ]
-"""The pickles of stored jobs name `as_row` and `flat` here."""
+"""`as_row` and `flat` are re-exported because stored jobs' pickles import them from here."""
 
 
 # Reading -----------------------------------------------------------------------------------------
@@ -40,7 +40,7 @@ __all__ = [
 
 @dataclass(frozen=True)
 class Values(KeepsRows):
-    """Records without their positions."""
+    """Yields each input record's value, dropping its key, which is a position in the file."""
 
     table_format: str = ""
     """The format of the input, if it can be read as tables too."""
@@ -58,7 +58,7 @@ class Values(KeepsRows):
 
 
 class Listed(Values):
-    """The items of a list, which may have one object twice."""
+    """Yields the items of an in-memory list, in which the same object may occur twice."""
 
     aliasing = Aliasing.SHARED
 
@@ -84,7 +84,7 @@ class RejectInvalid(KeepsRows):
 
 
 class Pairs(Operation):
-    """Records whose keys are data."""
+    """Yields input records as (key, value) items, for formats whose keys are meaningful."""
 
     reads_files = True
 
@@ -93,7 +93,7 @@ class Pairs(Operation):
 
 
 class Unpack(KeepsRows):
-    """The items of records that `Pack` has made."""
+    """Restores the items that `Pack` wrapped in (key, value) records."""
 
     on_tables = OnTables.PASSES
 
@@ -107,15 +107,17 @@ class Unpack(KeepsRows):
 
 @dataclass(frozen=True)
 class UnpackStored(Unpack):
-    """The items that an earlier job has pickled."""
+    """Unpacks the items that an earlier job has pickled."""
 
     modules: tuple[str, ...]
-    """Those whose classes the items may have. A job is sent with the classes of the user's modules
-    that its code names."""
+    """The modules that may define the items' classes.
+
+    Naming a user's module here causes its classes to be shipped with the job.
+    """
 
 
 class UnpackFiles(UnpackStored):
-    """The items in pickled files of the user."""
+    """Unpacks the items in pickle files that the user has given as input."""
 
     reads_files = True
 
@@ -124,14 +126,14 @@ class UnpackFiles(UnpackStored):
 
 
 class Pack(KeepsRows):
-    """Records for a pickled file."""
+    """Converts items to records for a pickle file, giving non-pairs a placeholder key."""
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         return packed(items)
 
 
 class PackTables(Pack):
-    """For a pickled file that only a dataset reads: it may have tables."""
+    """Like `Pack`, but keeps Arrow tables whole, for files that only datasets will read."""
 
     on_tables = OnTables.GAINS
 

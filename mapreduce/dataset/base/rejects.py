@@ -34,8 +34,8 @@ def without_rejections(
 ) -> Iterator[tuple[Any, Any]]:
     """Yield the successful calls of an operation, and record its rejections.
 
-    A sighting tells the run whether any call has succeeded in this task. The run fails if the
-    operation has received items, and no task has seen a success.
+    `context.sightings` reports whether any call has succeeded in this task. The run fails if
+    the operation has received items, and no task has seen a success.
     """
     subject = f"a result of {operation}"
     context.sightings[subject] = Sighting()  # unknown if `take` cuts the input short

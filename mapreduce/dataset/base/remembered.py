@@ -1,4 +1,4 @@
-"""How operations change the hints for the types of their rows (`mapreduce.api.known_types`)."""
+"""Helpers with which operations update column type hints; see `mapreduce.api.known_types`."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
@@ -14,26 +14,31 @@ from mapreduce.dataset.base.operations import (
 
 
 def after_sums(types: KnownTypes, kept: Iterable[str]) -> KnownTypes:
-    """The types after sums, counts or means, which inherit none. A later function may give these
-    results any name, so of the columns with numbers only the `kept` ones have their types."""
+    """Drop the type hints of all numeric columns except `kept`.
+
+    A sum, count or mean must not inherit an input column's type, and a later function may
+    give it the name of any such column.
+    """
     names = tuple(kept)
     return _change_hints(types, lambda text: _types().without_numbers(text, names))
 
 
 def beside_tables(types: KnownTypes) -> KnownTypes:
-    """After a function that returns tables. They have their own types, but don't tell which of
-    their naive times are in UTC."""
+    """Keep only the UTC hints, for the output of a function that returns tables.
+
+    Those tables carry their own types, but don't record which naive times are in UTC.
+    """
     return _change_hints(types, lambda text: _types().only_utc(text))
 
 
 def renamed(types: KnownTypes, names: Mapping[str, str]) -> KnownTypes:
-    """The types after columns have got new names: old -> new."""
+    """Rename columns in the type hints. `names` maps old names to new ones."""
     pairs = tuple(names.items())
     return _change_hints(types, lambda text: _types().renamed(text, pairs))
 
 
 def only(types: KnownTypes, names: Collection[str]) -> KnownTypes:
-    """The types after all other columns are gone."""
+    """Keep the type hints of only the given columns."""
     return _change_hints(types, lambda text: _types().of_columns(text, lambda name: name in names))
 
 
@@ -51,7 +56,7 @@ def _change_hints(types: KnownTypes, change: Callable[[str], str]) -> KnownTypes
 
 @dataclass(frozen=True)
 class Remember(KeepsRows):
-    """Adds a text of known types."""
+    """Passes items through, and declares their column types, given in `KnownTypes` syntax."""
 
     text: str
 

@@ -1,4 +1,4 @@
-"""Warns of results of `map_groups` and `map_batches` that are valid, but hardly what was meant."""
+"""Warns about results of `map_groups` and `map_batches` that are valid but likely mistakes."""
 
 import sys
 from collections.abc import Iterable, Iterator, Mapping
@@ -9,19 +9,19 @@ from mapreduce.api import Context
 from mapreduce.data.formats import tabular
 
 MOST_WARNINGS = 20
-"""Of one task. The names of fields may come from the data."""
+"""The limit on a task's warnings, which could be many if field names come from the data."""
 
 
 @dataclass(frozen=True)
 class ResultCheck:
-    """Looks at what the function of the operation `label` returns, and changes nothing."""
+    """Inspects the results of a user's function and adds warnings, without changing them."""
 
     label: str
     context: Context
     batch_format: str = "list"
 
     def returned(self, result: Any) -> Any:
-        """The result of one call, which may be a table or a dict."""
+        """Check one call's result for lost index labels and NaNs, and return it."""
         if tabular.is_pandas(result):
             self._check_index(result.index, result, keeps_named=True)
         elif isinstance(result, dict):
@@ -34,7 +34,7 @@ class ResultCheck:
         return result
 
     def items(self, items: Iterable[Any]) -> Iterator[Any]:
-        """The items that calls have yielded, or returned in lists."""
+        """Yield a function's result items, warning about tables and NaNs among them."""
         minds_nan = self.batch_format == "pandas"
         last_class = None
         for item in items:
@@ -59,7 +59,10 @@ class ResultCheck:
                 )
 
     def _check_index(self, index: Any, columns: Any, *, keeps_named: bool) -> None:
-        """`keeps_named`: a level becomes a column unless it has no name, or that of a column."""
+        """Warn if a pandas index has labels that will not end up in any column.
+
+        `keeps_named` means that a named index level becomes a column, unless its name is taken.
+        """
         for at, name in enumerate(index.names):
             level = index if index.nlevels == 1 else index.get_level_values(at)
             is_numbering = name is None and level.dtype.kind in "iu"
@@ -82,7 +85,7 @@ class ResultCheck:
 
 
 def _has_nan(value: Any) -> bool:
-    """For a value or a column. A Series does not count, because its NaN becomes None."""
+    """Return whether a value or column has NaN, ignoring a Series, whose NaN becomes None."""
     if isinstance(value, float):
         return value != value
     if type(value) in (list, tuple):

@@ -211,7 +211,7 @@ def _with_jitter(delay_s: float) -> float:
 def _is_fatal(error: BaseException) -> bool:
     """Return True if an error, or one that it wraps, is the fault of the task and not the item."""
     errors = [error]
-    for current in errors:  # the list grows
+    for current in errors:  # also visits the wrapped errors that the loop appends
         if isinstance(current, MemoryError) or frames.is_from_task_resource(current):
             return True
         members = current.exceptions if isinstance(current, BaseExceptionGroup) else ()

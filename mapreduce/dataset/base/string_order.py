@@ -1,4 +1,4 @@
-"""The warning that an operation orders the numbers of a CSV field that `types` has left out."""
+"""Warns when numbers in a CSV field are sorted as strings, because `types=` omits the field."""
 
 import contextlib
 import itertools

@@ -1,1 +1,1 @@
-"""The graph of a dataset, and how it compiles to the steps of a job."""
+"""A dataset's graph and its compilation to a job's steps. Read `nodes`, then `compiler`."""

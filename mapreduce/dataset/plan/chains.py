@@ -39,7 +39,7 @@ class Chain(OwnFactory):
     """
 
     wanted_after = ALL
-    """What later tasks need of its results: see `pruning`."""
+    """The output fields that later tasks need; set by `pruning`."""
 
     def __init__(self, method: str, operations: Sequence[Operation], name: str = "") -> None:
         self.method = method
@@ -48,7 +48,7 @@ class Chain(OwnFactory):
         self.__name__ = name or " > ".join(labels) or "items"
 
     def between(self, before: Sequence[Operation], after: Sequence[Operation]) -> "Chain":
-        """A chain of the same name, with more operations."""
+        """Return a copy of this chain with operations added before and after its own."""
         chain = Chain(self.method, (*before, *self.operations, *after), self.__name__)
         chain.wanted_after = self.wanted_after
         return chain
@@ -61,7 +61,7 @@ class Chain(OwnFactory):
         return chain
 
     def reads_less_for(self, wanted_after: Wanted) -> bool:
-        """True if it needs fewer fields of its files for that than for whole results."""
+        """Return whether fewer input fields are read if only `wanted_after` is needed later."""
         return _wanted(self.operations, wanted_after, False) != _wanted(self.operations, ALL, False)
 
     def __call__(self) -> TaskObject:
@@ -71,7 +71,7 @@ class Chain(OwnFactory):
 
 
 class _Method(OwnMethod):
-    """Runs a chain. It has the chain's name, for errors that the engine finds in its results."""
+    """The map or reduce method that runs a chain. It takes the chain's name for error messages."""
 
     def __init__(self, chain: Chain, task: TaskObject) -> None:
         self.__qualname__ = chain.__name__
@@ -95,7 +95,8 @@ class _Method(OwnMethod):
             case [AllValues() as first, *rest] if not any(
                 type(operation) is First for operation in rest
             ):
-                # The groups of sorted pairs are counted at their end, which `First` never reaches.
+                # Skip the grouping of sorted pairs. This is not done with `First`, because it
+                # stops early, and this shortcut counts the groups only at the end.
                 self.of_pairs = lambda pairs: self._apply_operations(first.of_pairs(pairs), begun=1)
 
     def __call__(self, items: Items) -> Items:
@@ -128,20 +129,21 @@ class _Method(OwnMethod):
                 types = around.after
             aliasing = max(aliasing, operation.aliasing)
         context.output_types = types
-        # So the columns are checked before any operation gets a row that has them.
+        # Reading `types.text` runs the checks in `column_flow`. Do that for each new input
+        # schema, so its columns are checked before any operation receives such a row.
         context.input_types.on_growth = lambda: types.text
         context.input_types.on_growth()
         return items
 
 
 def chains_of(step: Step) -> tuple[list[Chain], Chain | None]:
-    """The mappers of a dataset's step, one for each input, and its reducer."""
+    """Return the mapper of each input of a dataset's step, and the step's reducer."""
     mappers = [given.mapper or step.mapper for given in inputs_in(step.inputs)]
     return cast("list[Chain]", mappers), cast("Chain | None", step.reducer)
 
 
 def portion_records(step: Step) -> int:
-    """The `per_task` for which a step writes portions; 0 if it writes none."""
+    """Return the number of items per portion that a step writes, or 0 if it writes none."""
     mappers, reducer = chains_of(step)
     operations = (one for chain in ([reducer] if reducer else mappers) for one in chain.operations)
     return next((one.per_task for one in operations if isinstance(one, ToPortions)), 0)
@@ -162,7 +164,10 @@ def _run(
 
 
 def _checks_strings(operations: Sequence[Operation], *, with_types: bool) -> bool:
-    """Return whether a chain begins with a `read` that warns, and has `types` or not."""
+    """Return whether a chain's `read` warns about CSV numbers that are used as strings.
+
+    Only a `read` with a `types` argument qualifies if `with_types`, and else only one without.
+    """
     if not (operations and operations[0].checks_strings):
         return False
     return any(isinstance(operation, Typed) for operation in operations) == with_types
@@ -177,19 +182,19 @@ def _checks_order_after(operations: Sequence[Operation]) -> bool:
 
 
 def _mixes_files(operation: Operation) -> bool:
-    """True if its results need not be from the file that the task is reading."""
+    """Return whether an operation's results may stem from files other than the current one."""
     return operation.holds or operation.reads_ahead > 0 or isinstance(operation, LookupJoin)
 
 
 def _needs_copies(operation: Operation, aliasing: Aliasing) -> bool:
-    """True if it could notice that its items are not its own."""
+    """Return whether items must be copied because the operation mutates or keeps shared ones."""
     if aliasing is Aliasing.SHARED and operation.may_change:
         return True
     return aliasing >= Aliasing.REUSED and operation.holds
 
 
 def _wanted(operations: Sequence[Operation], wanted: Wanted, as_tables: bool) -> Wanted:
-    """What a chain needs of its input, if `wanted` is needed of its results."""
+    """Return the input fields that the operations need to produce the `wanted` output fields."""
     if not (operations and isinstance(operations[0], Values)):
         return Wanted(as_tables=as_tables)
     for operation in reversed(operations[1:]):
@@ -198,7 +203,7 @@ def _wanted(operations: Sequence[Operation], wanted: Wanted, as_tables: bool) ->
 
 
 def _wanted_for_keys(operations: Sequence[Operation]) -> Wanted:
-    """The sample for a sort by fields needs only these."""
+    """Return the input fields needed to compute only the keys, as when sampling for a sort."""
     match operations:
         case [*before, KeyBy(key=key)] if names := tuple(dict.fromkeys(names_in(key))):
             return _wanted(before, Wanted(names), table_path.gains_from_tables(operations))
@@ -213,7 +218,7 @@ def _input_known_before(items: Items) -> Items:
 
 
 def _copies(items: Items) -> Items:
-    """The items of a table are new objects anyway."""
+    """Copy each mutable item. Tables need no copy, because their rows become new objects."""
     if isinstance(items, TableStream):
         return items.map_rows(_copies)
     return (item if type(item) in IMMUTABLE else snapshot(item) for item in items)

@@ -1,4 +1,4 @@
-"""Passes the known types through the operations of a task, and checks what each operation gets."""
+"""Propagates column types through a task's operations, and checks each one's input columns."""
 
 from mapreduce.api import Context, exact_columns
 from mapreduce.api.exact_columns import LEFT, RIGHT
@@ -17,8 +17,11 @@ from mapreduce.errors import JobError
 def types_around(
     operation: Operation, before: KnownTypes, wanted_after: Wanted, context: Context
 ) -> TypesAround:
-    """`wanted_after` is what later tasks, or the user, need of this task's results. The checks run
-    when the types of the results are read, and have changed."""
+    """Derive an operation's output types from its input types, and return both.
+
+    The input columns are checked lazily, whenever the output types are read after a change.
+    `wanted_after` is the fields that later tasks, or the user, need from this task's results.
+    """
 
     def change(text: str) -> str:
         if unread := exact_columns.unread_in(text):
@@ -37,12 +40,12 @@ def types_around(
 
 
 def _has_keys_already(text: str) -> bool:
-    """True within `join(on=)`."""
+    """Return whether the types describe a side of `join(on=)`, whose rows are already keyed."""
     return any(exact_columns.each_in(text, mark) for mark in (LEFT, RIGHT))
 
 
 def _was_not_read(name: str, operation: Operation) -> JobError:
-    """A mistake in `pruning` must not pass for missing values."""
+    """Return the error for a wrongly pruned column, which would otherwise read as all None."""
     return JobError(
         f"{operation.label or 'the output'} needs the column {name!r}, which was taken for unused "
         "and not read. That is a bug in dynamo-mapreduce: please report it, and meanwhile name the "

@@ -1,9 +1,9 @@
 """Compiles the graph of a dataset to the steps of a job.
 
-Each node becomes some *streams*: where items come from, and the operations that they have gone
-through since. Operations are only appended to streams, so neighbours run in one task. A step is
-made when a shuffle needs the streams as its inputs, when several nodes read the same one, and
-around an operation with `per_task`.
+Each node becomes one or more *streams*. A stream is a source of items plus the operations
+applied to them so far. Appending to a stream fuses consecutive operations into one task. A
+step is created when a shuffle needs the streams as its inputs, when several nodes read the
+same stream, and before and after an operation with `per_task`.
 
 Equal graphs give equal steps, and each chain holds only the functions that it calls.
 """
@@ -37,7 +37,7 @@ from mapreduce.errors import JobError
 
 @dataclass(frozen=True)
 class _Groups:
-    """The reduce tasks of a step that is not made yet: its reducer can still take operations."""
+    """A pending shuffle, whose step is not created yet so that its reducer can still grow."""
 
     inputs: Sequence["_Stream"]
     options: Mapping[str, Any]
@@ -46,11 +46,13 @@ class _Groups:
 
 @dataclass(frozen=True)
 class _Stream:
+    """A source of items, and the operations that the same task applies to them."""
+
     origin: Input | _Groups
     operations: tuple[Operation, ...]
     needs: Mapping[str, Any] = field(default_factory=dict)
     small_sides: tuple[Step, ...] = ()
-    """One for each `UsesSmallSide` among the operations."""
+    """The steps whose output is broadcast to this stream, one per `UsesSmallSide` operation."""
 
     def then(self, *operations: Operation) -> "_Stream":
         chain = list(self.operations)
@@ -65,7 +67,7 @@ class _Stream:
 
 
 def _stays_a_table(last: Operation, following: Operation) -> bool:
-    """True if rows would be made of tables only to become tables again."""
+    """Return whether two operations would convert tables to rows and straight back."""
     takes_tables = following.takes_tables if isinstance(following, Rows) else False
     return isinstance(last, ToRows) and (takes_tables or isinstance(following, ToTables))
 
@@ -82,10 +84,12 @@ def steps_of(
     takes_paths: bool = False,
     job_has_scan: bool = False,
 ) -> list[Step]:
-    """The steps that compute `last`, and pass its items through `writer`. `makes_files` is True if
-    the user will see the files of the output. With `takes_paths`, the items of the output may be
-    paths that are valid only in the task that has made them. `job_has_scan` is True if a scan is
-    among the `JOB_INPUTS`."""
+    """Compile the steps that compute the node `last` and pass its items through `writer`.
+
+    `makes_files` means that the user will see the output files. `takes_paths` means that
+    output items may be paths that are valid only in the task that made them. `job_has_scan`
+    means that one of the job's command-line inputs is a `scan:`.
+    """
     side_of_join = dict(zip(sizes.joins_of(last), small_sides, strict=True))
     compiler = _Compiler(input_format, side_of_join, inferred_types, times)
     nodes = in_order(last)
@@ -100,7 +104,8 @@ def steps_of(
             own += itertools.chain(*given[1:])
         else:
             own = compiler.compile(node, given)
-        # Each reader of a source reads it again, unless that would reject its bad records again.
+        # A source with several consumers is read once for each, unless that would record its
+        # rejected rows twice.
         is_read_again = isinstance(node, Source) and not node.rejects_invalid
         is_shared = readers[node] > 1 and not is_read_again
         ends_portions = isinstance(node, Apply) and node.per_task and node not in unstored
@@ -110,7 +115,7 @@ def steps_of(
 
 
 def _last_per_task(last: Node) -> set[Node]:
-    """The operations with `per_task` whose tasks can go on to the output."""
+    """Return the final `per_task` nodes, which no other such node or `Shuffle` follows."""
     reached = {last}
     found = set[Node]()
     for node in filter(reached.__contains__, reversed(in_order(last))):
@@ -122,7 +127,7 @@ def _last_per_task(last: Node) -> set[Node]:
 
 
 class _Compiler:
-    """Each of its methods may add to `steps`."""
+    """Turns graph nodes into streams, collecting the finished steps in `steps`."""
 
     def __init__(
         self,
@@ -133,7 +138,7 @@ class _Compiler:
     ) -> None:
         self.steps: list[Step] = []
         self.shared_scans: set[Origin] = set()
-        """Their keys may change between two reads, so one step reads each for all."""
+        """Scans with several consumers. Each is read once and stored, as live keys may change."""
         self._scanned: dict[Input, _Stream] = {}
         self._input_format = input_format
         self._small_sides = small_sides
@@ -143,7 +148,7 @@ class _Compiler:
         self._policy_labels: Counter[str] = Counter()
 
     def compile(self, node: Node, parents: Sequence[list[_Stream]]) -> list[_Stream]:
-        """The streams of a node, from those of its parents."""
+        """Return a node's streams, given those of its parents."""
         match node:
             case Source():
                 inputs = sources.inputs_of(node, self._input_format)
@@ -176,7 +181,7 @@ class _Compiler:
         return stream.then(*map(self._adapt, conversions))
 
     def _adapt(self, operation: Operation) -> Operation:
-        """An operation of the graph, as this job runs it."""
+        """Apply the job's `times` option to an operation, and number it among identical ones."""
         if isinstance(operation, UsesSql):
             self._sql_texts[operation.texts] += 1
             operation = replace(operation, occurrence=self._sql_texts[operation.texts])
@@ -202,7 +207,7 @@ class _Compiler:
     def _in_portions(
         self, streams: Sequence[_Stream], per_task: int, needs: Mapping[str, Any]
     ) -> _Stream:
-        """Make a step that writes the items in portions. Returns the stream that reads them."""
+        """Add a step that writes the items in portions, and return a stream that reads them."""
         if any(map(_has_paths, streams)):
             raise JobError(
                 "per_task passes items to other tasks, but a path of the format files exists only "
@@ -211,7 +216,7 @@ class _Compiler:
         return _Stream(Input(self.write(streams, ToPortions(per_task))), (records.Unpack(),), needs)
 
     def _reserve(self, streams: Sequence[_Stream], needs: Mapping[str, Any]) -> Sequence[_Stream]:
-        """The streams in tasks that have these needs."""
+        """Return equivalent streams whose tasks reserve the resources `needs`, such as GPUs."""
         if not needs:
             return streams
         match streams:
@@ -220,8 +225,11 @@ class _Compiler:
         return [replace(one, needs=needs) for one in self._feed_mappers(streams, needs)]
 
     def _feed_mappers(self, streams: Sequence[_Stream], needs: Mapping[str, Any]) -> list[_Stream]:
-        """The streams as inputs of a step with these needs. Those that come from reducers, or have
-        other needs, are stored first: neighbours with equal needs by one step."""
+        """Return equivalent streams that can be map inputs of a step with resources `needs`.
+
+        Streams that run in reducers or need other resources are stored first. Adjacent map
+        streams with equal needs are stored by one step.
+        """
         mapped: list[_Stream] = []
         for (is_reduced, own), group in itertools.groupby(streams, _tasks_of):
             if is_reduced:
@@ -236,14 +244,17 @@ class _Compiler:
         return [stream.then(before) for stream in self._feed_mappers(streams, {})]
 
     def store(self, streams: Sequence[_Stream]) -> _Stream:
-        """Make a step that writes the items. Returns the stream that reads them."""
+        """Add a step that stores the items, and return a stream that reads them back."""
         return _Stream(Input(self.write(streams, records.PackTables())), (records.Unpack(),))
 
     def write(
         self, streams: Sequence[_Stream], writer: Operation, *, makes_files: bool = False
     ) -> Step:
-        """Make a step whose output is what `writer` makes of the items. If its map tasks make the
-        user's files, a CSV file stays one of them."""
+        """Add a step that runs the streams and passes their items through `writer`.
+
+        If map tasks write the user's files (`makes_files`), large CSV inputs are not split, so
+        each ends up in a single output file.
+        """
         if any(isinstance(one.origin, _Groups) or one.needs != streams[0].needs for one in streams):
             streams = self._feed_mappers(streams, {}) if len(streams) > 1 else streams
         streams = [stream.then(writer) for stream in streams]
@@ -258,6 +269,7 @@ class _Compiler:
 
 
 def _split(streams: Sequence[_Stream]) -> list[_Stream]:
+    """Allow large CSV files in the streams' inputs to be split among tasks."""
     return [
         replace(one, origin=sources.with_split(one.origin))
         if isinstance(one.origin, Input)
@@ -267,25 +279,24 @@ def _split(streams: Sequence[_Stream]) -> list[_Stream]:
 
 
 def _is_as_read(stream: _Stream) -> bool:
-    """True if a format has made the items, so that none is of a user's class."""
+    """Return whether items come unmapped from an input format, so none is of a user's class."""
     reader, *others = stream.operations
     return type(reader) is records.Values and all(type(one) is Filter for one in others)
 
 
 def _has_paths(stream: _Stream) -> bool:
-    """True if its items are as the format files has made them."""
+    """Return whether a stream's items still contain task-local paths from the "files" format."""
     reads_paths = isinstance(stream.origin, Input) and stream.origin.format == FILES
     return reads_paths and all(isinstance(one, KeepsRows) for one in stream.operations[1:])
 
 
 def _tasks_of(stream: _Stream) -> tuple[bool, Mapping[str, Any]]:
-    """Whether reduce tasks compute a stream, and what its tasks need."""
+    """Return whether a stream runs in reduce tasks, and the resources that its tasks need."""
     return isinstance(stream.origin, _Groups), stream.needs
 
 
 def _needs_stable_splits(streams: Sequence[_Stream]) -> bool:
-    """True if the results of a step without a shuffle could change when earlier steps stop early,
-    as they do for `take`."""
+    """Return whether a map-only step's results could change if `take` cuts earlier steps short."""
     paths = (one.origin.path for one in streams if isinstance(one.origin, Input))
     reads_steps = any(isinstance(path, Step) for path in paths)
     return reads_steps and any(part.depends_on_split for one in streams for part in one.operations)
@@ -299,12 +310,12 @@ def _step(mapped: Sequence[_Stream], reduced: _Stream | None, options: Mapping[s
     if len(inputs) > 1:
         inputs = [replace(given, mapper=mapper) for given, mapper in zip(inputs, mappers)]
         names = dict.fromkeys(mapper.__name__ for mapper in mappers)
-        mappers = [Chain("map_all", (), " | ".join(names))]  # it only names the step
+        mappers = [Chain("map_all", (), " | ".join(names))]  # a placeholder that names the step
     return Step(mapper=mappers[0], reducer=reducer, inputs=inputs, broadcast=small_sides, **options)
 
 
 def _numbered(stream: _Stream, small_sides: list[Step]) -> list[Operation]:
-    """The operations of a stream, whose small sides are added to those of its step."""
+    """Add a stream's broadcasts to `small_sides`; return its operations with their indexes set."""
     operations = list(stream.operations)
     own = iter(stream.small_sides)
     for at, operation in enumerate(operations):
@@ -318,7 +329,7 @@ def _numbered(stream: _Stream, small_sides: list[Step]) -> list[Operation]:
 
 
 def _mapper(operations: list[Operation]) -> Chain:
-    """Files whose rows would only be made into tables are read as tables."""
+    """Build a mapper, which reads tables directly if its rows would at once become tables."""
     match operations:
         case [records.Values(table_format=name) as reader, ToTables(), *rest] if name:
             return Chain("map_tables", [FromFile(name, reader.checks_strings), *rest])

@@ -1,4 +1,4 @@
-"""`explain`: the steps of a job for people, and where its tables become rows."""
+"""`Dataset.explain`: describes a job's steps, and where it uses Arrow tables or rows."""
 
 from collections.abc import Callable
 from typing import Any
@@ -16,7 +16,7 @@ NEEDS = ("cpus", "memory", "gpus", "concurrency")
 
 
 def explain(job: Job, has_tables: Callable[[Input], bool] = lambda given: False) -> str:
-    """`has_tables` says whether files or a stored result are a source of tables."""
+    """Describe a job's steps. `has_tables` tells whether an input can be read as tables."""
     lines: list[str] = []
     writes_tables: dict[int, bool] = {}
     for number, step in enumerate(job.steps, 1):
@@ -44,8 +44,11 @@ def explain(job: Job, has_tables: Callable[[Input], bool] = lambda given: False)
 
 
 def _path(chain: Any, has_tables: bool, small_sides: list[bool]) -> tuple[str, bool]:
-    """The operations with a mark wherever tables or rows begin, and whether the results are tables.
-    `small_sides` says of each broadcast whether it has tables."""
+    """Describe a chain's operations, and return also whether its results are tables.
+
+    "[tables]" or "[rows]" is inserted wherever the representation changes. `small_sides` says
+    for each broadcast whether it consists of tables.
+    """
     assert isinstance(chain, Chain)
     operations = chain.operations
     are_tables = has_tables and table_path.gains_from_tables(operations)

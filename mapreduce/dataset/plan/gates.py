@@ -18,11 +18,11 @@ from mapreduce.dataset.verbs.groups import AllValues
 from mapreduce.dataset.verbs.summaries import First, Top
 
 Gate = Callable[[Any], bool]
-"""Is called with each item in turn, and returns False for the items to leave out."""
+"""A filter that is called with each item in turn, and returns False for items to skip."""
 
 _UNPACK_MANY = AllValues, MergeJoin, LookupJoin, FromArrow
 _UNPACK_ONE = Unpack, WithIndex
-"""These read temporary files, so only a gate can tell the user which item was skipped."""
+"""Operations that read temporary files. Their records mean nothing to users, but items do."""
 
 
 def with_gate(

@@ -32,7 +32,7 @@ from mapreduce.errors import JobError
 OPTION = "_inferred_types"
 """The internal option of `to_job` that contains the result of `infer`."""
 NO_TYPES = "{}"
-"""A value of that option which leaves all fields as strings."""
+"""A value for the `_inferred_types` option that leaves all fields as strings."""
 
 _USE_TYPES = "print the schema() of a dataset that reads sample files, and pass its types in types="
 

@@ -1,4 +1,4 @@
-"""How items are divided among tasks and files, and the options of `write` that say so."""
+"""Plans `repartition`, and the `files` and `file_size` options of `Dataset.write`."""
 
 import contextlib
 import numbers
@@ -18,11 +18,11 @@ from mapreduce.dataset.verbs.keying import OneKey, Unchanged
 from mapreduce.errors import JobError
 
 LEAST_FILE_BYTES = 1 << 10
-"""Below it, the unit was forgotten."""
+"""The smallest `file_size` accepted. A smaller number probably lacks its unit."""
 
 
 def repartitioned(parent: Node, count: int) -> Node:
-    """The same items in the same order, equally many in each of `count` tasks."""
+    """Return a node that divides the items evenly among `count` tasks, keeping their order."""
     if count == 1:
         return Shuffle((parent,), OneKey(), AllValues(), {"reducers": 1}, keeps_tasks=True)
     options = {"reducers": count, "do_hash": positions.reducer_of}
@@ -32,13 +32,13 @@ def repartitioned(parent: Node, count: int) -> Node:
 
 @dataclass(frozen=True)
 class Layout:
-    """The number of files, or their size; 0 for what the user leaves open."""
+    """The requested number or size of output files; 0 means unspecified."""
 
     files: int = 0
     file_bytes: int = 0
 
     def applied(self, last: Node, writer: Operation, output_format: str) -> tuple[Node, Operation]:
-        """The node and the writer that make these files of the items of `last`."""
+        """Return the node and writer that write the items of `last` in this layout."""
         if not self.file_bytes:
             return repartitioned(last, self.files) if self.files else last, writer
         measure = positions.Measure(writer, output_format)
@@ -48,12 +48,12 @@ class Layout:
 
 
 def is_count(files: object) -> bool:
-    """The option `files` is a number of files to write, or as for any job a list of side files."""
+    """Return whether the `files` option is a number of output files, rather than side files."""
     return isinstance(files, numbers.Number)
 
 
 def taken_from(options: dict[str, Any], output: str) -> Layout:
-    """Remove the options of a layout from those of a job. Raises `JobError` for wrong ones."""
+    """Pop `files` and `file_size` from a job's options, and return them as a checked `Layout`."""
     files = options.pop("files") if is_count(options.get("files")) else None
     size = options.pop("file_size", None)
     if files is None and size is None:

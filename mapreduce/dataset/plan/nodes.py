@@ -1,5 +1,4 @@
-"""The graph that the methods of `Dataset` build. Nodes never change, and are equal only to
-themselves."""
+"""The graph that `Dataset`'s methods build. Nodes are immutable and compare by identity."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -29,15 +28,15 @@ class Node:
 class Source(Node):
     origins: tuple[Origin, ...]
     format: str | None = None
-    """None: the job's input format, or for a result the format that it was written in."""
+    """The input format. None means the job's default, or the format a result was written in."""
     runs_with: Mapping[str, Any] = field(default_factory=dict)
     """For a persisted dataset, the runner and cluster that can read it."""
     modules: tuple[str, ...] = ()
     """For a persisted dataset, the user's modules whose classes its items may have."""
     earlier_depth: int = 0
-    """For a persisted dataset, the depth of what it stands for."""
+    """For a persisted dataset, the `depth` of the node that was persisted."""
     conversions: tuple[Operation, ...] = ()
-    """Part of the reading: unlike an `Apply`, they are repeated for each node that reads this."""
+    """Operations such as `types=` that are part of reading, and so repeat for each consumer."""
     rejects_invalid: bool = False
     """True if bad records are rejected, instead of an error. Such a source is read only once."""
     partitions: Partitions = ()
@@ -51,34 +50,34 @@ class Source(Node):
 
 @dataclass(frozen=True, eq=False, repr=False)
 class Apply(Node):
-    """Operations on the items of its parent, wherever these are."""
+    """A node that applies operations to its parent's items, without a shuffle."""
 
     operations: tuple[Operation, ...]
     needs: Mapping[str, Any] = field(default_factory=dict)
-    """Options for the step that runs them, such as `gpus`."""
+    """Resource options, such as `gpus`, for the step that runs the operations."""
     per_task: int = 0
-    """If not 0, they have tasks of their own, with at most so many items."""
+    """If not 0, the operations run in separate tasks of at most this many items."""
 
 
 class Union(Node):
-    """The items of all its parents."""
+    """A node that concatenates the items of all its parents."""
 
 
 @dataclass(frozen=True, eq=False, repr=False)
 class Shuffle(Node):
-    """`before` makes pairs of the parent's items, and `after` items of the groups."""
+    """A shuffle: `before` turns items into (key, value) pairs, and `after` groups into items."""
 
     before: Operation
     after: Operation
     options: Mapping[str, Any]
-    """Those of its `Step`."""
+    """Keyword arguments for the shuffle's `Step`, such as `reducers`."""
     keeps_tasks: bool = False
-    """True if the user has chosen its reduce tasks for the operations that follow."""
+    """True if later operations should run in these reduce tasks, as after `repartition`."""
 
 
 @dataclass(frozen=True, eq=False, repr=False)
 class Placed(Node):
-    """What `place` makes of the parent's items and their positions."""
+    """A node whose `place` operation needs each item's position in the whole dataset."""
 
     place: Place
     measure: Measure = field(default_factory=Measure)
@@ -92,8 +91,8 @@ class Join(Node):
 
 
 def in_order(last: Node) -> list[Node]:
-    """`last` and all that it needs, each after its parents. Loops make graphs too deep for
-    recursion."""
+    """Return `last` and all its ancestors in topological order, parents first."""
+    # No recursion, because a pipeline that is built in a loop can be very deep.
     ordered: dict[Node, None] = {}
     path = [(last, iter(last.parents))]
     while path:

@@ -1,6 +1,6 @@
-"""Finds the fields that later tasks need, so that readers can leave the others blank.
+"""Column pruning: finds the fields that later tasks need, so readers can leave others as None.
 
-It walks backward through the compiled steps. So it needs no schema, and opens no file.
+The search walks backward through the compiled steps, so it needs no schema and opens no file.
 """
 
 from collections.abc import Sequence
@@ -12,13 +12,13 @@ from mapreduce.dataset.shuffles.joins import UsesSmallSide
 
 
 def prune(steps: Sequence[Step]) -> None:
-    """Set `wanted_after` of the chains that leave fields blank for it, or get such rows.
+    """Set `Chain.wanted_after` in the steps that can skip fields, and in steps downstream.
 
-    The others stay exactly as in a run with reuse, which does not prune. So that run finds the work
-    that this one keeps if it is cut off.
+    Other steps stay exactly as in a run with reuse, which does not prune. So if this run is
+    interrupted, a rerun with reuse can pick up their finished tasks.
     """
     wanted = _wanted_after(steps)
-    with_blanks: set[int] = set()  # by the `id` of a step
+    with_blanks: set[int] = set()  # the ids of steps whose output may have unread fields
     for step in steps:
         mappers, reducer = chains_of(step)
         origins = (*step.broadcast, *(given.path for given in inputs_in(step.inputs)))
@@ -31,7 +31,7 @@ def prune(steps: Sequence[Step]) -> None:
 
 def _wanted_after(steps: Sequence[Step]) -> dict[Chain, Wanted]:
     of_chain: dict[Chain, Wanted] = {}
-    of_output: dict[int, Wanted] = {}  # by the `id` of a step
+    of_output: dict[int, Wanted] = {}  # a step's id -> the fields needed from its output
 
     def ask(origin: object, wanted: Wanted) -> None:
         of_output[id(origin)] = wanted.union(of_output.get(id(origin), wanted))

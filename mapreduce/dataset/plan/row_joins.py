@@ -1,4 +1,4 @@
-"""`join(on=)`: rows become pairs, and each match of the join of pairs becomes one row.
+"""`join(on=)`: keys the rows, joins them as pairs, and merges each match into one row.
 
 A row without a match gets None for the other side's fields. Rows may differ in their fields, so
 the names are collected from that side first, and are sent to every task.
@@ -33,29 +33,29 @@ from mapreduce.dataset.verbs.rows import Rename, Select, checked_names
 from mapreduce.errors import JobError
 
 _ABSENT_SIDES = {"left": (1,), "right": (0,), "outer": (0, 1)}
-"""By kind of join, the sides that a result may lack."""
+"""For each kind of join, the sides that a result may lack: 0 is left, and 1 is right."""
 
 
 def with_left_names(
     right: Node, on: str | Sequence[str] | Mapping[str, str], how: str
 ) -> tuple[Node, tuple[str, ...]]:
-    """The right side with the left side's names for the key, and these names."""
+    """Rename the right side's key fields to the left side's; return the node and those names."""
     if not isinstance(on, Mapping):
         return right, checked_names("on", [on])
     ours = checked_names("on", on)
     theirs = checked_names("on", on.values())
-    if how in ("semi", "anti"):  # its other fields can't collide
+    if how in ("semi", "anti"):  # keep only the key, so the rename can't collide with a field
         right = Apply((right,), (Select(theirs),))
     return Apply((right,), (Rename(dict(zip(theirs, ours)), "join"),)), ours
 
 
 def keyed(sides: tuple[Node, Node], on: tuple[str, ...]) -> list[Node]:
-    """The pairs to join, of each side."""
+    """Return nodes that turn the rows of each side into (key, row) pairs."""
     return [Apply((rows,), (_KeyedRows(on, mark),)) for rows, mark in zip(sides, (LEFT, RIGHT))]
 
 
 def merged(joined: Node, sides: tuple[Node, Node], on: tuple[str, ...], how: str) -> Node:
-    """The rows for the result of the join of the `keyed` sides."""
+    """Return a node that turns the joined pairs into rows, with None for an unmatched side."""
     if how in ("semi", "anti"):
         return Apply((joined,), (_Values(),))
     for side in _ABSENT_SIDES.get(how, ()):
@@ -71,7 +71,7 @@ def merged(joined: Node, sides: tuple[Node, Node], on: tuple[str, ...], how: str
 class _KeyedRows(KeepsRows, MakesKeys):
     on: tuple[str, ...]
     mark: str = LEFT
-    """In the pipelines of earlier releases both sides have this one."""
+    """Which side of the join this is. In pickles of earlier releases, both sides are `LEFT`."""
     on_tables = OnTables.GAINS
 
     @property
@@ -100,7 +100,7 @@ class _KeyedRows(KeepsRows, MakesKeys):
 
 
 def _of_sides(types: KnownTypes, *marks: str) -> KnownTypes:
-    """The types of rows with the columns of these sides."""
+    """Return the known types of rows that combine the columns of the given join sides."""
 
     def change(text: str) -> str:
         sides = (exact_columns.each_in(text, mark) or [exact_columns.UNKNOWN] for mark in marks)
@@ -125,7 +125,7 @@ class _Values(KeepsRows):
 
 
 class _FieldNames(Operation):
-    """One row of nulls, with the fields of all rows."""
+    """Yields a single row that maps every field seen in the input to None."""
 
     on_tables = OnTables.GAINS
 
@@ -133,7 +133,7 @@ class _FieldNames(Operation):
         return ONLY_NAMES
 
     def columns_after(self, columns: Columns) -> Columns:
-        """Nothing looks at these nulls, so any type will do for a blank."""
+        # The values are never used, so an unread column can be given any real type.
         return {name: "bool" if kind == UNREAD else kind for name, kind in columns.items()}
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
@@ -153,7 +153,10 @@ class _FieldNames(Operation):
 
 
 class _AllFieldNames(_FieldNames):
-    """For a side without rows, the item is the tuple of its exact columns."""
+    """Merges the field names from all tasks.
+
+    If the join side has no rows, this yields a tuple of its schema's column names instead.
+    """
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         for nulls in super().run(items, types, context):
@@ -168,7 +171,7 @@ class _AllFieldNames(_FieldNames):
 
 @dataclass(frozen=True)
 class _FillAbsent(KeepsRows):
-    """Puts a row of nulls in the place of an absent side. It has the other row's key."""
+    """Replaces a missing join side by a row of None values with the other side's key fields."""
 
     side: int
     on: tuple[str, ...]
@@ -188,7 +191,7 @@ class _FillAbsent(KeepsRows):
         if type(both[self.side]) is dict:
             return table.with_layout((key, both))
         own, other = (columnar.joins.where_present(both[at]) for at in (self.side, 1 - self.side))
-        assert other is not None  # each item has a side
+        assert other is not None  # a joined pair never lacks both sides
         names = list(self._nulls(nulls.value, other) | dict.fromkeys(self.on))
         filled = dict(own or {name: columnar.arrays.nulls(table.size) for name in names})
         if list(filled) != names:
@@ -199,7 +202,11 @@ class _FillAbsent(KeepsRows):
         return table.with_layout((key, (both[0], filled) if self.side else (filled, both[1])))
 
     def _nulls(self, names: Row | tuple[str, ...], other: Row) -> Row:
-        """A side without rows adds only the fields that the other side lacks."""
+        """Return the all-None row for a missing side.
+
+        `names` is a tuple if that side has no rows at all. Then non-key fields that would
+        collide with `other` are left out.
+        """
         if isinstance(names, dict):
             return names
         return {name: None for name in names if name in self.on or name not in other}
@@ -224,7 +231,7 @@ class _Merge(KeepsRows):
                     f"both sides of the join have the field {name!r}: add it to `on`, or drop or "
                     f'rename it on one side, as in other.rename({{{name!r}: "other_{name}"}})'
                 )
-            for name in on:  # equal keys may differ in type
+            for name in on:  # prefer the left key, as equal keys may differ in type
                 row[name] = left[name]
             yield row
 

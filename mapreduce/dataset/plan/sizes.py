@@ -10,12 +10,12 @@ from mapreduce.dataset.plan.sources import ITEM_BYTES, stored_bytes
 from mapreduce.dataset.verbs.summaries import First, Top
 
 SMALL_BYTES = 10 << 20
-"""A side of up to this size is sent to the tasks. As objects it takes about ten times as much."""
+"""The largest join side to broadcast. As Python objects it takes about ten times this size."""
 
 Measure = Callable[[Source], float]
-"""Returns the bytes in a source; infinity if they are not known."""
+"""A function that returns a source's size in bytes, or infinity if it is unknown."""
 SmallSides = Sequence[int | None]
-"""For each of `joins_of`, the index of the parent to send to the tasks, or None to shuffle both."""
+"""For each join in `joins_of` order, the index of the side to broadcast, or None to shuffle."""
 
 
 def joins_of(last: Node) -> list[Join]:
@@ -27,7 +27,7 @@ def small_sides(last: Node, measure: Measure) -> SmallSides:
 
 
 def by_files(last: Node, store: Store | None, job_inputs: Sequence[str] = ()) -> SmallSides:
-    """The small sides by the present sizes of the files, here or for the cluster with `store`."""
+    """Choose the join sides to broadcast from current file sizes. `store` is None locally."""
     measure = functools.partial(
         stored_bytes, store=store, job_inputs=job_inputs, most_bytes=SMALL_BYTES
     )
@@ -44,7 +44,7 @@ def _small_side(join: Join, measure: Measure) -> int | None:
 
 
 def _estimate(last: Node, measure: Measure) -> float:
-    """Operations are taken to keep the size, unless they can return many items for one."""
+    """Estimate a node's size in bytes; infinity if an operation can multiply its items."""
     sizes: dict[Node, float] = {}
     for node in in_order(last):
         match node:

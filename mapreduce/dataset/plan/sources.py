@@ -39,18 +39,20 @@ from mapreduce.dataset.verbs.inferred_types import Inferred, InferredTypes
 from mapreduce.runners.result import RunResult
 
 ITEM_BYTES = 100
-"""What an item is taken to need where only the number of items is known."""
+"""The assumed size of an item, for sources of which only the item count is known."""
 COMPRESSION = 5
-"""Compressed files are taken to have at least so many times their size."""
+"""The minimum compression ratio that is assumed when estimating a file's content size."""
 RANGE_TASKS = 32
 RANGE_NUMBERS = 1_000_000
 MOST_TASKS = 10_000
-"""By default a range has `RANGE_TASKS` tasks. If each would have more than `RANGE_NUMBERS` numbers,
-it has more, up to `MOST_TASKS`."""
+"""The maximum default number of tasks for `Dataset.range`.
+
+A range gets `RANGE_TASKS` tasks, or more if each would exceed `RANGE_NUMBERS` numbers.
+"""
 MAY_BE_CSV = ("auto", "csv", "tsv")
 """The formats that can read CSV or TSV files."""
 _DEFAULTS = {"json": {"values": "yes"}, "jsonlines": {"values": "yes"}, "parquet": {"split": "yes"}}
-"""The options in which the formats of a dataset differ from those of a job."""
+"""The format options whose defaults differ between a `Dataset` and a plain `Job`."""
 
 
 class EncodedTables(Items):
@@ -58,7 +60,7 @@ class EncodedTables(Items):
 
 
 def range_input(count: int, per_task: int | None) -> str:
-    """The input with the numbers below `count`.
+    """Return the input path for the numbers from 0 to `count` - 1.
 
     >>> range_input(100, None), range_input(10**9, None), range_input(100, 7)
     ('range:100:each=4', 'range:1000000000:each=1000000', 'range:100:each=7')
@@ -68,14 +70,14 @@ def range_input(count: int, per_task: int | None) -> str:
 
 
 def has_chosen_tasks(origin: Origin) -> bool:
-    """True for items or numbers with a `per_task` of the user."""
+    """Return whether the user has set `per_task` for a source of items or numbers."""
     if isinstance(origin, Items):
         return origin.has_chosen_tasks
     return _is_range(origin) and origin != range_input(parsed(str(origin)).size, None)
 
 
 def inputs_of(source: Source, input_format: str) -> list[tuple[Input, Operation]]:
-    """The inputs of a source, each with the operation that makes items of its records."""
+    """Return a source's inputs, each with the operation that turns its records into items."""
     both = (_input(origin, source, input_format) for origin in source.origins)
     return [(replace(given, _partitions=source.partitions), reader) for given, reader in both]
 
@@ -141,7 +143,7 @@ def declared_fields(source: Source) -> tuple[FieldName, ...]:
 
 
 def with_header(input_format: str) -> str:
-    """The tables of a dataset have a header by default.
+    """Add header=yes to a CSV or TSV format, which is the default for datasets.
 
     >>> with_header("csv:hive=yes"), with_header("tsv:header=no")
     ('csv:hive=yes:header=yes', 'tsv:header=no')
@@ -152,8 +154,10 @@ def with_header(input_format: str) -> str:
 
 
 def with_split(given: Input) -> Input:
-    """An input whose large CSV files are split, unless the user has decided. A program that has
-    raised the limit of fields may have ones that are too long for that."""
+    """Enable the splitting of an input's large CSV files, unless the user has set `split`.
+
+    It stays off if `csv.field_size_limit` was raised, as fields may then be too long to split.
+    """
     form = Spelling.of(given.format or "")
     if form.name not in ("csv", "auto") or csv.field_size_limit() > FIELD_CHARACTERS:
         return given
@@ -161,8 +165,11 @@ def with_split(given: Input) -> Input:
 
 
 def shared_scans(readers: Mapping[Node, int], job_has_scan: bool) -> set[Origin]:
-    """The scans that several nodes read. `readers` has their number for each node. Names decide,
-    not local files, because tasks compile a job file again on other machines."""
+    """Return the `scan:` inputs that are read more than once, given each node's consumer count.
+
+    This looks only at names, not at local files, because tasks compile a job file again on
+    other machines and must reach the same result.
+    """
     scans: Counter[Origin] = Counter()
     for node, count in readers.items():
         for origin in node.origins if isinstance(node, Source) else ():
@@ -177,7 +184,7 @@ def _is_range(origin: Origin) -> bool:
 
 
 def known_bytes(source: Source) -> float:
-    """The size of a source without a look at any file; infinity if that would be needed."""
+    """Estimate a source's size without any I/O; infinity if the source has files."""
     return sum(map(_known_bytes, source.origins))
 
 
@@ -192,9 +199,11 @@ def _known_bytes(origin: Origin) -> float:
 def stored_bytes(
     source: Source, store: Store | None, job_inputs: Sequence[str], most_bytes: int
 ) -> float:
-    """The size of a source, here or for the cluster with that `store`. Infinity if it can't be
-    found, as for a pipe or a missing file. If it seems to have at most `most_bytes`, its compressed
-    files are read to measure their content."""
+    """Estimate a source's decompressed size; infinity if unknown, as for a pipe or missing file.
+
+    `store` is the cluster's store, or None for a local job. If the size seems to be within
+    `max_bytes`, compressed files are read to measure their content.
+    """
     origins = job_inputs if JOB_INPUTS in source.origins else source.origins
     size_bytes = 0.0 if origins else math.inf
     for origin in origins:
@@ -220,7 +229,7 @@ def _stored_bytes(origin: Origin, source: Source, store: Store | None, most_byte
 
 
 def has_tables(given: Input, store: Callable[[], Store | None]) -> bool:
-    """True for Parquet, large CSV and TSV files, and a result that begins with a table."""
+    """Return whether an input is read as tables: Parquet, large CSV or TSV, or stored tables."""
     name = Spelling.of(given.format or "").name
     if name == "pickle" and isinstance(given.path, RunResult):
         frames = (frame.pairs for frame in given.path._frames() if frame.size)
@@ -247,7 +256,7 @@ def locate(given: Input, store: Store | None) -> tuple[Files, InputSpec]:
 
 
 def _files(given: Input, store: Store | None) -> list[Slice] | None:
-    """None if they can't be listed."""
+    """Return a slice for each file of an input, or None if the files can't be listed."""
     files, spec = locate(given, store)
     if is_open_file(spec.path) or is_scan(spec.path):
         return None

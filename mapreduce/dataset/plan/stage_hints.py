@@ -1,4 +1,4 @@
-"""Describes the stages of a dataset's step for the advice on idle slots: no master loads code."""
+"""Describes a dataset's stages for the advice on idle slots, since masters never load job code."""
 
 from collections.abc import Sequence
 
@@ -28,7 +28,8 @@ def of_reduces(step: Step) -> StageHints:
     mappers, reducer = chains_of(step)
     if reducer is None:
         return StageHints()
-    # `limit` and `top` choose in each task, and then again in one reducer that nobody asked for.
+    # `limit` and `top` select in each task, and then again in a single reducer. That reducer
+    # count is not the user's choice.
     has_one_key = isinstance(mappers[0].operations[-1], OneKey)
     chooses_again = has_one_key and isinstance(reducer.operations[1], First | Top)
     return _hints([reducer], step.reducers != "auto" and not chooses_again)

@@ -1,7 +1,7 @@
-"""Where the items of a chain are in tables. Tasks follow this rule, and `explain` shows it.
+"""Decides which operations of a task run on Arrow tables rather than on rows.
 
-Tables begin at a source or at `ToRows`, but only if an operation gains from them before they end.
-They end at the first operation that makes rows.
+Tables begin at a source or at `ToRows`, and end at the first operation that needs rows. They
+are used only if an operation in between benefits. Tasks and `explain` share this rule.
 """
 
 import itertools
@@ -20,7 +20,7 @@ def keeps_tables(operation: Operation) -> bool:
 
 
 def gains_from_tables(operations: Sequence[Operation]) -> bool:
-    """True if the first of these operations should get tables."""
+    """Return whether it pays to feed tables, rather than rows, into these operations."""
     rejects = any(isinstance(operation, Typed) and operation.rejects for operation in operations)
     if rejects and any(operation.stops_early for operation in operations):
         return False  # a table would also reject rows beyond the limit
@@ -29,7 +29,7 @@ def gains_from_tables(operations: Sequence[Operation]) -> bool:
 
 
 def begins_tables(operations: Sequence[Operation], at: int) -> bool:
-    """True if the operation `at` passes on the tables that a function has returned."""
+    """Return whether `operations[at]` is a `ToRows` that should keep its rows in table form."""
     if not isinstance(operations[at], ToRows):
         return False
     following = operations[at + 1 :]

@@ -1,4 +1,4 @@
-"""The option `times` of actions: which Python objects stand for the times of files and tables."""
+"""The `times` option of actions, which chooses the Python types for values of time columns."""
 
 from dataclasses import replace
 
@@ -23,7 +23,7 @@ def checked(times: str) -> str:
 
 
 def of_input(given: Input, times: str) -> Input:
-    """An input whose format has the option, unless it has its own.
+    """Add the `times` option to an input's format, unless the format already sets it.
 
     >>> of_input(Input("a", "parquet"), "pandas").format
     'parquet:times=pandas'

@@ -1,1 +1,1 @@
-"""Runs the job of a dataset, and returns its items."""
+"""Runs the job of a dataset, and returns its items. Start with `actions`."""

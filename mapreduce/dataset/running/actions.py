@@ -35,10 +35,10 @@ from mapreduce.runners.result import RunResult, report
 Options = Mapping[str, Any]
 """Keyword arguments for `Job` and for `Job.run`, together."""
 Rewrite = Callable[[list[Step]], list[Step]]
-"""Returns the steps to run in place of the compiled ones."""
+"""A function that transforms the compiled steps before they run."""
 
 WITH_TABLES = "\0pickle with tables"
-"""In the place of a format: a temporary output for a dataset, in which tables stay tables."""
+"""A pseudo output format for temporary results: pickle, with Arrow tables kept as tables."""
 
 _OF_RUN = ("runner", "processes", "cluster", "progress")
 _OF_WRITE = ("file_size", "rejects", "overwrite", "append")
@@ -59,7 +59,7 @@ def job_of(
     *,
     makes_files: bool = True,
 ) -> results.PipelineJob:
-    """The job that writes the items of `last`. For `makes_files` see `compiler.steps_of`."""
+    """Build the job that writes the items of `last`. For `makes_files` see `compiler.steps_of`."""
     options = {"name": "pipeline", "input_format": "auto", **options}
     files = layout.taken_from(options, output)
     times = time_forms.checked(options.pop("times", time_forms.DEFAULT))
@@ -85,7 +85,8 @@ def job_of(
         raise JobError(
             "the format files writes a file for each item: leave out files=N and file_size"
         )
-    if output_format == WITH_TABLES:  # workers may have pyarrow although this program has not
+    if output_format == WITH_TABLES:
+        # Workers must not write tables if this program lacks pyarrow to read them.
         has_arrow = importlib.util.find_spec("pyarrow") is not None
         writer: Operation = records.PackTables() if has_arrow else records.Pack()
         written = "pickle"
@@ -106,7 +107,7 @@ def job_of(
             takes_paths=takes_paths,
             job_has_scan=job_has_scan,
         )
-        # With reuse, a change to a late operation must not change the tasks before it.
+        # Don't prune columns with reuse: editing a late operation would invalidate earlier tasks.
         if not any(map(options.get, _OF_REUSE)):
             pruning.prune(steps)
         return rewrite(steps)
@@ -127,7 +128,7 @@ def compute(
     output: str | None = None,
     output_format: str | None = "pickle",
 ) -> RunResult:
-    """Run the job. Without an `output` the result has the items themselves."""
+    """Run a dataset's job. Without an `output`, the result holds the items as Python objects."""
     job, how = prepared(last, options, output or "", output_format)
     check_has_inputs(last)
     if output and output.startswith(KEYS) and how.get("runner") != "cluster":
@@ -143,7 +144,8 @@ def persisted(last: Node, options: Options) -> Source:
     result = job.run(**how)
     report(result)
     modules: tuple[str, ...] = ()
-    # Other tasks can import all but `__main__`.
+    # Modules need recording only if they are shipped by value. Otherwise later tasks can
+    # import all of them except `__main__`.
     if how.get("runner") in ("cluster", "spark") or job.modules_by_value:
         modules = job.own_modules()
     return Source((), (result,), None, {"runner": None, **how}, modules, last.depth)
@@ -160,7 +162,7 @@ def check_has_inputs(last: Node) -> None:
 def prepared(
     last: Node, options: Options, output: str, output_format: str | None, rewrite: Rewrite = list
 ) -> tuple[results.PipelineJob, dict[str, Any]]:
-    """The job, and the arguments with which to run it."""
+    """Return a dataset's job, and the keyword arguments for its `run`."""
     for name, value in options.items() if not output else ():
         if name in _OF_WRITE or (name == "files" and layout.is_count(value)):
             raise JobError(f"{name}={value!r} is an option of write: this action has no files")
@@ -184,7 +186,7 @@ def with_inferred_types(last: Node, options: Options) -> Options:
 
 
 def run_options(last: Node, options: Options) -> dict[str, Any]:
-    """The arguments of `Job.run`. By default a job runs where its persisted inputs were made."""
+    """Return the arguments for `Job.run`, defaulting to the runner of any persisted input."""
     how: dict[str, Any] = {}
     for node in in_order(last):
         if isinstance(node, Source):
@@ -206,15 +208,15 @@ def _small_sides(last: Node, how: Options) -> sizes.SmallSides:
 
 
 def _store(how: Options) -> Store | None:
-    """Where the files are; None: on this machine."""
+    """Return the cluster's store if the job runs on a cluster, and otherwise None."""
     if how.get("runner") != "cluster":
         return None
-    from mapreduce.runners.cluster.client import cluster_of  # it brings gevent and zerorpc
+    from mapreduce.runners.cluster.client import cluster_of  # lazy: imports gevent and zerorpc
 
     return cluster_of(how.get("cluster")).store
 
 
 def explained(last: Node, options: Options) -> str:
-    """The steps that an action would run. It looks at the names of the files."""
+    """Describe the steps that an action would run. This may list the input files."""
     job, how = prepared(last, options, "", WITH_TABLES)
     return explanation.explain(job, lambda given: sources.has_tables(given, lambda: _store(how)))

@@ -32,18 +32,18 @@ _COLUMN_TYPES = {
     "str": "string",
     "string": "string",
 }
-"""By the name of a dtype, or by its kind."""
+"""Maps the name or kind code of a pandas dtype to a column type."""
 
 
 def rows_of(frame: Any) -> list[dict[str, Any]]:
-    """The rows of a data frame."""
+    """Return a DataFrame's rows as dicts."""
     if not hasattr(frame, "columns") or not hasattr(frame, "itertuples"):
         raise JobError(f"from_pandas needs a pandas.DataFrame, not a {type(frame).__name__}")
     return list(tabular.rows_of(frame))
 
 
 def types_of(frame: Any) -> tuple[Operation, ...]:
-    """What makes the columns of a data frame known, and the order of its ordered categories."""
+    """Return operations that declare a DataFrame's column types and category orders."""
     columns = {name: _type_of(column) for name, column in tabular.flat_frame(frame).items()}
     are_named = all(isinstance(name, str) for name in columns)
     exact = exact_columns.line_for(columns if are_named else UNKNOWN)
@@ -51,7 +51,7 @@ def types_of(frame: Any) -> tuple[Operation, ...]:
 
 
 def _type_of(column: Any) -> str:
-    if len(column) and not column.count():  # pandas takes a column of gaps for floats
+    if len(column) and not column.count():  # pandas types an all-missing column as float
         return NO_TYPE
     if time := re.fullmatch(r"datetime64\[us(?:, ([\w/]+))?\]", column.dtype.name):
         return f"timestamp[us,tz={time[1]}]" if time[1] else "timestamp[us]"
@@ -59,7 +59,7 @@ def _type_of(column: Any) -> str:
 
 
 def warn_of_table(items: object) -> None:
-    """To iterate over a table gives its columns, or their names."""
+    """Warn if a table is passed as items, because iterating over it does not yield its rows."""
     if tabular.is_table(items):
         is_pandas = tabular.is_pandas(items)
         found = "the names of its columns" if is_pandas else "its columns"
@@ -72,7 +72,7 @@ def warn_of_table(items: object) -> None:
 
 
 def frame_of(items: Sequence[Any], columns: Iterable[str] | None) -> Any:
-    """A data frame with a row for each item."""
+    """Build a DataFrame with a row for each item."""
     if columns is None:
         rows = list(map(as_row, items))
         names = list(dict.fromkeys(name for row in rows for name in row))
@@ -82,7 +82,7 @@ def frame_of(items: Sequence[Any], columns: Iterable[str] | None) -> Any:
 
 
 def frame_of_batches(batches: Sequence[Batch], columns: Iterable[str] | None) -> Any:
-    """`frame_of` for the records of `PackTables`."""
+    """Build a DataFrame from result batches, which may contain Arrow tables or rows."""
     names = None if columns is None else list(columns)
     if not (parts := [batch.pairs for batch in batches if batch.size]):
         return _empty_frame(_known_types(batches), names)
@@ -94,7 +94,7 @@ def frame_of_batches(batches: Sequence[Batch], columns: Iterable[str] | None) ->
 
 
 def table_of_batches(batches: Sequence[Batch]) -> Any:
-    """A `pyarrow.Table` for the records of `PackTables`."""
+    """Build a `pyarrow.Table` from result batches, which may contain Arrow tables or rows."""
     from mapreduce.data.formats.arrow import column_casts, row_tables, windows  # they need pyarrow
 
     known_types = _known_types(batches)
@@ -140,7 +140,7 @@ def _frame_of_table(table: ItemTable, names: list[str] | None) -> Any:
 
 
 def _series(column: Any) -> Any:
-    """With the dtype that pandas would give the values. A few of them tell it."""
+    """Convert an Arrow column to a Series, with the dtype pandas would infer from its values."""
     sample = columnar.arrays.telling_values(column)
     dtype = data_frame([(value,) for value in sample], [""])[""].dtype
     if dtype == "object":
@@ -149,7 +149,7 @@ def _series(column: Any) -> Any:
 
 
 def text_of(items: Sequence[Any]) -> str:
-    """The items as a table for people.
+    """Format the items as a plain-text table.
 
     >>> print(text_of([{"id": 7, "name": "ann"}, {"id": 12}]))
     id  name

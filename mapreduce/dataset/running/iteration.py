@@ -1,4 +1,4 @@
-"""`iter_batches`: cuts the items of a result into batches, in flat memory."""
+"""`iter_batches`: cuts the items of a result into batches, in constant memory."""
 
 import functools
 import itertools
@@ -15,15 +15,18 @@ from mapreduce.dataset.verbs.batches import lists
 
 SHUFFLED_ITEMS = 10_000
 SHUFFLED_BYTES = 128 << 20
-"""About so many neighbours are shuffled among each other; fewer if they have more bytes."""
+"""The approximate limits, in items and in bytes, of the window within which items are shuffled."""
 AHEAD = 2
-"""Batches that are prepared while the program works on one."""
+"""The number of batches to prefetch while the program works on the current one."""
 
 
 @dataclass(frozen=True)
 class Batching:
-    """Items are read in *windows*, each a whole number of batches for every rank. All ranks order a
-    window in the same way, and take its items in turn."""
+    """Cuts items into batches for one of several consumers (*ranks*), optionally shuffled.
+
+    Items are read in *windows* that hold a whole number of batches per rank. All ranks shuffle
+    a window identically, and divide its items round-robin.
+    """
 
     size: int
     seed: int | None
@@ -38,7 +41,7 @@ class Batching:
         while window := batcher.take(rest, self._window):
             window += itertools.islice(rest, -len(window) % self._for_all)
             yield from ([window[at] for at in batch] for batch in self._places(len(window), order))
-            window.clear()  # before the next one is read
+            window.clear()  # free the memory before reading the next window
 
     def of_tables(
         self, tables: Iterable[Any], batch_format: str, *, in_pandas: bool = False
@@ -53,7 +56,7 @@ class Batching:
                 yield from map(convert, map(picker(window), self._places(len(window), order)))
             elif len(window) == self.size or not self.drop_last:
                 yield convert(copy_of(window.combine_chunks()))
-            del window  # before the next one is read
+            del window  # free the memory before reading the next window
 
     @property
     def _for_all(self) -> int:
@@ -65,7 +68,7 @@ class Batching:
         return for_all if self.seed is None else for_all * max(1, SHUFFLED_ITEMS // for_all)
 
     def _places(self, count: int, order: random.Random) -> Iterator[Sequence[int]]:
-        """This rank's batches in a window of `count` items."""
+        """Return the item indexes of each of this rank's batches in a window of `count` items."""
         places = list(range(count))
         if self.seed is not None:
             order.shuffle(places)
@@ -75,7 +78,7 @@ class Batching:
 
 
 def prefetched(batches: Iterator[Any]) -> Iterator[Any]:
-    """The same batches, none of which is None, prepared by a thread."""
+    """Yield the batches while a thread computes the next ones. No batch may be None."""
     with ThreadPoolExecutor(1, thread_name_prefix="batches") as thread:
         coming = deque(thread.submit(next, batches, None) for _ in range(AHEAD))
         while (batch := coming.popleft().result()) is not None:

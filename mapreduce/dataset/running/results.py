@@ -1,4 +1,4 @@
-"""What people get from the job of a dataset: items, where the engine has records."""
+"""The `Job` and result classes of a dataset, which give users items rather than records."""
 
 import copy
 from collections.abc import Callable, Iterator, Sequence
@@ -22,8 +22,11 @@ from mapreduce.runners.result import RunResult, import_pandas
 
 
 class PipelineJob(Job):
-    """Its last step makes of the items what the output format takes. A run without an output stores
-    objects whatever that format is, so it needs the steps that `for_objects` returns."""
+    """A job compiled from a `Dataset`.
+
+    Its last step converts items for the output format. A run without an output stores the
+    items as objects instead, so it uses the alternative steps that `for_objects` returns.
+    """
 
     needs_folder = True
     """False if only an action reads the result: neither the user nor another job gets its path."""
@@ -49,7 +52,7 @@ class PipelineJob(Job):
         return replace(spec, accepts_inline_output=not self.needs_folder), data
 
     def own_modules(self) -> tuple[str, ...]:
-        """The program's modules of which the items may have classes, if these travel by value."""
+        """Return the user's modules that are shipped by value and may define the items' classes."""
         return pickling.own_modules_in(self._of_objects()._pickle((), {}, imports_all=False)[1])
 
     def _completed(self, step: Step, spec: StepSpec) -> StepSpec:
@@ -70,9 +73,12 @@ class PipelineJob(Job):
 
 
 def _can_do_without_pandas(steps: Sequence[Step]) -> bool:
-    """True for a program's first action, if no function gets rows or DataFrames. The template would
-    take longer to import pandas than most work on tables takes. If tasks need it after all, they
-    import it side by side, and the template does so for the next action."""
+    """Return whether the template process should skip preloading pandas.
+
+    It should for a program's first action if no user function receives rows or DataFrames,
+    because the import takes longer than most work on tables. Tasks that need pandas after all
+    import it themselves, and the template preloads it for the next action.
+    """
     from mapreduce.executor.templates import stock  # other runners don't need it
 
     chains = [one for step in steps for one in (step.mapper, step.reducer)]
@@ -92,13 +98,13 @@ class ItemsResult(RunResult):
     def __init__(self, result: RunResult) -> None:
         vars(self).update(vars(result))
         self._result = result
-        """A temporary output lives as long as this."""
+        """The wrapped result, kept because a temporary output is deleted when it is freed."""
 
     def __iter__(self) -> Iterator[Any]:
         has_keys = getattr(formats.writing(self.output_format), "keys", True)
         return iter(self._result) if has_keys else (row for _, row in self._result)
 
     def to_pandas(self) -> Any:
-        """The items as the rows of a pandas.DataFrame."""
+        """Return the items as the rows of a pandas.DataFrame."""
         import_pandas()
         return frames.frame_of(list(self), None)

@@ -1,8 +1,8 @@
-"""`take`: jobs compute more and more of the beginning of a dataset, until they have enough.
+"""`take`: runs jobs on a growing prefix of a dataset until they yield enough items.
 
-They have the steps of `collect`, with limits. A task that a limit has stopped ends its output with
-a *gap*, and a task that reads a gap passes it on. So the items before the first gap of the result
-are those of `collect`, and the gap names the limit to raise.
+The jobs have the steps of `collect`, with limits. A task that hits a limit ends its output
+with a *gap*, a record that marks the truncation, and later tasks pass the gap on. So the items
+before the result's first gap match those of `collect`, and the gap names the limit to raise.
 """
 
 import itertools
@@ -27,23 +27,23 @@ from mapreduce.runners.result import RunResult, as_one_action, report
 
 FIRST_BYTES = 4 << 20
 MORE = 8
-"""The factor by which a limit is raised."""
+"""The factor by which `take` raises a limit when a job has returned too few items."""
 GAP = b"\0mapreduce gap"
-"""The key of a gap. Its value is the name of one of the `Limits`."""
+"""The key of a record that marks truncated output. Its value names the limit that was hit."""
 
 
 class Limits(NamedTuple):
     splits: int
-    """The most map tasks of a step."""
+    """The maximum number of map tasks per step."""
     first_bytes: int
-    """So much of a step's local inputs is uploaded to a cluster."""
+    """How many bytes of a step's local inputs are uploaded to a cluster."""
     surplus: int
-    """A task writes so many times the items that later steps need if they drop none."""
+    """The factor by which earlier steps overproduce items, in case later steps drop some."""
 
 
 @as_one_action()
 def taken(last: Node, count: int, options: actions.Options) -> tuple[list[Any], RunResult]:
-    """The first `count` items, and the result that they are from."""
+    """Return the first `count` items, and the result of the run that produced them."""
     actions.check_has_inputs(last)
     options = actions.with_inferred_types(last, options)  # once for all jobs
     limits = Limits(splits=1, first_bytes=FIRST_BYTES, surplus=1)
@@ -65,17 +65,17 @@ def _run(last: Node, count: int, limits: Limits, options: actions.Options) -> Ru
     )
     if how.get("runner") != "cluster":
         return job.run(**how)
-    from mapreduce.runners.cluster.client import cluster_of  # it brings gevent and zerorpc
+    from mapreduce.runners.cluster.client import cluster_of  # lazy: imports gevent and zerorpc
 
     cluster = cluster_of(how.get("cluster"))
     return cluster.run(job, progress=how.get("progress"), first_bytes=limits.first_bytes)
 
 
-# The steps ---------------------------------------------------------------------------------------
+# Adding limits to the steps ----------------------------------------------------------------------
 
 
 def _limited(steps: Sequence[Step], count: int, limits: Limits) -> list[Step]:
-    """The steps, with limits on those of whose output only a beginning is needed."""
+    """Return the steps to run, with limits on those whose output is needed only in part."""
     needed = _needed_items(steps, count, limits.splits)
     limited: dict[int, Step] = {}
     steps = [step for step in steps if id(step) in needed]
@@ -87,8 +87,11 @@ def _limited(steps: Sequence[Step], count: int, limits: Limits) -> list[Step]:
 
 
 def _needed_items(steps: Sequence[Step], count: int, splits: int) -> Mapping[int, float]:
-    """By the `id` of each step that has to run, how many of its items are needed if no later step
-    drops any. A shuffle and the small side of a join need all: infinity."""
+    """Map the `id` of each step that must run to the number of items needed from it.
+
+    This assumes that no later step drops items. A step that feeds a shuffle or a broadcast
+    must produce everything, so its number is infinity.
+    """
     needed: dict[int, float] = {id(steps[-1]): count}
     for step in (step for step in reversed(steps) if id(step) in needed):
         for side in step.broadcast:
@@ -103,8 +106,10 @@ def _needed_items(steps: Sequence[Step], count: int, splits: int) -> Mapping[int
 
 
 def _first_inputs(step: Step, splits: int) -> list[Input]:
-    """The inputs of a step, with a gap in the place of each step that comes after the first
-    `splits` inputs. So the later parts of a union don't run before they are needed."""
+    """Return a step's inputs, postponing the steps that feed it after the first `splits` inputs.
+
+    A truncation marker replaces each, so later parts of a union don't run until needed.
+    """
     gap = Input(sources.range_input(1, None), mapper=Chain("map_all", [_Postponed()]))
     return [
         gap if place >= splits and isinstance(given.path, Step) else given
@@ -113,7 +118,10 @@ def _first_inputs(step: Step, splits: int) -> list[Input]:
 
 
 def _with_limits(step: Step, items: int, splits: int, earlier: Mapping[int, Step]) -> Step:
-    """`earlier` has the steps that replace others, by the `id` of these."""
+    """Return a copy of a step whose tasks stop after `items` results.
+
+    `earlier` maps the `id` of each earlier step that was limited to its limited copy.
+    """
     if step.reducer is not None:
         reducer = _chain(step.reducer)
         return replace(step, reducer=reducer.between([], [_Limit(items)]))
@@ -134,12 +142,14 @@ def _chain(code: object) -> Chain:
     return code
 
 
-# In the tasks ------------------------------------------------------------------------------------
+# Operations that enforce the limits in tasks -----------------------------------------------------
 
 
 class _Gap(Exception):
-    """It passes through all operations of a chain, so none takes the gap for the end of its input
-    and makes a last, smaller batch."""
+    """Raised on reaching the point where a limit of `take` truncated the input.
+
+    If the input simply ended there, an operation would emit a final, smaller batch.
+    """
 
     def __init__(self, limit: str) -> None:
         self.limit = limit
@@ -164,11 +174,11 @@ class _StopAtGap(KeepsRows):
 
 @dataclass(frozen=True)
 class _Limit(KeepsRows):
-    """The first records, and a gap unless they are followed by those of the next task."""
+    """Yields up to `count` records, then a `GAP` marker if any data may have been cut off."""
 
     count: int
     splits: int = 0
-    """The `max_splits` of the step. More input may follow the last of so many map tasks."""
+    """The step's `max_splits`. Unread input may follow the last of this many map tasks."""
     stops_early = True
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
