@@ -81,9 +81,9 @@ def check_reducers(reducers: Any) -> None:
         check_count('reducers, unless it is "auto",', reducers, 1)
 
 
-def check_count(name: str, value: Any, least: int) -> None:
-    if not hasattr(value, "__index__") or value < least:
-        raise JobError(f"{name} must be a whole number from {least} on, not {value!r}")
+def check_count(name: str, value: Any, minimum: int) -> None:
+    if not hasattr(value, "__index__") or value < minimum:
+        raise JobError(f"{name} must be a whole number from {minimum} on, not {value!r}")
 
 
 def check_choice(name: str, value: str, choices: tuple[str, ...]) -> None:
@@ -105,7 +105,7 @@ def bounds_of(fractions: Sequence[float]) -> tuple[float, ...]:
     (0.0, 0.75, 1.0)
     """
     are_shares = isinstance(fractions, Sequence) and all(
-        isinstance(one, Real) and one >= 0 for one in fractions
+        isinstance(fraction, Real) and fraction >= 0 for fraction in fractions
     )
     if not are_shares or not math.isclose(sum(fractions), 1):
         raise JobError(f"split takes fractions that add up to 1, as [0.9, 0.1], not {fractions!r}")

@@ -66,11 +66,11 @@ def _text(value: Any, depth: int = 8) -> str:
     if not depth:  # limit the recursion, because a value may contain itself
         return ""
     if (fields := _compared_fields(value)) is not None:
-        parts = sorted(f"{_text(name)}:{_text(one, depth - 1)}" for name, one in fields.items())
+        parts = sorted(f"{_text(name)}:{_text(v, depth - 1)}" for name, v in fields.items())
     elif isinstance(value, list | tuple):
-        parts = [_text(one, depth - 1) for one in value]
+        parts = [_text(v, depth - 1) for v in value]
     elif isinstance(value, set | frozenset):
-        parts = sorted(_text(one, depth - 1) for one in value)
+        parts = sorted(_text(v, depth - 1) for v in value)
     elif tabular.is_array(value):
         array = tabular.as_array(value)
         if array.dtype.hasobject:

@@ -225,7 +225,7 @@ def label_of(method: str, *arguments: object) -> str:
     >>> label_of("top", 3, len), label_of("map", lambda x: x), label_of("sort", None)
     ('top(3, len)', 'map(lambda)', 'sort()')
     """
-    return f"{method}({', '.join(_name(one) for one in arguments if one is not None)})"
+    return f"{method}({', '.join(_name(arg) for arg in arguments if arg is not None)})"
 
 
 def _name(argument: object) -> str:

@@ -43,7 +43,7 @@ def only(types: KnownTypes, names: Collection[str]) -> KnownTypes:
 
 
 def without(types: KnownTypes, gone: Collection[str]) -> KnownTypes:
-    return _change_hints(types, lambda text: _types().of_columns(text, lambda one: one not in gone))
+    return _change_hints(types, lambda text: _types().of_columns(text, lambda col: col not in gone))
 
 
 def _change_hints(types: KnownTypes, change: Callable[[str], str]) -> KnownTypes:

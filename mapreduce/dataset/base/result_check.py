@@ -70,7 +70,7 @@ class ResultCheck:
             if is_numbering or becomes_column or level.empty:
                 continue
             candidates = [name] if name in columns else columns
-            if not any(_equals(level, columns[one]) for one in candidates):
+            if not any(_equals(level, columns[column]) for column in candidates):
                 which = "an index without a name" if name is None else f"the index {name!r}"
                 self._warn(
                     f"has returned {which}, whose labels are lost: return a DataFrame after "
@@ -89,7 +89,7 @@ def _has_nan(value: Any) -> bool:
     if isinstance(value, float):
         return value != value
     if type(value) in (list, tuple):
-        return any(isinstance(one, float) and one != one for one in value)
+        return any(isinstance(element, float) and element != element for element in value)
     numpy = sys.modules["numpy"]
     is_float = isinstance(value, (numpy.ndarray, numpy.generic)) and value.dtype.kind == "f"
     return is_float and value.ndim <= 1 and bool(numpy.isnan(value).any())

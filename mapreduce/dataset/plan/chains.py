@@ -138,15 +138,15 @@ class _Method(OwnMethod):
 
 def chains_of(step: Step) -> tuple[list[Chain], Chain | None]:
     """Return the mapper of each input of a dataset's step, and the step's reducer."""
-    mappers = [given.mapper or step.mapper for given in inputs_in(step.inputs)]
+    mappers = [source.mapper or step.mapper for source in inputs_in(step.inputs)]
     return cast("list[Chain]", mappers), cast("Chain | None", step.reducer)
 
 
 def portion_records(step: Step) -> int:
     """Return the number of items per portion that a step writes, or 0 if it writes none."""
     mappers, reducer = chains_of(step)
-    operations = (one for chain in ([reducer] if reducer else mappers) for one in chain.operations)
-    return next((one.per_task for one in operations if isinstance(one, ToPortions)), 0)
+    operations = (op for chain in ([reducer] if reducer else mappers) for op in chain.operations)
+    return next((op.per_task for op in operations if isinstance(op, ToPortions)), 0)
 
 
 def _run(

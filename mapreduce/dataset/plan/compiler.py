@@ -98,18 +98,18 @@ def steps_of(
     compiler.shared_scans = sources.shared_scans(readers, job_has_scan)
     streams: dict[Node, list[_Stream]] = {}
     for node in nodes:
-        given = [streams[one] if readers[one] > 1 else streams.pop(one) for one in node.parents]
+        inputs = [streams[p] if readers[p] > 1 else streams.pop(p) for p in node.parents]
         if isinstance(node, Union) and readers[node.parents[0]] == 1:
-            own = given[0]  # not a copy, or a loop of unions would take quadratic time
-            own += itertools.chain(*given[1:])
+            outputs = inputs[0]  # not a copy, or a loop of unions would take quadratic time
+            outputs += itertools.chain(*inputs[1:])
         else:
-            own = compiler.compile(node, given)
+            outputs = compiler.compile(node, inputs)
         # A source with several consumers is read once for each, unless that would record its
         # rejected rows twice.
         is_read_again = isinstance(node, Source) and not node.rejects_invalid
         is_shared = readers[node] > 1 and not is_read_again
         ends_portions = isinstance(node, Apply) and node.per_task and node not in unstored
-        streams[node] = [compiler.store(own)] if is_shared or ends_portions else own
+        streams[node] = [compiler.store(outputs)] if is_shared or ends_portions else outputs
     compiler.write(streams[last], writer, makes_files=makes_files)
     return compiler.steps
 
@@ -117,13 +117,13 @@ def steps_of(
 def _last_per_task(last: Node) -> set[Node]:
     """Return the final `per_task` nodes, which no other such node or `Shuffle` follows."""
     reached = {last}
-    found = set[Node]()
+    final = set[Node]()
     for node in filter(reached.__contains__, reversed(in_order(last))):
         if isinstance(node, Apply) and node.per_task:
-            found.add(node)
+            final.add(node)
         elif isinstance(node, Apply | Union | Join):
             reached.update(node.parents)
-    return found
+    return final
 
 
 class _Compiler:
@@ -152,7 +152,7 @@ class _Compiler:
         match node:
             case Source():
                 inputs = sources.inputs_of(node, self._input_format)
-                return [self._read(given, reader, node) for given, reader in inputs]
+                return [self._read(job_input, reader, node) for job_input, reader in inputs]
             case Apply(operations=operations, needs=needs, per_task=per_task):
                 operations = tuple(map(self._adapt, operations))
                 if per_task:
@@ -173,11 +173,11 @@ class _Compiler:
             case _:
                 return [stream for parent in parents for stream in parent]
 
-    def _read(self, given: Input, reader: Operation, source: Source) -> _Stream:
-        stream = _Stream(time_forms.of_input(given, self._times), (reader,))
-        if given.path in self.shared_scans:
-            stream = self._scanned[given] = self._scanned.get(given) or self.store([stream])
-        conversions = sources.conversions_of(given, source, self._inferred_types.get(source))
+    def _read(self, job_input: Input, reader: Operation, source: Source) -> _Stream:
+        stream = _Stream(time_forms.of_input(job_input, self._times), (reader,))
+        if job_input.path in self.shared_scans:
+            stream = self._scanned[job_input] = self._scanned.get(job_input) or self.store([stream])
+        conversions = sources.conversions_of(job_input, source, self._inferred_types.get(source))
         return stream.then(*map(self._adapt, conversions))
 
     def _adapt(self, operation: Operation) -> Operation:
@@ -195,9 +195,9 @@ class _Compiler:
         small = self._small_sides[join]
         if small is None:
             # A reducer gets values in the order of the inputs, and `MergeJoin` needs that order.
-            inputs = self._feed_shuffle(sides[1], Tag(False)) + self._feed_shuffle(
-                sides[0], Tag(True)
-            )
+            right = self._feed_shuffle(sides[1], Tag(is_left=False))
+            left = self._feed_shuffle(sides[0], Tag(is_left=True))
+            inputs = right + left
             return [_Stream(_Groups(inputs, join.options), (MergeJoin(join.how),))]
         step = self.write(sides[small], SmallSide("join(small side)"))
         lookup = LookupJoin(join.how, small_is_left=small == 0, may_spill=not join.broadcast)
@@ -281,13 +281,13 @@ def _split(streams: Sequence[_Stream]) -> list[_Stream]:
 def _is_as_read(stream: _Stream) -> bool:
     """Return whether items come unmapped from an input format, so none is of a user's class."""
     reader, *others = stream.operations
-    return type(reader) is records.Values and all(type(one) is Filter for one in others)
+    return type(reader) is records.Values and all(type(op) is Filter for op in others)
 
 
 def _has_paths(stream: _Stream) -> bool:
     """Return whether a stream's items still contain task-local paths from the "files" format."""
     reads_paths = isinstance(stream.origin, Input) and stream.origin.format == FILES
-    return reads_paths and all(isinstance(one, KeepsRows) for one in stream.operations[1:])
+    return reads_paths and all(isinstance(op, KeepsRows) for op in stream.operations[1:])
 
 
 def _tasks_of(stream: _Stream) -> tuple[bool, Mapping[str, Any]]:
@@ -297,9 +297,11 @@ def _tasks_of(stream: _Stream) -> tuple[bool, Mapping[str, Any]]:
 
 def _needs_stable_splits(streams: Sequence[_Stream]) -> bool:
     """Return whether a map-only step's results could change if `take` cuts earlier steps short."""
-    paths = (one.origin.path for one in streams if isinstance(one.origin, Input))
+    paths = (stream.origin.path for stream in streams if isinstance(stream.origin, Input))
     reads_steps = any(isinstance(path, Step) for path in paths)
-    return reads_steps and any(part.depends_on_split for one in streams for part in one.operations)
+    return reads_steps and any(
+        op.depends_on_split for stream in streams for op in stream.operations
+    )
 
 
 def _step(mapped: Sequence[_Stream], reduced: _Stream | None, options: Mapping[str, Any]) -> Step:
@@ -308,7 +310,7 @@ def _step(mapped: Sequence[_Stream], reduced: _Stream | None, options: Mapping[s
     reducer = None if reduced is None else Chain("reduce_all", _numbered(reduced, small_sides))
     inputs = [stream.origin for stream in mapped if isinstance(stream.origin, Input)]
     if len(inputs) > 1:
-        inputs = [replace(given, mapper=mapper) for given, mapper in zip(inputs, mappers)]
+        inputs = [replace(source, mapper=mapper) for source, mapper in zip(inputs, mappers)]
         names = dict.fromkeys(mapper.__name__ for mapper in mappers)
         mappers = [Chain("map_all", (), " | ".join(names))]  # a placeholder that names the step
     return Step(mapper=mappers[0], reducer=reducer, inputs=inputs, broadcast=small_sides, **options)
@@ -317,10 +319,10 @@ def _step(mapped: Sequence[_Stream], reduced: _Stream | None, options: Mapping[s
 def _numbered(stream: _Stream, small_sides: list[Step]) -> list[Operation]:
     """Add a stream's broadcasts to `small_sides`; return its operations with their indexes set."""
     operations = list(stream.operations)
-    own = iter(stream.small_sides)
+    sides = iter(stream.small_sides)
     for at, operation in enumerate(operations):
         if isinstance(operation, UsesSmallSide):
-            side = next(own)
+            side = next(sides)
             if not any(side is known for known in small_sides):
                 small_sides.append(side)
             index = next(n for n, known in enumerate(small_sides) if known is side)

@@ -15,25 +15,25 @@ from mapreduce.job import Job
 NEEDS = ("cpus", "memory", "gpus", "concurrency")
 
 
-def explain(job: Job, has_tables: Callable[[Input], bool] = lambda given: False) -> str:
+def explain(job: Job, has_tables: Callable[[Input], bool] = lambda src: False) -> str:
     """Describe a job's steps. `has_tables` tells whether an input can be read as tables."""
     lines: list[str] = []
     writes_tables: dict[int, bool] = {}
     for number, step in enumerate(job.steps, 1):
         needs = [f"{name}={value}" for name in NEEDS if (value := getattr(step, name, 0))]
-        earlier = (given.path for given in inputs_in(step.inputs) if isinstance(given.path, Step))
+        earlier = (src.path for src in inputs_in(step.inputs) if isinstance(src.path, Step))
         needs += [f"per_task={count}" for count in map(portion_records, earlier) if count]
         lines.append(f"step {number}" + (f" ({', '.join(needs)})" if needs else ""))
         small_sides = [writes_tables[id(side)] for side in step.broadcast]
         are_tables = True
-        for given in inputs_in(step.inputs):
-            is_step = isinstance(given.path, Step)
-            reads_tables = writes_tables[id(given.path)] if is_step else has_tables(given)
+        for src in inputs_in(step.inputs):
+            is_step = isinstance(src.path, Step)
+            reads_tables = writes_tables[id(src.path)] if is_step else has_tables(src)
             reads_tables &= has_kernels() and not job.skip_bad_records
-            text, sends_tables = _path(given.mapper or step.mapper, reads_tables, small_sides)
-            lines.append(f"  map     {_describe(given, job)}: {text}")
+            text, sends_tables = _path(src.mapper or step.mapper, reads_tables, small_sides)
+            lines.append(f"  map     {_describe(src, job)}: {text}")
             are_tables &= sends_tables
-        lines += (f"  gets    all of {_describe(Input(one), job)}" for one in step.broadcast)
+        lines += (f"  gets    all of {_describe(Input(side), job)}" for side in step.broadcast)
         if step.reducer is not None:
             features = {"combine": step.combiner is not None, "total order": step.total_order}
             how = [*filter(features.get, features), f"reducers={step.reducers}"]
@@ -65,22 +65,24 @@ def _path(chain: Any, has_tables: bool, small_sides: list[bool]) -> tuple[str, b
             are_tables |= table_path.begins_tables(operations, at)
         marked |= had_tables and not are_tables
         if operation.label:
-            mark = "" if are_tables == marked else "[tables] " if are_tables else "[rows] "
+            mark = ""
+            if are_tables != marked:
+                mark = "[tables] " if are_tables else "[rows] "
             labels.append(mark + operation.label)
             marked = are_tables
     unlabelled = f"[tables] {chain.__name__}" if are_tables else chain.__name__
     return " > ".join(labels) or unlabelled, are_tables
 
 
-def _describe(given: Input, job: Job) -> str:
-    match given.path:
+def _describe(source: Input, job: Job) -> str:
+    match source.path:
         case Step():
-            return f"step {next(n for n, one in enumerate(job.steps, 1) if one is given.path)}"
+            return f"step {next(n for n, step in enumerate(job.steps, 1) if step is source.path)}"
         case EncodedTables():
             return "a table"
         case Items():
-            return f"{given.path.count:,} items"
+            return f"{source.path.count:,} items"
         case Result():
             return "a stored result"
         case _:
-            return "the job's inputs" if given.path is JOB_INPUTS else str(given.path)
+            return "the job's inputs" if source.path is JOB_INPUTS else str(source.path)

@@ -96,7 +96,7 @@ def in_order(last: Node) -> list[Node]:
     ordered: dict[Node, None] = {}
     path = [(last, iter(last.parents))]
     while path:
-        parent = next((one for one in path[-1][1] if one not in ordered), None)
+        parent = next((node for node in path[-1][1] if node not in ordered), None)
         if parent is None:
             ordered[path.pop()[0]] = None
         else:

@@ -21,9 +21,9 @@ def prune(steps: Sequence[Step]) -> None:
     with_blanks: set[int] = set()  # the ids of steps whose output may have unread fields
     for step in steps:
         mappers, reducer = chains_of(step)
-        origins = (*step.broadcast, *(given.path for given in inputs_in(step.inputs)))
+        origins = (*step.broadcast, *(source.path for source in inputs_in(step.inputs)))
         gets_blanks = not with_blanks.isdisjoint(map(id, origins))
-        if gets_blanks or any(one.reads_less_for(wanted[one]) for one in mappers):
+        if gets_blanks or any(mapper.reads_less_for(wanted[mapper]) for mapper in mappers):
             with_blanks.add(id(step))
             for chain in filter(None, (*mappers, reducer)):
                 chain.wanted_after = wanted[chain]
@@ -49,6 +49,6 @@ def _wanted_after(steps: Sequence[Step]) -> dict[Chain, Wanted]:
         wanted = of_output.get(id(step), ALL)
         if step.reducer is not None:
             wanted = pass_back(step.reducer, step, wanted)
-        for given in inputs_in(step.inputs):
-            ask(given.path, pass_back(given.mapper or step.mapper, step, wanted))
+        for source in inputs_in(step.inputs):
+            ask(source.path, pass_back(source.mapper or step.mapper, step, wanted))
     return of_chain

@@ -29,7 +29,7 @@ def small_sides(last: Node, measure: Measure) -> SmallSides:
 def by_files(last: Node, store: Store | None, job_inputs: Sequence[str] = ()) -> SmallSides:
     """Choose the join sides to broadcast from current file sizes. `store` is None locally."""
     measure = functools.partial(
-        stored_bytes, store=store, job_inputs=job_inputs, most_bytes=SMALL_BYTES
+        stored_bytes, store=store, job_inputs=job_inputs, max_bytes=SMALL_BYTES
     )
     return small_sides(last, functools.cache(measure))
 
@@ -52,7 +52,7 @@ def _estimate(last: Node, measure: Measure) -> float:
                 sizes[node] = measure(node)
             case Apply(operations=[Top(count=count) | First(count=count)]):
                 sizes[node] = count * ITEM_BYTES
-            case Apply(operations=operations) if any(one.may_grow for one in operations):
+            case Apply(operations=operations) if any(op.may_grow for op in operations):
                 sizes[node] = math.inf
             case Shuffle(after=after) if after.may_grow:
                 sizes[node] = math.inf

@@ -78,8 +78,8 @@ def has_chosen_tasks(origin: Origin) -> bool:
 
 def inputs_of(source: Source, input_format: str) -> list[tuple[Input, Operation]]:
     """Return a source's inputs, each with the operation that turns its records into items."""
-    both = (_input(origin, source, input_format) for origin in source.origins)
-    return [(replace(given, _partitions=source.partitions), reader) for given, reader in both]
+    pairs = (_input(origin, source, input_format) for origin in source.origins)
+    return [(replace(input_, _partitions=source.partitions), reader) for input_, reader in pairs]
 
 
 def _input(origin: Origin, source: Source, job_format: str) -> tuple[Input, Operation]:
@@ -111,13 +111,16 @@ def _input(origin: Origin, source: Source, job_format: str) -> tuple[Input, Oper
 
 
 def conversions_of(
-    given: Input, source: Source, inferred: InferredTypes | None
+    input_: Input, source: Source, inferred: InferredTypes | None
 ) -> tuple[Operation, ...]:
     """Return the operations that follow the reader of an input."""
     conversions = source.conversions
-    if inferred is not None and given.format:
-        conversions = _with_inferred(source, inferred, given.format)
-    if source.rejects_invalid and Spelling.of(given.format or "").options.get("invalid") == "bytes":
+    if inferred is not None and input_.format:
+        conversions = _with_inferred(source, inferred, input_.format)
+    if (
+        source.rejects_invalid
+        and Spelling.of(input_.format or "").options.get("invalid") == "bytes"
+    ):
         return RejectInvalid(), *conversions
     return conversions
 
@@ -153,15 +156,15 @@ def with_header(input_format: str) -> str:
     return str(form.with_defaults(header="yes")) if is_table else input_format
 
 
-def with_split(given: Input) -> Input:
+def with_split(job_input: Input) -> Input:
     """Enable the splitting of an input's large CSV files, unless the user has set `split`.
 
     It stays off if `csv.field_size_limit` was raised, as fields may then be too long to split.
     """
-    form = Spelling.of(given.format or "")
+    form = Spelling.of(job_input.format or "")
     if form.name not in ("csv", "auto") or csv.field_size_limit() > FIELD_CHARACTERS:
-        return given
-    return replace(given, format=str(form.with_defaults(split="large")))
+        return job_input
+    return replace(job_input, format=str(form.with_defaults(split="large")))
 
 
 def shared_scans(readers: Mapping[Node, int], job_has_scan: bool) -> set[Origin]:
@@ -197,7 +200,7 @@ def _known_bytes(origin: Origin) -> float:
 
 
 def stored_bytes(
-    source: Source, store: Store | None, job_inputs: Sequence[str], most_bytes: int
+    source: Source, store: Store | None, job_inputs: Sequence[str], max_bytes: int
 ) -> float:
     """Estimate a source's decompressed size; infinity if unknown, as for a pipe or missing file.
 
@@ -207,11 +210,11 @@ def stored_bytes(
     origins = job_inputs if JOB_INPUTS in source.origins else source.origins
     size_bytes = 0.0 if origins else math.inf
     for origin in origins:
-        size_bytes += _stored_bytes(origin, source, store, most_bytes - size_bytes)
+        size_bytes += _stored_bytes(origin, source, store, max_bytes - size_bytes)
     return size_bytes
 
 
-def _stored_bytes(origin: Origin, source: Source, store: Store | None, most_bytes: float) -> float:
+def _stored_bytes(origin: Origin, source: Source, store: Store | None, max_bytes: float) -> float:
     if (known := _known_bytes(origin)) < math.inf:
         return known
     name = _input(origin, source, "auto")[0].format or "auto"
@@ -222,42 +225,42 @@ def _stored_bytes(origin: Origin, source: Source, store: Store | None, most_byte
     packed_bytes = sum(part.size_bytes for part in packed)
     plain_bytes = sum(part.size_bytes for part in parts) - packed_bytes
     content_bytes = packed_bytes * COMPRESSION
-    if packed and plain_bytes + content_bytes <= most_bytes:
-        measured = content_sizes.measured(packed, name, store, most_bytes - plain_bytes)
+    if packed and plain_bytes + content_bytes <= max_bytes:
+        measured = content_sizes.measured(packed, name, store, max_bytes - plain_bytes)
         content_bytes = max(content_bytes, measured)
     return plain_bytes + content_bytes
 
 
-def has_tables(given: Input, store: Callable[[], Store | None]) -> bool:
+def has_tables(job_input: Input, store: Callable[[], Store | None]) -> bool:
     """Return whether an input is read as tables: Parquet, large CSV or TSV, or stored tables."""
-    name = Spelling.of(given.format or "").name
-    if name == "pickle" and isinstance(given.path, RunResult):
-        frames = (frame.pairs for frame in given.path._frames() if frame.size)
+    name = Spelling.of(job_input.format or "").name
+    if name == "pickle" and isinstance(job_input.path, RunResult):
+        frames = (frame.pairs for frame in job_input.path._frames() if frame.size)
         return isinstance(next(frames, None), ItemTable)
-    if name in MAY_BE_CSV and (files := _files(given, store())):
-        form = formats.reading(given.format or "")
+    if name in MAY_BE_CSV and (files := _files(job_input, store())):
+        form = formats.reading(job_input.format or "")
         parses = item_tables.are_worthwhile(files)
         forms = (form.of_file(file.path) for file in files if not file.stand_in)
         return all(
-            parses and one.has_item_tables
-            if isinstance(one, ReadRows)
-            else hasattr(one, "read_wanted")
-            for one in forms
+            parses and fmt.has_item_tables
+            if isinstance(fmt, ReadRows)
+            else hasattr(fmt, "read_wanted")
+            for fmt in forms
         )
     return name == "parquet"
 
 
-def locate(given: Input, store: Store | None) -> tuple[Files, InputSpec]:
+def locate(job_input: Input, store: Store | None) -> tuple[Files, InputSpec]:
     """Return where the client finds an input. `store` is None unless the job is for a cluster."""
-    origin = given.path
+    origin = job_input.path
     path = glob.escape(origin.output) if isinstance(origin, Result) else str(origin)
     files: Files = "local" if store is None or is_uploaded(path) else "store"
-    return files, InputSpec(path, given.format or "auto", partitions=given._partitions)
+    return files, InputSpec(path, job_input.format or "auto", partitions=job_input._partitions)
 
 
-def _files(given: Input, store: Store | None) -> list[Slice] | None:
+def _files(job_input: Input, store: Store | None) -> list[Slice] | None:
     """Return a slice for each file of an input, or None if the files can't be listed."""
-    files, spec = locate(given, store)
+    files, spec = locate(job_input, store)
     if is_open_file(spec.path) or is_scan(spec.path):
         return None
     try:

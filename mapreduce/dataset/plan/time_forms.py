@@ -22,16 +22,16 @@ def checked(times: str) -> str:
     return times
 
 
-def of_input(given: Input, times: str) -> Input:
+def of_input(job_input: Input, times: str) -> Input:
     """Add the `times` option to an input's format, unless the format already sets it.
 
     >>> of_input(Input("a", "parquet"), "pandas").format
     'parquet:times=pandas'
     """
-    form = Spelling.of(given.format or "")
+    form = Spelling.of(job_input.format or "")
     if times == DEFAULT or form.name not in ("parquet", "auto"):
-        return given
-    return replace(given, format=str(form.with_defaults(times=times)))
+        return job_input
+    return replace(job_input, format=str(form.with_defaults(times=times)))
 
 
 def of_operation(operation: Operation, times: str) -> Operation:

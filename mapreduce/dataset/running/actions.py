@@ -191,15 +191,15 @@ def run_options(last: Node, options: Options) -> dict[str, Any]:
     for node in in_order(last):
         if isinstance(node, Source):
             how |= node.runs_with
-    given = {name: options[name] for name in _OF_RUN if options.get(name) is not None}
-    if "cluster" in given:
-        given.setdefault("runner", "cluster")
-    if how and (how.get("runner") == "cluster") != ((how | given).get("runner") == "cluster"):
+    explicit = {name: options[name] for name in _OF_RUN if options.get(name) is not None}
+    if "cluster" in explicit:
+        explicit.setdefault("runner", "cluster")
+    if how and (how.get("runner") == "cluster") != ((how | explicit).get("runner") == "cluster"):
         raise JobError(
             f"the dataset was persisted by the runner {how['runner'] or 'local'}, where the "
-            f"runner {given['runner']} can't read it: use one of them for both"
+            f"runner {explicit['runner']} can't read it: use one of them for both"
         )
-    return how | given
+    return how | explicit
 
 
 def _small_sides(last: Node, how: Options) -> sizes.SmallSides:
@@ -219,4 +219,4 @@ def _store(how: Options) -> Store | None:
 def explained(last: Node, options: Options) -> str:
     """Describe the steps that an action would run. This may list the input files."""
     job, how = prepared(last, options, "", WITH_TABLES)
-    return explanation.explain(job, lambda given: sources.has_tables(given, lambda: _store(how)))
+    return explanation.explain(job, lambda src: sources.has_tables(src, lambda: _store(how)))

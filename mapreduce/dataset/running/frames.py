@@ -62,10 +62,10 @@ def warn_of_table(items: object) -> None:
     """Warn if a table is passed as items, because iterating over it does not yield its rows."""
     if tabular.is_table(items):
         is_pandas = tabular.is_pandas(items)
-        found = "the names of its columns" if is_pandas else "its columns"
+        yielded = "the names of its columns" if is_pandas else "its columns"
         remedy = "from_pandas(frame)" if is_pandas else "from_arrow(table)"
         print(
-            f"warning: the items of a {type(items).__name__} are {found}: for its rows write "
+            f"warning: the items of a {type(items).__name__} are {yielded}: for its rows write "
             f"Dataset.{remedy}",
             file=sys.stderr,
         )
@@ -134,7 +134,9 @@ def _frame_of_table(table: ItemTable, names: list[str] | None) -> Any:
     if names is not None and (type(table.layout) is not dict or len(set(names)) < len(names)):
         raise NeedsRows
     row = table.row(names or ())
-    if not (series := {name: _series(row[name]) for name in (row if names is None else names)}):
+    selected = row if names is None else names
+    series = {name: _series(row[name]) for name in selected}
+    if not series:
         raise NeedsRows
     return import_pandas().DataFrame(series)
 

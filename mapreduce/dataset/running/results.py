@@ -47,7 +47,7 @@ class PipelineJob(Job):
             job, *inputs, output=output, as_objects=as_objects, same_machine=same_machine
         )
         if same_machine and _can_do_without_pandas(job.steps):
-            libraries = tuple(one for one in spec.code.libraries if not one.startswith("pandas"))
+            libraries = tuple(lib for lib in spec.code.libraries if not lib.startswith("pandas"))
             spec = replace(spec, code=replace(spec.code, libraries=libraries))
         return replace(spec, accepts_inline_output=not self.needs_folder), data
 
@@ -81,14 +81,14 @@ def _can_do_without_pandas(steps: Sequence[Step]) -> bool:
     """
     from mapreduce.executor.templates import stock  # other runners don't need it
 
-    chains = [one for step in steps for one in (step.mapper, step.reducer)]
-    chains += (given.mapper for step in steps for given in inputs_in(step.inputs))
-    operations = (one for chain in chains if isinstance(chain, Chain) for one in chain.operations)
+    chains = [code for step in steps for code in (step.mapper, step.reducer)]
+    chains += (source.mapper for step in steps for source in inputs_in(step.inputs))
+    operations = (op for chain in chains if isinstance(chain, Chain) for op in chain.operations)
     return stock.is_empty() and all(
-        one.batch_format == "arrow"
-        if isinstance(one, MapTables | MapWholeGroups)
-        else keeps_tables(one) or not one.may_change
-        for one in operations
+        op.batch_format == "arrow"
+        if isinstance(op, MapTables | MapWholeGroups)
+        else keeps_tables(op) or not op.may_change
+        for op in operations
     )
 
 

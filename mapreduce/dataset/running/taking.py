@@ -96,12 +96,12 @@ def _needed_items(steps: Sequence[Step], count: int, splits: int) -> Mapping[int
     for step in (step for step in reversed(steps) if id(step) in needed):
         for side in step.broadcast:
             needed[id(side)] = math.inf
-        own = needed[id(step)] if step.reducer is None else math.inf
-        for given in inputs_in(step.inputs) if own == math.inf else _first_inputs(step, splits):
-            if isinstance(given.path, Step):
-                operations = _chain(given.mapper or step.mapper).operations
-                ahead = sum(one.reads_ahead for one in operations)
-                needed[id(given.path)] = max(needed.get(id(given.path), 0), own + ahead)
+        wanted = needed[id(step)] if step.reducer is None else math.inf
+        for source in inputs_in(step.inputs) if wanted == math.inf else _first_inputs(step, splits):
+            if isinstance(source.path, Step):
+                operations = _chain(source.mapper or step.mapper).operations
+                ahead = sum(op.reads_ahead for op in operations)
+                needed[id(source.path)] = max(needed.get(id(source.path), 0), wanted + ahead)
     return needed
 
 
@@ -112,8 +112,8 @@ def _first_inputs(step: Step, splits: int) -> list[Input]:
     """
     gap = Input(sources.range_input(1, None), mapper=Chain("map_all", [_Postponed()]))
     return [
-        gap if place >= splits and isinstance(given.path, Step) else given
-        for place, given in enumerate(inputs_in(step.inputs))
+        gap if place >= splits and isinstance(source.path, Step) else source
+        for place, source in enumerate(inputs_in(step.inputs))
     ]
 
 
@@ -126,13 +126,13 @@ def _with_limits(step: Step, items: int, splits: int, earlier: Mapping[int, Step
         reducer = _chain(step.reducer)
         return replace(step, reducer=reducer.between([], [_Limit(items)]))
 
-    def mapper_for(given: Input) -> Chain:
-        first = [_StopAtGap()] if id(given.path) in earlier else []
-        return _chain(given.mapper or step.mapper).between(first, [_Limit(items, splits)])
+    def mapper_for(source: Input) -> Chain:
+        first = [_StopAtGap()] if id(source.path) in earlier else []
+        return _chain(source.mapper or step.mapper).between(first, [_Limit(items, splits)])
 
     inputs = [
-        replace(given, path=earlier.get(id(given.path), given.path), mapper=mapper_for(given))
-        for given in _first_inputs(step, splits)
+        replace(source, path=earlier.get(id(source.path), source.path), mapper=mapper_for(source))
+        for source in _first_inputs(step, splits)
     ]
     return replace(step, inputs=inputs, max_splits=splits)
 
