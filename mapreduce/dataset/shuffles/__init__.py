@@ -1,1 +1,1 @@
-"""Operations that work together across tasks: aggregates, joins and positions."""
+"""Operations that span tasks: aggregates, joins and positions. Start with `aggregation`."""

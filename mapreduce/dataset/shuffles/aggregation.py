@@ -50,22 +50,24 @@ from mapreduce.values.snapshots import IMMUTABLE, snapshot
 BLOCK_ITEMS = 8192
 
 TALLY_ROWS = 16
-"""So many partial results with a `Tally` are in memory at a time."""
+"""How many partial results are merged at a time if they contain a `Tally`, which can be large."""
 
 Asked = str | tuple[Function | str, str] | tuple[Function | str, str, float]
-"""The name of a fold over the items themselves, or a field or function and that name. After
-"quantile" comes a share from 0 to 1."""
+"""One result argument of `aggregate`: "count", ("price", "sum") or ("price", "quantile", 0.9).
+
+A bare name aggregates the items themselves. A function may be given instead of a field.
+"""
 Key = Function | str | Sequence[str] | None
 
 
 class _Fold(NamedTuple):
     partial: Callable[[Sequence[Any]], Any]
-    """Of values, or of partial results; at least one."""
+    """Combines one or more values, or partial results, into a partial result."""
     final: Callable[[Sequence[Any]], Any]
 
 
 def _total(of_any: Callable[[Iterable[Any]], Any], values: Sequence[Any]) -> Any:
-    """Python's own sum of integers is exact, and many times as fast as `of_any`."""
+    """Sum with `of_any`, except for integers, whose built-in sum is exact and much faster."""
     return sum(values) if _are_integers(map(type, values)) else of_any(values)
 
 
@@ -85,11 +87,11 @@ _FOLDS = {
 }
 _QUANTILE = "quantile"
 _IN_TABLES = frozenset(["count", "count_distinct", "sum", "mean", "min", "max"])
-"""Those of `columnar.folds`."""
+"""The aggregates that `columnar.folds` implements for Arrow tables."""
 
 
 def _fold(name: str) -> _Fold:
-    """The name of a quantile is followed by its share, as in "quantile 0.9"."""
+    """Look up an aggregate by name. A quantile's name includes its fraction: "quantile 0.9"."""
     if name in _FOLDS:
         return _FOLDS[name]
     share = float(name.removeprefix(_QUANTILE))
@@ -99,7 +101,7 @@ def _fold(name: str) -> _Fold:
 class _Column(NamedTuple):
     name: str
     of: Function | None
-    """None: the item itself."""
+    """The function that extracts the value to aggregate, or None to use the item itself."""
     fold: str
 
     def value(self, item: Any) -> Any:
@@ -120,7 +122,10 @@ class _Column(NamedTuple):
         return value if type(value) in IMMUTABLE else snapshot(value)
 
     def result_type(self, kind: str) -> str:
-        """For values of the exact type `kind`. Without a hint, a column is written wider."""
+        """Return the aggregate's column type, given the type `kind` of its input values.
+
+        Unless it also has a type hint, the column is written with a wider type.
+        """
         is_integer = kind.startswith(("int", "uint", "bool"))
         is_float = kind in ("halffloat", "float", "double")
         is_decimal = kind.startswith("decimal")
@@ -139,7 +144,7 @@ class _Column(NamedTuple):
 
 
 def operations_for(key: Key, results: Mapping[str, Asked]) -> tuple[Operation, Operation]:
-    """What runs before and after the shuffle. Raises `JobError` for bad arguments."""
+    """Check `aggregate`'s arguments, and return its map-side and reduce-side operations."""
     if key is None or callable(key):
         keys = {} if key is None else {"key": key}
     else:
@@ -178,7 +183,7 @@ def _column(name: str, wanted: Asked) -> _Column:
 
 @dataclass(frozen=True)
 class PartialRows(MakesKeys):
-    """For each block of items, pairs of a key and its partial results."""
+    """The map side of `aggregate`: yields (key, partial results) for each block of items."""
 
     keys: tuple[Function, ...]
     columns: tuple[_Column, ...]
@@ -209,7 +214,7 @@ class PartialRows(MakesKeys):
         return tuple(field for field, fold in self._fields()[1] if field and fold in ("min", "max"))
 
     def columns_after(self, columns: Columns) -> Columns:
-        """Those of the final rows."""
+        """Return the columns that the final rows will have after the shuffle."""
         keys = {
             key.name if type(key) is Field else "key": type_of(key, columns) for key in self.keys
         }
@@ -224,7 +229,8 @@ class PartialRows(MakesKeys):
     def of_table(self, table: ItemTable) -> ItemTable:
         keys, results = self._fields()
         row = table.row(field for field, _ in results if field is not None)
-        # Each distinct value gets a pair of its own: all of a group might be too large for one.
+        # For count_distinct, emit a pair per distinct value, because all of a group's values
+        # might be too large for a single pair.
         counted = [str(field) for field, fold in results if fold == "count_distinct"]
         finer_key = *key_columns(table, keys), *key_columns(table, counted, allows_nan=True)
         groups = columnar.groups.Groups(table.with_layout(finer_key))
@@ -236,7 +242,7 @@ class PartialRows(MakesKeys):
         return ItemTable.of((groups.keys.layout[: len(keys)], tuple(partials)), groups.count)
 
     def _fields(self) -> tuple[list[str], list[tuple[str | None, str]]]:
-        """The fields of the key, and the field and fold of each result."""
+        """Return the key's field names, and each result's input field and aggregate name."""
         keys = [name for key in self.keys for name in names_in(key)]
         return keys, [(next(iter(names_in(one.of)), None), one.fold) for one in self.columns]
 
@@ -267,11 +273,16 @@ class PartialRows(MakesKeys):
 
 @dataclass(frozen=True)
 class FinalRows(Operation):
+    """The reduce side of `aggregate`: merges each key's partial results into one row."""
+
     key_names: tuple[str, ...]
     folds: tuple[tuple[str, str], ...]
-    """The name of each result, and that of its fold."""
+    """Each result's name and aggregate, such as ("total", "sum")."""
     inherited: tuple[str, ...] | None = None
-    """The fields that are from those of their name. None: functions may have returned any."""
+    """The output fields that may keep the type hint of the input field with the same name.
+
+    None means any field, because a user's function computes keys or values.
+    """
 
     @property
     def label(self) -> str:

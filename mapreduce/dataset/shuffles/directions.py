@@ -11,7 +11,7 @@ from mapreduce.values.canonical import comparable
 
 
 def options_for(key: object, reverse: object) -> dict[str, Any]:
-    """The options of the step that sorts. Raises `JobError` unless a list fits the key."""
+    """Return the step options for `sort`'s `reverse`, which is one flag or one per key field."""
     if not isinstance(reverse, list | tuple):
         return {"descending": reverse}
     count = len(key) if isinstance(key, list | tuple) else 1 if isinstance(key, str) else None
@@ -27,7 +27,7 @@ def options_for(key: object, reverse: object) -> dict[str, Any]:
 
 @dataclass(frozen=True)
 class _Directed:
-    """Returns what a key is sorted by."""
+    """A sort key function that reverses the order of selected elements of a tuple."""
 
     reverse: tuple[bool, ...]
 

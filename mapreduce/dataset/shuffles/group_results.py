@@ -1,4 +1,4 @@
-"""What the function of `map_groups(by=)` may return."""
+"""Checks and normalizes the values that the function of `map_groups(by=)` returns."""
 
 import sys
 from typing import Any
@@ -13,8 +13,9 @@ TABLE = "table"
 
 
 def checked(result: Any) -> Any:
-    """None, items, a table or a dict of columns. A data frame is copied, because it waits for those
-    of the next groups.
+    """Normalize a group's result to None, an iterable of items, a table or a dict of columns.
+
+    A DataFrame is copied, because it is buffered while the function runs on later groups.
 
     >>> checked({"shop": "a", "sold": 3}), checked({"sold": [1, 2]})
     ([{'shop': 'a', 'sold': 3}], {'sold': [1, 2]})
@@ -36,7 +37,10 @@ def checked(result: Any) -> Any:
 
 
 def kind_of(result: Any) -> object:
-    """`ITEMS` or `TABLE`; for data frames, a value that is equal if they can be concatenated."""
+    """Classify a result as `ITEMS` or `TABLE`, or a DataFrame by what it can be joined with.
+
+    DataFrames of equal kind can be concatenated.
+    """
     if tabular.is_pandas(result):
         return group_frames().kind_of(result)
     return TABLE if isinstance(result, dict) or tabular.is_table(result) else ITEMS
@@ -59,14 +63,14 @@ def _is_scalar(value: Any) -> bool:
 
 
 def _as_python(value: Any) -> Any:
-    """The sum of a column is a scalar of numpy or pyarrow, and should be as in a returned table."""
+    """Convert a numpy or Arrow scalar, such as a column's sum, to a plain Python value."""
     if _is_a(value, "pyarrow", "Scalar"):
         return value.as_py()
     if _is_a(value, "numpy", "generic"):
-        return value if value.dtype.kind in "mM" else value.item()  # which makes times integers
+        return value if value.dtype.kind in "mM" else value.item()  # `item` may turn times to ints
     return None if tabular.is_missing(value) else value
 
 
 def _is_a(value: object, library: str, name: str) -> bool:
-    """Without importing the library."""
+    """Return whether `value` is an instance of `library.name`, without importing the library."""
     return isinstance(value, getattr(sys.modules.get(library), name, ()))

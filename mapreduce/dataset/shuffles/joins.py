@@ -1,5 +1,4 @@
-"""Two ways to join pairs: through the shuffle, or by looking keys up in a small side that every
-task gets."""
+"""Joins of (key, value) pairs: a reduce-side merge join, and a broadcast lookup join."""
 
 import itertools
 import pickle
@@ -37,25 +36,28 @@ from mapreduce.values.snapshots import IMMUTABLE, snapshot
 
 How = Literal["inner", "left", "outer"]
 Derived = Literal["right", "semi", "anti"]
-"""Joins that are made of the others."""
+"""The kinds of join that are implemented in terms of those in `How`."""
 
 BLOCK_VALUES = 1024
-"""So many values of each side of a key are in memory at a time; fewer if they are large."""
+"""The maximum number of one key's values that a merge join holds in memory for each side."""
 BROADCAST_BYTES = 32 << 20
-"""Of a small side, so many pickled bytes stay in memory."""
+"""How many pickled bytes of an automatically broadcast join side are kept in memory."""
 _MISSING = (None,)
 
 
 @dataclass(frozen=True)
 class _Unmatched:
-    """Stands in the shuffle for a key with NaN, which equals no key of the other side."""
+    """A shuffle key that replaces a key containing NaN, so it never matches the other side."""
 
     is_left: bool
     pickled: bytes
 
 
 class InJoin(KeepsRows):
-    """Its results are pairs. The columns of the sides of `join(on=)` pass under their own marks."""
+    """An operation inside a join, whose results are pairs without known columns.
+
+    For `join(on=)`, each side's columns are tracked separately; see `exact_columns.LEFT`.
+    """
 
     def columns_after(self, columns: Columns) -> Columns:
         return UNKNOWN
@@ -90,8 +92,10 @@ class Tag(InJoin, MakesKeys):
 
 @dataclass(frozen=True)
 class MergeJoin(InJoin):
-    """Joins groups in which all values of the right side come first. These are kept, on the disk
-    if they are many, and those of the left side stream past them."""
+    """A reduce-side join, which relies on each key's right values arriving before its left ones.
+
+    Right values are buffered, on disk if there are many, and left values stream past them.
+    """
 
     how: How
     may_grow = True
@@ -105,7 +109,7 @@ class MergeJoin(InJoin):
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         spilled = _SpilledBlocks(context)
         batcher = Batcher()
-        unmatched: tuple[list[Any], list[Any]] = [], []  # the first right and left keys
+        unmatched: tuple[list[Any], list[Any]] = [], []  # sample keys: (right only, left only)
         has_match = False
         for given, values in items:
             key = pickle.loads(given.pickled) if type(given) is _Unmatched else given
@@ -180,15 +184,18 @@ class _SpilledBlocks:
 
 @dataclass(frozen=True)
 class UsesSmallSide(Operation):
-    """An operation that looks into its step's broadcast number `index`."""
+    """An operation that reads a broadcast. `index` selects it among its step's broadcasts."""
 
     index: int = field(default=0, kw_only=True)
 
 
 @dataclass(frozen=True)
 class LookupJoin(UsesSmallSide, InJoin):
-    """Joins pairs with the small side. If the user has not chosen it, it `may_spill`: functions can
-    have made it far larger than its sources."""
+    """A map-side join that looks each key up in the broadcast small side.
+
+    `may_spill` lets that side overflow to disk. It is set unless the user asked for the
+    broadcast, because functions may have made the side far larger than was estimated.
+    """
 
     how: How
     small_is_left: bool
@@ -219,7 +226,7 @@ class LookupJoin(UsesSmallSide, InJoin):
             match item:
                 case key, value:
                     for other in find(key if type(key) in CANONICAL else canonical(key), missing):
-                        if type(other) not in IMMUTABLE:  # later tasks get the same objects
+                        if type(other) not in IMMUTABLE:  # copy: later tasks share the broadcast
                             other = snapshot(other)
                         yield key, (other, value) if small_is_left else (value, other)
                 case _:
@@ -241,13 +248,16 @@ class LookupJoin(UsesSmallSide, InJoin):
             matches = columnar.joins.look_up(table, others, self.how, budget_bytes)
             return map(Swap().of_table, matches) if self.small_is_left else matches
 
-        # Each call groups the keys of the small side too, so it should get at least as many.
+        # Each lookup regroups the small side's keys, so amortize that over at least as many rows.
         tables = items if pairs is None else items.gather(FOLD_SHARE, pairs.size)
         return tables.flat_map(join, lambda rows: self.apply(rows, context))
 
     def _with_rows(self, small: Any, table: ItemTable) -> list[ItemTable]:
-        """A small side of rows will do where all pairs find the same: if it is empty, or if they
-        have one key, as for the names of fields in `row_joins`."""
+        """Join a table with a small side that is not in table form.
+
+        This works only if all rows have the same matches: the small side is empty, or the key
+        is constant, as when `row_joins` attaches field names. Otherwise it raises `NeedsRows`.
+        """
         key, value = table.pair()
         if small and type(key) is not Same:
             raise NeedsRows("the small side of a join has rows, or is too large for a table")
@@ -256,7 +266,7 @@ class LookupJoin(UsesSmallSide, InJoin):
 
 
 class SmallSide(ExpectPairs, InJoin):
-    """The pairs that can match."""
+    """Prepares a join's small side for broadcast, dropping NaN keys, which can't match."""
 
     on_tables = OnTables.GAINS
 
@@ -272,7 +282,7 @@ class SmallSide(ExpectPairs, InJoin):
 
 
 class Swap(InJoin):
-    """Makes a right join of the left join of the other side."""
+    """Swaps the two values of joined pairs, which turns a mirrored left join into a right join."""
 
     completes_join = True
     on_tables = OnTables.GAINS
@@ -286,7 +296,7 @@ class Swap(InJoin):
 
 
 class MarkKeys(Operation):
-    """Pairs of each key and True, for `WithMatch`."""
+    """Replaces each value by True, because semi and anti joins need only the right side's keys."""
 
     on_tables = OnTables.FOLDS
 
@@ -311,7 +321,7 @@ class MarkKeys(Operation):
 
 @dataclass(frozen=True)
 class WithMatch(InJoin):
-    """Of a left join with marked keys, the left pairs that have a match, or those that don't."""
+    """Completes a semi join (`has_match`) or an anti join by filtering a left join's results."""
 
     has_match: bool
     completes_join = True

@@ -11,7 +11,7 @@ from mapreduce.api import Context
 from mapreduce.errors import is_pair
 
 SAMPLE_KEYS = 100
-"""A task looks at so many keys of a side that streams past."""
+"""How many keys of a join side each task samples to check their types."""
 _KINDS: dict[type, str] = {
     str: "str",
     numbers.Number: "number",
@@ -25,7 +25,7 @@ _KINDS: dict[type, str] = {
 
 
 def kind_of(key: Any) -> str:
-    """Keys of different kinds are never equal. "" if the key does not tell.
+    """Name a key's type category, or return "" if unknown. Different categories never match.
 
     >>> kind_of((1.5, "a")), kind_of((1, None))
     ('(number, str)', '')
@@ -38,7 +38,7 @@ def kind_of(key: Any) -> str:
 
 
 def compare(sample: Iterable[Any], others: Iterable[Any], context: Context) -> None:
-    """Warn if no key in the `sample` of one side is of the kind of a key of the other side."""
+    """Warn if the `sample` keys of one join side share no type category with the other side."""
     own = set(filter(None, map(kind_of, sample)))
     other = ""
     for other in filter(None, map(kind_of, others if own else ())):
@@ -54,7 +54,7 @@ def compare(sample: Iterable[Any], others: Iterable[Any], context: Context) -> N
 
 
 def watched(pairs: Iterable[Any], others: Iterable[Any], context: Context) -> Iterator[Any]:
-    """The same pairs. Their first keys are compared with the keys `others`."""
+    """Pass pairs through, warning if the types of their first keys can't match `others`."""
     rest = iter(pairs)
 
     def first() -> Iterator[Any]:

@@ -1,11 +1,11 @@
 """`per_task`: an operation whose tasks are sized by items, and not by bytes. It takes three steps.
 
-    1. The tasks that compute its items store them in *portions*, a file for each.
+    1. The tasks that compute the operation's input store it in *portions*, one file each.
     2. A task for each portion calls the function, and stores the results.
     3. The rest of the pipeline reads the results, in tasks that are sized by bytes again.
 
-A portion has the items of only one earlier task, and is named after that task's split. So no other
-split can move its borders, or change its random numbers and its fingerprint for reuse.
+A portion contains items of only one earlier task, and is named after that task's split. So no
+other split can affect the portion's boundaries, random numbers or fingerprint for reuse.
 """
 
 from collections.abc import Iterator
@@ -18,7 +18,7 @@ from mapreduce.dataset.base.records import Pack
 
 @dataclass(frozen=True)
 class ToPortions(Pack):
-    """Ends the first step. The engine cuts its records: see `StepSpec.portion_records`."""
+    """Packs items, which the engine cuts into portions; see `StepSpec.portion_records`."""
 
     per_task: int
 
@@ -28,7 +28,7 @@ class ToPortions(Pack):
 
 
 class GroupsAsItems(KeepsRows):
-    """Each group of a reduce task as one item that can be stored."""
+    """Turns each group of a reduce task into a (key, list of values) item that can be stored."""
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         return ((key, list(values)) for key, values in items)

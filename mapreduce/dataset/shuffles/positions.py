@@ -1,11 +1,11 @@
-"""Operations that need the position of each item in the whole dataset: `zip_with_index`,
-`repartition`, and files of a size.
+"""Operations that need each item's position: `zip_with_index`, `repartition` and `file_size`.
 
-No task knows how many items the others have. So there are three steps:
+Here a *run* is the sequence of items that one task computed. No task knows the lengths of the
+other runs, so there are three steps:
 
-    Number     stores the items, each with its *run*, the task that computed it, and its index there
-    Measure    counts the items of each run; that is small, and is broadcast
-    a `Place`  reads the stored items again, and adds the sizes of the runs before
+    Number     stores each item with its run and its index in that run
+    Measure    counts the items of each run; these counts are broadcast
+    a `Place`  reads the stored items again, and adds the sizes of the earlier runs
 """
 
 import itertools
@@ -34,7 +34,7 @@ FILES_LIMIT = 10_000
 
 
 class Number(KeepsRows):
-    """Records ((run, index), item)."""
+    """Yields ((the task's split, the item's index in this task), item) for each item."""
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         return zip(zip(itertools.repeat(context.split), itertools.count()), items)
@@ -42,8 +42,10 @@ class Number(KeepsRows):
 
 @dataclass(frozen=True)
 class Measure(Operation):
-    """Records (run, (items, bytes)). The bytes are those that `writer` and `output_format` make of
-    the items; 0 without a writer."""
+    """Yields (split, (item count, bytes)) for the items that each `Number` task has stored.
+
+    The bytes are the items' size in `output_format`, or 0 without a `writer`.
+    """
 
     writer: Operation | None = None
     output_format: str = ""
@@ -74,16 +76,16 @@ class Measure(Operation):
 
 
 class _Run(NamedTuple):
-    """The items of one task, and those before them."""
+    """The offset and length of one task's items within the dataset, in items and in bytes."""
 
     start: int
-    count: int  # type: ignore[assignment]  # the method of tuples is not needed
+    count: int  # type: ignore[assignment]  # shadows `tuple.count`, which is not needed
     start_bytes: int
     size_bytes: int
 
 
 class Place(UsesSmallSide, ABC):
-    """Begins the third step."""
+    """An operation that derives each item's global position from broadcast per-task counts."""
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         runs = {}
@@ -101,7 +103,11 @@ class Place(UsesSmallSide, ABC):
     def pairs(
         self, placed: Iterator[tuple[_Run, int, Any]], whole: _Run, context: Context
     ) -> Iterator[Pair]:
-        """The results for items that come with their run and their index in it."""
+        """Yield the results for (range, index, item) triples.
+
+        The range is that of the task that computed the item, and the index is relative to it.
+        `whole` is the range of the entire dataset.
+        """
 
 
 class WithIndex(Place):
@@ -116,7 +122,7 @@ class WithIndex(Place):
 
 
 class ToParts(Place, KeepsRows):
-    """Pairs of the key (reducer,) and an item. Each reducer gets equally many neighbours."""
+    """Keys each item by (reducer,), so each reducer gets an equal range of consecutive items."""
 
     @property
     def label(self) -> str:
@@ -131,8 +137,10 @@ class ToParts(Place, KeepsRows):
 
 @dataclass(frozen=True)
 class ToFiles(Place, KeepsRows):
-    """Pairs of the key (reducer, file) and an item. The files are as few as `file_bytes` allows,
-    and equally large if the items of a run are."""
+    """Keys each item by (reducer, file number), using as few files as `file_bytes` allows.
+
+    The files have equal sizes if the items that come from each task do.
+    """
 
     file_bytes: int
 
@@ -161,7 +169,7 @@ def reducer_of(key: tuple[int, ...]) -> int:
 
 @dataclass(frozen=True)
 class EachFile(KeepsRows):
-    """Passes the values of each group through `writer`, for a file of their own."""
+    """Writes each group's values to a separate file, converting them with `writer`."""
 
     writer: Operation
     looks_at = ALL

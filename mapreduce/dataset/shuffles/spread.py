@@ -1,4 +1,4 @@
-"""The results of `aggregate` that say how values are spread: "std", "count_distinct", quantiles.
+"""The aggregates that describe a distribution: "std", "count_distinct" and quantiles.
 
 All are exact, and leave out nulls. Each `partial` function takes values, or its own results.
 """
@@ -17,11 +17,11 @@ from mapreduce.errors import JobError
 from mapreduce.values.canonical import CANONICAL, canonical, comparable, has_nan
 
 _ROOT_BITS = 128
-"""A root with so many bits rounds to the right float."""
+"""The extra bits of precision in `std`'s integer square root, for correct rounding to float."""
 
 
 class Moments(NamedTuple):
-    """Stands for `size` numbers. The sums leave out NaN and infinities."""
+    """The count, sum and sum of squares of some numbers. The sums omit NaN and infinities."""
 
     size: int
     total: Fraction
@@ -30,7 +30,8 @@ class Moments(NamedTuple):
 
 
 def partial_moments(values: Iterable[Any]) -> Moments:
-    """Numerators are added for each denominator, which is far faster than to add fractions."""
+    """Combine numbers and earlier `Moments` into one exact `Moments`."""
+    # Summing numerators per denominator is far faster than adding fractions.
     size = 0
     are_finite = True
     totals = defaultdict[int, int](int)
@@ -58,7 +59,7 @@ def _sum(numerators: dict[int, int]) -> Fraction:
 
 
 def std(values: Iterable[Any]) -> float | None:
-    """The standard deviation of a sample, as from `statistics.stdev`; None for fewer than two.
+    """Return the sample standard deviation, or None for fewer than two values.
 
     >>> std([1e9 + 1, None, partial_moments([1e9 + 2, 1e9 + 3])]), std([5])
     (1.0, None)
@@ -71,7 +72,7 @@ def std(values: Iterable[Any]) -> float | None:
 
 
 def _number(result: str, value: Any) -> Any:
-    """Python's own number for a value; None for a null."""
+    """Convert a value to a standard Python number, or None if it is missing."""
     if type(value) not in CANONICAL and not isinstance(value, Decimal):
         value = canonical(value)
     if not isinstance(value, int | float | Decimal | Fraction | None):
@@ -83,14 +84,17 @@ def _number(result: str, value: Any) -> Any:
 
 
 class Tally(NamedTuple):
-    """Stands for values: how often each occurs. NaN is counted apart, as it equals nothing."""
+    """How often each value occurs. NaN is counted separately, because it equals nothing."""
 
     counts: Counter[Any]
     nans: int
 
 
 def partial_tally(values: Iterable[Any]) -> Tally:
-    """A first value that is a `Tally` is changed, because a copy would take as long as all else."""
+    """Combine values and earlier tallies into one `Tally`.
+
+    A leading `Tally` is updated in place, because copying it would double the cost.
+    """
     counts = Counter[Any]()
     nans = 0
     for value in values:
@@ -116,7 +120,8 @@ def partial_tally(values: Iterable[Any]) -> Tally:
 
 
 def count_distinct(values: Iterable[Any]) -> int:
-    """
+    """Count the distinct non-null values, treating all NaNs as one value.
+
     >>> count_distinct([1, 1.0, None, "1", math.nan, float("nan")])
     3
     """
@@ -125,8 +130,9 @@ def count_distinct(values: Iterable[Any]) -> int:
 
 
 def quantile(share: float, values: Iterable[Any]) -> float | None:
-    """The value that `share` of the others are below. Between two values it is interpolated
-    linearly, as by numpy and by SQL's percentile_cont. NaN is greater than all other numbers.
+    """Return the quantile at `share`, a fraction from 0 to 1, or None if there are no values.
+
+    It is interpolated linearly, as by numpy and SQL's percentile_cont. NaN sorts last.
 
     >>> quantile(0.5, [4, 1, None, 2, 3]), quantile(0.9, range(11)), quantile(0.5, [])
     (2.5, 9.0, None)

@@ -1,4 +1,4 @@
-"""`MergeJoin` for a range of keys whose pairs are in tables."""
+"""The columnar implementation of `MergeJoin`, which joins a range of keys at a time."""
 
 import contextlib
 import itertools
@@ -16,14 +16,14 @@ _NO_VALUES = ItemTable.of(Same(None), 0)
 
 @dataclass(frozen=True)
 class RangeJoin:
-    """The pairs have the values (is_left, value), and those of the right side come first."""
+    """Joins a key range's tables. Their values are (is_left, value), with the right side first."""
 
     how: str
     block_values: int
     context: Context
 
     def __call__(self, keys: KeyRange) -> Iterator[ItemTable]:
-        _keys(keys.kinds), _sides(keys.kinds)  # so NeedsRows is raised before anything is read
+        _keys(keys.kinds), _sides(keys.kinds)  # check schemas: raise `NeedsRows` before reading
         if keys.is_one_key:
             return self._of_one_key(keys)
         tables = list(keys.tables)
@@ -42,7 +42,7 @@ class RangeJoin:
             yield from self._join(tables, groups, keys.portion_bytes)
 
     def _meetings(self, keys: KeyRange) -> Iterator[list[ItemTable]]:
-        """Each block of right pairs with each of left ones; alone if the other side has none."""
+        """Yield every [right block, left block] combination; single blocks if a side is empty."""
         with contextlib.closing(KeptTables(keys.options.scratch)) as rights:
             for is_left, tables in itertools.groupby(keys.in_order(), _is_left):
                 if not is_left:
@@ -56,7 +56,7 @@ class RangeJoin:
     def _blocks(self, tables: Iterable[ItemTable]) -> Iterator[ItemTable]:
         stream = TableStream(tables, self.context).batch(self.block_values, batching.BATCH_BYTES)
         for block in stream.parts:
-            assert isinstance(block, ItemTable)  # the kinds were checked
+            assert isinstance(block, ItemTable)  # `__call__` has checked the tables' schemas
             yield block
 
 
@@ -69,7 +69,7 @@ def _keys(tables: Iterable[ItemTable]) -> ItemTable:
 
 
 def _sides(tables: Iterable[ItemTable]) -> list[ItemTable]:
-    """The right values and the left ones, without their tags."""
+    """Return a table of the right values and one of the left values, without `is_left` tags."""
     sides: tuple[list[ItemTable], ...] = [], []
     for pairs in tables:
         sides[_is_left(pairs)].append(pairs.values.values)

@@ -29,11 +29,11 @@ from mapreduce.errors import JobError
 from mapreduce.values.canonical import comparable
 
 MOST_FRAMES = 256
-"""At most so many results are converted together; fewer if they are large."""
+"""The maximum number of returned DataFrames that are converted to Arrow together."""
 
 
 class _Neighbours(NamedTuple):
-    """Some whole groups, one after the other in a `pyarrow.Table`; or one group as a list."""
+    """Consecutive whole groups in one `pyarrow.Table`, or a single group as a list."""
 
     rows: Any
     keys: Iterable[Any]
@@ -42,7 +42,7 @@ class _Neighbours(NamedTuple):
 
 @dataclass(frozen=True)
 class MapWholeGroups(Call, MakesTimes):
-    """Its items are the groups of a reduce task."""
+    """Calls the user's function with the key and all rows of each group in a reduce task."""
 
     sort: Field | None
     batch_format: str
@@ -70,7 +70,7 @@ class MapWholeGroups(Call, MakesTimes):
         results = TableStream(parts, context)
         return iter(results) if self.batch_format == "list" else results
 
-    # The groups
+    # Building the groups that the function receives
 
     def _of_rows(self, key: Any, values: Items, types: KnownTypes, context: Context) -> _Neighbours:
         try:
@@ -81,7 +81,7 @@ class MapWholeGroups(Call, MakesTimes):
                 plain = [tabular.plain(tabular.as_row(row)) for row in rows]
                 table = row_tables().table_of(plain, types.text)
                 rows = empty_times().typed(table, types.text)
-        except (JobError, MemoryError, TypeError) as error:  # others are the shuffle's
+        except (JobError, MemoryError, TypeError) as error:  # other errors come from the shuffle
             fail(self.function, error, key, context, "key")
         return _Neighbours(rows, [key], [len(rows)])
 
@@ -107,7 +107,7 @@ class MapWholeGroups(Call, MakesTimes):
         return map(cut, columnar.vectors.portions(widths, keys.portion_bytes))
 
     def _in_format(self, some: _Neighbours) -> Items:
-        """Each group as the function gets it."""
+        """Yield each group in the batch format that the user's function expects."""
         if self.batch_format == "list":
             yield some.rows
         elif self.batch_format == "pandas":
@@ -117,10 +117,10 @@ class MapWholeGroups(Call, MakesTimes):
             for start, stop in itertools.pairwise(itertools.accumulate(some.sizes, initial=0)):
                 yield convert(some.rows[start:stop], in_pandas=self.in_pandas)
 
-    # Their results
+    # Calling the function and converting its results
 
     def _calls(self, some: _Neighbours, check: ResultCheck) -> Iterator[tuple[Any, Any]]:
-        """Each key with its `group_results.checked` result, if it has one."""
+        """Call the function for each group, and yield (key, result) unless the result is None."""
         groups = self._in_format(some)
         for key in some.keys:
             try:
@@ -158,7 +158,8 @@ class MapWholeGroups(Call, MakesTimes):
 
     def _convert(self, calls: list[tuple[Any, Any]], like: Any, context: Context) -> list[Any]:
         if len(calls) > 1:
-            with contextlib.suppress(JobError):  # alone they may fit, or else show the key
+            # If this fails, convert each result separately, which works or names the bad key.
+            with contextlib.suppress(JobError):
                 frame = sys.modules["pandas"].concat([one for _, one in calls], ignore_index=True)
                 return [row_tables().as_table(frame, like)]
         tables = []

@@ -1,1 +1,1 @@
-"""The operations that a task runs on its own items."""
+"""The `Dataset` operations that run within a single task. Start with `functions`."""

@@ -30,7 +30,7 @@ _RESULTS: dict[str, Callable[[Any, Any], Iterable[Any]]] = {
     "flat_map": lambda item, returned: items_in(returned),
     "map_batches": lambda batch, returned: items_of(returned),
 }
-"""The method of `Dataset` -> the items that result from a call."""
+"""For each `Dataset` method, a function that turns a call's argument and result into items."""
 
 
 @dataclass(frozen=True)
@@ -39,7 +39,7 @@ class Awaited(Retryable):
     function: Callable[[Any], Any]
     concurrency: int
     size: int = 0
-    """That of batches; 0: the function gets single items."""
+    """The batch size, or 0 if the function receives single items."""
     budget_bytes: int = 0
     may_grow = True  # an answer may be far larger than its request
 
@@ -56,7 +56,7 @@ class Awaited(Retryable):
         return awaiting.AHEAD * self.concurrency * max(1, self.size)
 
     def apply(self, items: Items, context: Context) -> Items:
-        # Calls run later, when the task may be in another file, and the item may have changed.
+        # Copy each item and record its file now, because both may change before its call runs.
         kept = map(snapshot, items)
         taken = lists(kept, self.size, self.budget_bytes) if self.size else kept
         requests = ((argument, context.input) for argument in taken)

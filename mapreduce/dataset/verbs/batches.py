@@ -35,22 +35,22 @@ DEFAULT_SIZE = 1024
 
 
 def limits(size: int | None) -> tuple[int, int]:
-    """The most items and bytes of a batch. A `size` that the user has chosen is the only limit."""
+    """Return a batch's item limit and byte limit. An explicit `size` disables the byte limit."""
     return (DEFAULT_SIZE, batching.BATCH_BYTES) if size is None else (size, 0)
 
 
 def lists(items: Items, size: int, budget_bytes: int = 0) -> Iterator[list[Any]]:
-    """Lists of `size` items; with a budget, of fewer if they are large."""
+    """Group items into lists of `size`, or shorter lists if they exceed `budget_bytes`."""
     if budget_bytes:
         yield from batching.batches(items, size, budget_bytes)
         return
-    items = itertools.chain(items)  # one pass: the values of a key warn of a second
+    items = itertools.chain(items)  # call `iter` only once: a key's values warn if re-iterated
     while batch := list(itertools.islice(items, size)):
         yield batch
 
 
 def items_of(returned: Any) -> Any:
-    """What a function has returned for a list. To iterate over a table would give its columns."""
+    """Return a batch function's result as items, converting a table or dict of columns to rows."""
     table = _table_in(returned)
     return returned if table is None else row_tables().rows_of(table)
 
@@ -62,15 +62,18 @@ def _table_in(returned: Any) -> Any:
 
 @dataclass(frozen=True)
 class MakesTimes(Operation):
-    """An operation that makes Python objects of the times in tables."""
+    """An operation that converts time columns of tables to Python objects."""
 
     in_pandas: bool = field(default=False, kw_only=True)
-    """True: with the types of pandas, as for times="pandas"."""
+    """True to use pandas' time types, as the option times="pandas" requests."""
 
     def _note(
         self, table: Any, types: KnownTypes, context: Context, vague: Iterable[str] = ()
     ) -> None:
-        """Add the types of a table that the user has made. Its `vague` columns are empty times."""
+        """Record the column types of a table that the user has made.
+
+        `vague` names time columns without values, whose time zone is therefore unknown.
+        """
         line = row_tables().line_of(table, in_pandas=self.in_pandas)
         if line.orders and hints_in(types.text).count("\n") >= MOST_LINES:
             line = line._replace(orders={})
@@ -80,7 +83,7 @@ class MakesTimes(Operation):
         context.returned_types.add(text)
 
     def _part_of(self, table: Any, context: Context) -> Part:
-        """The rows of a table that has any, if possible as an `ItemTable`."""
+        """Wrap a non-empty Arrow table as an `ItemTable` if possible; else iterate its rows."""
         try:
             return columnar.arrays.rows_in(table, in_pandas=self.in_pandas)
         except NeedsRows as reason:
@@ -116,7 +119,7 @@ class MapLists(Call, InBatches, MakesTimes, Retryable):
         return remembered.beside_tables(types)
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
-        """A table that is returned has its own types; other results keep those from before."""
+        """Call the function on each batch. Results keep the input's type hints, except tables."""
         check = ResultCheck(self.label, context)
         for batch, results in self._calls(lists(items, self.size, self.budget_bytes), context):
             try:
@@ -173,7 +176,7 @@ class ToTables(InBatches, KeepsRows):
 
 @dataclass(frozen=True)
 class FromFile(Operation):
-    """Tables that `input_format` has read, with the columns that `ToTables` would give them."""
+    """Passes on tables read directly from files, with the columns `ToTables` would give them."""
 
     input_format: str
     checks_strings: bool = False
@@ -187,7 +190,7 @@ class FromFile(Operation):
 
 
 class FromArrow(MakesTimes):
-    """The tables that `from_arrow` has encoded."""
+    """Decodes the tables that `Dataset.from_arrow` has serialized."""
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         from mapreduce.data.formats.arrow.table_frames import decoded  # it needs pyarrow
@@ -254,7 +257,7 @@ class ToRows(MakesTimes, KeepsRows):
         return itertools.chain.from_iterable(map(rows_of, items))
 
     def in_tables(self, items: Items, context: Context) -> TableStream:
-        """The same rows, for operations that keep tables."""
+        """Return the rows as a `TableStream`, for following operations that work on tables."""
         return TableStream(
             (self._part_of(table, context) for table in items if len(table)), context
         )
@@ -266,7 +269,7 @@ class Schemas(KeepsRows):
 
 
 class TablesToParquet(KeepsRows):
-    """Takes the place of `ToRows` at the end of a job, so that columns keep their types."""
+    """Writes tables to Parquet without converting them to rows, so columns keep their types."""
 
     def apply(self, items: Items, context: Context) -> Items:
         return Results(map(row_tables().as_pairs, items))

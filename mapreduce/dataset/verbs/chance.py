@@ -18,7 +18,7 @@ class Sample(KeepsRows):
     fraction: float
     seed: int
     depth: int
-    """Its place in the pipeline. A sample of a sample needs other numbers from the same seed."""
+    """The operation's depth in the pipeline, so that a sample of a sample draws other numbers."""
     looks_at = ALL
 
     @property
@@ -30,7 +30,7 @@ class Sample(KeepsRows):
         return True
 
     def apply(self, items: Items, context: Context) -> Items:
-        # Not the task's own generator: its seed depends on the job, so on the action.
+        # The task's own generator is seeded per job, so each action would get another sample.
         draw = Draws(f"{self.seed} {self.depth} {self.fraction}", context.split).of
         return (item for item in items if draw(item) < self.fraction)
 
@@ -39,7 +39,7 @@ class Sample(KeepsRows):
 class RandomKeys(KeepsRows):
     seed: int
     depth: int
-    """As for `Sample`."""
+    """The operation's depth in the pipeline, so that repeated shuffles draw other numbers."""
     looks_at = ALL
 
     @property
@@ -53,8 +53,10 @@ class RandomKeys(KeepsRows):
 
 @dataclass(frozen=True)
 class Part(KeepsRows):
-    """The items whose number is between two neighbouring `bounds`. The number depends on nothing
-    but an item's value, so the parts of a split are disjoint even if other jobs compute them."""
+    """One part of `Dataset.split`: the items whose hash lies between two adjacent `bounds`.
+
+    The hash depends only on an item's value, so parts are disjoint even across separate jobs.
+    """
 
     bounds: tuple[float, ...]
     index: int

@@ -32,7 +32,7 @@ class Expression(Protocol):
 
 
 def is_expression(value: object) -> bool:
-    """pyarrow is not imported here: an expression exists only if the program has imported it."""
+    """Return whether `value` is a pyarrow expression, without importing pyarrow."""
     return isinstance(value, getattr(sys.modules.get("pyarrow.compute"), "Expression", ()))
 
 
@@ -42,8 +42,10 @@ def filter_label(text: str) -> str:
 
 @dataclass(frozen=True, eq=False)
 class Where(KeepsRows):
-    """The items for which the condition is true. It sees the columns that `map_batches` would get
-    of their rows, with categories as their values."""
+    """Keeps the items for which a pyarrow expression is true.
+
+    The expression sees the same columns as `map_batches` would, with categoricals decoded.
+    """
 
     condition: Any
     holds = True

@@ -27,15 +27,18 @@ from mapreduce.engine.usercode import current
 from mapreduce.errors import JobError
 
 Types = Mapping[Any, Callable[[str], Any]]
-"""The name of a field, or in rows without names its index -> a type, or a function of the text."""
+"""Maps a field's name, or its index in headerless rows, to a type or a parsing function."""
 
 MOST_COLUMNS = 500
-"""More convert faster by rows: kernels take 0.2 ms for a column, and wide tables are short."""
+"""The number of columns above which converting row by row is faster than with Arrow.
+
+Arrow costs 0.2 ms per column of each table, and wide tables have few rows.
+"""
 
 _TRUTH = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 _WHOLE = re.compile(r"\s*([+-]?\d+)\.0*\s*")
 _REGIONAL = re.compile(r"[+-]?[\d. ]*\d,\d[\d.,]*|\d\d?[./]\d\d?[./]\d{2,4}\b.*")
-"""Such as 19,99 and 01.03.2024."""
+"""Matches numbers and dates in regional formats, such as 19,99 and 01.03.2024."""
 
 
 def _truth(text: str) -> bool:
@@ -45,7 +48,7 @@ def _truth(text: str) -> bool:
 
 
 def _integer(text: str) -> int:
-    """pandas writes the integers of a column with a gap as 3.0."""
+    """Parse an integer, also in the form 3.0, which pandas writes if values are missing."""
     try:
         return int(text)
     except ValueError:
@@ -59,7 +62,7 @@ _PARSERS: dict[Any, Callable[[str], Any]] = {
     bool: _truth,
     **{kind: kind.fromisoformat for kind in (date, datetime, time)},
 }
-"""For the types that don't parse all their texts when they are called."""
+"""String parsers for the types whose constructors don't parse all the forms that we accept."""
 _COLUMN_TYPES: dict[Any, str] = {
     int: "int64",
     float: "double",
@@ -78,9 +81,9 @@ class Typed(Operation):
     nulls: tuple[str, ...] = ()
     """The strings that stand for None in these fields, besides the empty one."""
     rejects: bool = False
-    """True if a row with a field that does not fit is rejected, instead of an error."""
+    """True to reject a row whose field can't be converted, instead of raising an error."""
     columns: tuple[str, ...] = ()
-    """Those of `read`, which are selected next. A row may lack them."""
+    """The `columns` argument of `read`. A row may lack these fields without an error."""
     non_string_nulls: tuple[str, ...] = ()
     """Further strings that stand for None, unless the type is `str` or a user's function."""
 
@@ -96,7 +99,7 @@ class Typed(Operation):
         return label_of("types", *self.types)
 
     def wanted(self, following: Wanted) -> Wanted:
-        """Its fields are checked even if nothing uses them, and a rejected row is kept whole."""
+        # Typed fields are validated even if unused later, and a rejected row is saved whole.
         if self.rejects and not self.columns:
             return ALL
         return following.plus(Wanted(tuple(self.types)))
@@ -179,7 +182,7 @@ class Typed(Operation):
         return table.with_layout(row).filter(columnar.parsing.all_but(places, table.size))
 
     def _convert_column(self, name: str, column: Column) -> tuple[Column, list[int]]:
-        """The new column, and the places of the texts that don't fit."""
+        """Return the converted column, and the indexes of the values that could not be parsed."""
         parse = _PARSERS.get(kind := self.types[name], kind)
         nulls = self._nulls_for(kind)
         if not columnar.parsing.is_text(column):
@@ -192,7 +195,7 @@ class Typed(Operation):
         return columnar.parsing.parse(name, texts, parse)
 
     def _convert(self, parse: Callable[[str], Any], nulls: Collection[str], value: Any) -> Any:
-        """As in `apply`, which saves the call."""
+        """Convert one value. `apply` inlines the same logic for speed."""
         is_empty = value is None or (value == "" and parse is not str)
         return None if is_empty or (text := str(value)) in nulls else parse(text)
 

@@ -1,4 +1,4 @@
-"""`map`, `filter` and their kin: the user's function gets each item.
+"""`map`, `filter` and the other operations that call a user's function for each item.
 
 The loops are written out, with a `try` that costs nothing until it catches: a shared helper would
 add a call for each item.
@@ -124,7 +124,7 @@ class Filter(ItemCall, KeepsRows):
 
 
 class ReturnsMany(Call, ABC):
-    """Its function returns any number of items, which may be the rows of a table."""
+    """An operation whose function returns any number of items, possibly as a table's rows."""
 
     may_grow = True
     aliasing = Aliasing.SHARED
@@ -141,7 +141,7 @@ class ReturnsMany(Call, ABC):
 
     @abstractmethod
     def results(self, items: Items, note: Function, context: Context) -> Items:
-        """The resulting items. `note` gets each result of the function that may be a table."""
+        """Return the output items, calling `note` on each function result that may be a table."""
 
 
 class FlatMap(ItemCall, ReturnsMany):
@@ -181,7 +181,10 @@ class FlatMap(ItemCall, ReturnsMany):
 def watched(
     results: Iterable[Any], function: object, item: Any, context: Context, noun: str = "item"
 ) -> Items:
-    """What `function` has returned for `item`. A generator runs, and may fail, while it is read."""
+    """Iterate over a function's results, blaming errors on `function` and `item`.
+
+    This is needed because a generator runs, and may fail, only while it is read.
+    """
     try:
         yield from results if type(results) in SAFE_TYPES else items_in(results)
     except Exception as error:
@@ -189,5 +192,5 @@ def watched(
 
 
 def items_in(results: Any) -> Iterable[Any]:
-    """The items that a function has returned. To iterate over a table would give its columns."""
+    """Return the items in a function's result: for a table, its rows rather than its columns."""
     return tabular.rows_of(results) if tabular.is_table(results) else guarded(results)

@@ -1,5 +1,4 @@
-"""The operations with which a reduce task begins. Their items are groups: a key, and an iterator
-over its values."""
+"""The first operations of a reduce task, whose inputs are (key, iterator of values) groups."""
 
 import functools
 import itertools
@@ -39,7 +38,7 @@ from mapreduce.values.partials import Partial
 
 @dataclass(frozen=True)
 class Aggregate(Operation):
-    """Pairs of each key and what `function` computes of all its values."""
+    """Yields (key, function(values)) for each group."""
 
     name: str
     function: Callable[[Items], Any]
@@ -65,7 +64,7 @@ class Aggregate(Operation):
 
     @property
     def on_tables(self) -> OnTables:
-        return OnTables.GAINS.only_if(self.key_fields)  # as for `count_by`
+        return OnTables.GAINS.only_if(self.key_fields)  # `count_by` with named fields
 
     def of_table(self, keys: KeyRange) -> ItemTable:
         pairs, groups = keys.grouped()
@@ -74,7 +73,7 @@ class Aggregate(Operation):
 
 
 class Fold(Call):
-    """Pairs of each key and its values, folded by the user's function of two values."""
+    """Yields each key with its values reduced by the user's two-argument function."""
 
     method = "fold"
 
@@ -116,7 +115,7 @@ def _items_of_group(results: Any) -> Iterable[Any]:
 
 
 class Keys(Operation):
-    """The pickles of stored jobs name it."""
+    """Yields each group's key. It is kept because the pickles of stored jobs refer to it."""
 
     def apply(self, items: Items, context: Context) -> Items:
         return map(operator.itemgetter(0), items)
@@ -129,7 +128,7 @@ class AllValues(KeepsRows):
         return itertools.chain.from_iterable(map(operator.itemgetter(1), items))
 
     def of_pairs(self, pairs: Iterator[Pair]) -> Items:
-        """The same results, from pairs that are sorted but not grouped."""
+        """Return the same values as `apply`, from pairs that are sorted but not grouped."""
         return map(operator.itemgetter(1), pairs)
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
@@ -143,7 +142,7 @@ class AllValues(KeepsRows):
 
 
 class OwnValues(AllValues):
-    """The items of which `OwnKeys` has made pairs."""
+    """Restores the items that `OwnKeys` encoded: a value of None means that the key is the item."""
 
     def apply(self, items: Items, context: Context) -> Items:
         return self.of_pairs((key, value) for key, values in items for value in values)
@@ -198,4 +197,4 @@ NAMED: dict[str, tuple[Callable[[Items], Any], Any]] = {
     "mean": (aggregates.mean, PartialMean),
     "list": (list, None),
 }
-"""The name of a reducer -> what it computes, and its combiner."""
+"""Maps the name of a built-in reducer to its aggregate function and its combiner."""

@@ -34,7 +34,7 @@ class _Conversion(NamedTuple):
     name: Any
     nulls: frozenset[str]
     parse: Callable[[str], Any] | None
-    """None for a string field."""
+    """The parser for the field's type, or None if the field remains a string."""
 
 
 @dataclass(frozen=True)

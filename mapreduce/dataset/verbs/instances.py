@@ -1,4 +1,4 @@
-"""A class in the place of a function: each process makes one object of it, and calls that."""
+"""Lets users pass a callable class as a function: each process creates and calls one instance."""
 
 import inspect
 from collections.abc import Callable
@@ -8,7 +8,7 @@ from mapreduce.engine.usercode.isolation.per_process import per_process
 
 
 def function_of(given: Any) -> Any:
-    """`given` itself, unless it is a class whose objects can be called, or a partial of one."""
+    """Wrap a class with `__call__`, or a partial of one; return anything else unchanged."""
     kind = getattr(given, "func", given)
     if not isinstance(kind, type) or not any("__call__" in vars(base) for base in kind.__mro__):
         return given
@@ -26,8 +26,8 @@ def _made(make: Callable[[], Any]) -> Any:
 class _Instance:
     def __init__(self, make: Callable[[], Any], kind: type) -> None:
         self._make = make
-        self.__qualname__ = kind.__qualname__  # for labels
-        self.__wrapped__ = kind.__call__  # for errors
+        self.__qualname__ = kind.__qualname__  # names the operation in `explain`
+        self.__wrapped__ = kind.__call__  # lets error messages point to the user's code
 
     def __call__(self, *given: Any) -> Any:
         return _made(self._make)(*given)

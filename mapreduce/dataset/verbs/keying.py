@@ -29,11 +29,11 @@ from mapreduce.errors import is_pair
 
 @dataclass(frozen=True)
 class KeyBy(KeepsRows, MakesKeys):
-    """Pairs of the key of an item and the item, for the user's call of `method`."""
+    """Yields (key, item) for each item. `method` names the user's call, such as "sort"."""
 
     method: str
     key: Function | None
-    """None: the item is its own key."""
+    """The key function, or None if each item is its own key."""
     sorted_by: Field | None = None
     """The fields by which `map_groups` sorts each group after the shuffle."""
 
@@ -72,7 +72,7 @@ class KeyBy(KeepsRows, MakesKeys):
 
     @property
     def on_tables(self) -> OnTables:
-        """The lists of `group_by` have rows."""
+        # `group_by` returns lists of rows, so it gains nothing from tables.
         return OnTables.GAINS.only_if(isinstance(self.key, Field) and self.method != "group_by")
 
     def of_table(self, table: ItemTable) -> ItemTable:
@@ -80,7 +80,7 @@ class KeyBy(KeepsRows, MakesKeys):
 
 
 class FirstBy(KeyBy):
-    """For `distinct`. Of a table it returns only what the combiner would keep."""
+    """Keys items for `distinct`. In a table, it keeps only the first row of each key."""
 
     @property
     def on_tables(self) -> OnTables:
@@ -91,7 +91,7 @@ class FirstBy(KeyBy):
 
 
 class CountBy(KeyBy):
-    """Pairs of the key of an item and 1."""
+    """Yields (key, 1) for each item, or (key, count) for each key in a table."""
 
     @property
     def on_tables(self) -> OnTables:
@@ -127,15 +127,18 @@ class CountBy(KeyBy):
 
 
 class OwnKeys(KeyBy):
-    """Like `KeyBy` without a function, but a text is not sent twice: its value is None. Only for
-    items of which nothing but a text equals a text, because a group keeps only its first key."""
+    """Uses each item as its own key, sending a string only once, as (string, None).
+
+    A group keeps only its first key, so this is valid only if no non-string item can compare
+    equal to a string.
+    """
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         return ((item, None if type(item) is str else item) for item in items)
 
 
 class OneKey(KeepsRows):
-    """Pairs that all meet in one group."""
+    """Gives all items the same key, so that they form a single group."""
 
     on_tables = OnTables.GAINS
 
@@ -148,7 +151,7 @@ class OneKey(KeepsRows):
 
 @dataclass(frozen=True)
 class ExpectPairs(MakesKeys):
-    """Explains the usual mistake, which shows in the first item. The shuffle checks the others."""
+    """Raises a clear error if the first item is not a pair. The shuffle checks the other items."""
 
     call: str
 
@@ -165,9 +168,9 @@ class ExpectPairs(MakesKeys):
 
 
 class Unchanged(KeepsRows):
-    """For items that are already what a shuffle takes or gives."""
+    """A no-op, for items that need no conversion before or after a shuffle."""
 
-    on_tables = OnTables.GAINS  # through the shuffle
+    on_tables = OnTables.GAINS  # the adjacent shuffle is faster with tables
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         return items

@@ -32,7 +32,7 @@ from mapreduce.values.snapshots import IMMUTABLE, snapshot
 
 
 def checked_names(method: str, given: Iterable[Any]) -> tuple[str, ...]:
-    """Different names, given one by one or as one list. Raises `JobError` for anything else.
+    """Return distinct field names, given separately or as one list; else raise `JobError`.
 
     >>> checked_names("select", ["id", "name"]), checked_names("select", [["id", "name"]])
     (('id', 'name'), ('id', 'name'))
@@ -58,7 +58,7 @@ def _lacks(method: str, names: Iterable[str], row: Row) -> JobError:
 
 @dataclass(frozen=True)
 class Select(Operation):
-    """Rows with only these fields, in this order."""
+    """Keeps only the named fields of each row, in the given order."""
 
     names: tuple[str, ...]
     on_tables = OnTables.PASSES
@@ -92,8 +92,10 @@ class Select(Operation):
 
 
 class SelectOrNone(Select):
-    """`read(columns=)`: a field that a row lacks is None. If no row has it, the name may be wrong,
-    so there is a warning."""
+    """Selects the fields of `read(columns=)`, using None for those that a row lacks.
+
+    It warns about a field that no row has, because the name may be wrong.
+    """
 
     @property
     def label(self) -> str:
@@ -135,7 +137,7 @@ class SelectOrNone(Select):
 
 
 def _warn_of(unseen: set[str], context: Context) -> Items:
-    """No items. When they are read, it warns of the fields that are still `unseen`."""
+    """Warn about fields still `unseen` when this empty generator is reached, after the rows."""
     context.shared_warnings += (
         f"no row has the field {name!r} that `columns` names, so it is always None"
         for name in sorted(unseen)
@@ -144,7 +146,7 @@ def _warn_of(unseen: set[str], context: Context) -> Items:
 
 
 def of_columns(columns: Iterable[str] | None) -> list[SelectOrNone]:
-    """The operations for this option of `read`."""
+    """Return the operations that implement the `columns` argument of `Dataset.read`."""
     if columns is None:
         return []
     return [
@@ -188,10 +190,10 @@ class Drop(Operation):
 
 @dataclass(frozen=True)
 class Rename(Operation):
-    """Fields get new names, and keep their places."""
+    """Renames fields, keeping their order."""
 
     names: Mapping[str, str]
-    """Old -> new."""
+    """Maps old field names to new ones."""
     method: str = "rename"
     on_tables = OnTables.PASSES
 
@@ -233,7 +235,7 @@ class Rename(Operation):
 
 
 def renaming(names: object) -> Rename:
-    """Raises `JobError` unless `names` maps names to different names."""
+    """Check the argument of `Dataset.rename`, and return its operation."""
     if not isinstance(names, Mapping):
         raise JobError(f'rename takes a dict such as {{"old": "new"}}, not {shown(names)}')
     return Rename(
@@ -241,21 +243,23 @@ def renaming(names: object) -> Rename:
     )
 
 
-# Equal rows --------------------------------------------------------------------------------------
+# Removing duplicate rows -------------------------------------------------------------------------
 
 
 _DICT = b"\0dict"
 
 
 class _RowKey(tuple[Any, ...]):
-    """A key that stands for a dict. The shuffle compares the tuple, and keeps the first of equal
-    keys, so `row` is the first of equal dicts."""
+    """A hashable key for a dict, which carries the original dict as `row`.
+
+    The shuffle keeps the first of equal keys, so a reducer sees the first of equal dicts.
+    """
 
     row: Row
 
 
 class DistinctKeys(KeepsRows, MakesKeys):
-    """Pairs of each item and 1. A dict, which can't be a key, gets a stand-in."""
+    """Yields (item, 1) for `distinct`, wrapping each dict in a hashable `_RowKey`."""
 
     on_tables = OnTables.FOLDS
     looks_at = ALL
@@ -274,7 +278,7 @@ class DistinctKeys(KeepsRows, MakesKeys):
                 yield item, 1
 
     def of_table(self, table: ItemTable) -> ItemTable:
-        """The stand-in is a plain tuple, so the row is the value."""
+        # A table's key is a plain tuple that can't carry its row, so the row is the value.
         if type(row := table.layout) is not dict:
             raise NeedsRows("distinct() has pairs, and names no field")
         names = sorted(row)
@@ -284,7 +288,10 @@ class DistinctKeys(KeepsRows, MakesKeys):
 
 
 def first_of(first: Any, _: Any) -> Any:
-    """The combiner. It may get rows and ones together, if a task goes back from tables to rows."""
+    """Keep the first value; this is the combiner of `distinct`.
+
+    A key's values may mix rows and the placeholder 1, if a task falls back from tables to rows.
+    """
     return first
 
 
@@ -298,7 +305,7 @@ class DistinctItems(FirstValues):
 
 
 def _frozen(value: Any) -> Any:
-    """A hashable form that is equal for equal values, whatever the order of a dict's fields."""
+    """Return a hashable form that is equal for equal values, whatever a dict's field order."""
     if type(value) in IMMUTABLE:
         return value
     if isinstance(value, dict):

@@ -1,4 +1,7 @@
-"""Reports which fields of its SQL expressions a task has seen (`mapreduce.api.sightings`)."""
+"""Detects misspelt fields in SQL expressions, by reporting which fields each task has seen.
+
+See `mapreduce.api.sightings` for how the reports of all tasks are combined.
+"""
 
 import contextlib
 import zlib
@@ -16,10 +19,13 @@ from mapreduce.errors import JobError
 
 
 class NameCheck:
-    """For one operation in one task. It reports after each batch, as a task may stop early."""
+    """Tracks which fields of one operation's SQL expressions occur in a task's rows.
+
+    It reports after each batch, because a task may stop early. `subject` must identify the
+    operation uniquely, and be the same in all tasks.
+    """
 
     def __init__(self, subject: str, expressions: Iterable[Expression], context: Context) -> None:
-        """`subject` is the same in all tasks that run the operation, and only in these."""
         self._named_by = {path: one for one in expressions for path in one.paths}
         self._search = Search(self._named_by)
         self._subject = f"{zlib.crc32(ascii(subject).encode()):08x}"
@@ -39,7 +45,7 @@ class NameCheck:
             self.look_at_rows([sql.input_types.example_row(columns)])
 
     def finish(self, schemas: Sequence[Columns]) -> None:
-        """After the last row. `schemas` are the exact columns of all rows."""
+        """Look for still-missing fields in the input's `schemas`, after the last row."""
         if not self._search.missing:
             return
         examples = list(map(sql.input_types.example_of_schema, schemas))
@@ -56,7 +62,7 @@ class NameCheck:
 
     @contextlib.contextmanager
     def suggesting(self) -> Iterator[None]:
-        """A misspelt name may fail at once, as in `year(dya)`."""
+        """Add "did you mean" to errors that a misspelt field may cause, as in `year(dya)`."""
         try:
             yield
         except JobError as error:
@@ -78,6 +84,6 @@ class NameCheck:
 
 
 def _tells_of(schema: Columns, path: Path) -> bool:
-    """True if exact columns show whether their rows have a path."""
+    """Return whether a schema is complete enough to show if its rows have the field `path`."""
     kinds = [kind for name, kind in schema.items() if lower(name) == path[0]]
     return (len(path) == 1 or NO_TYPE not in kinds) if kinds else OTHERS not in schema

@@ -32,7 +32,7 @@ from mapreduce.errors import JobError
 Values = Mapping[str, Any]
 
 BATCH_ROWS = 8192
-"""A call of DuckDB takes milliseconds, however few rows it has."""
+"""The rows per DuckDB call. Batches are large because even a tiny call takes milliseconds."""
 
 
 @dataclass(frozen=True)
@@ -41,8 +41,10 @@ class UsesSql(batches.MakesTimes):
 
     expressions: tuple[Expression, ...]
     occurrence: int = field(default=0, kw_only=True)
-    """Tells it from operations with the same `texts` elsewhere in the pipeline, whose rows may
-    have other fields. The compiler counts them."""
+    """A serial number, set by the compiler, among operations with the same SQL.
+
+    Their field names are checked separately, because their rows may have different fields.
+    """
     holds = True
     on_tables = OnTables.GAINS
 
@@ -96,7 +98,7 @@ class UsesSql(batches.MakesTimes):
 
     @property
     def orders(self) -> tuple[str, ...]:
-        """The ordered fields, in lower case."""
+        """The lower-case names of fields that the expressions compare by order, as with <."""
         return tuple(name for ordering in self._all_orderings() for name in ordering.fields)
 
     def orderings(self, names: Collection[str]) -> list[Ordering]:
@@ -118,7 +120,7 @@ class UsesSql(batches.MakesTimes):
         ]
 
     def _items_with(self, items: list[Any], results: Sequence[list[Any]]) -> Items:
-        """`results` has a list for each expression."""
+        """Return a batch's output items, given a list of per-item values for each expression."""
         raise NotImplementedError
 
     def _table_with(self, table: ItemTable, results: Sequence[Column]) -> ItemTable:
@@ -126,7 +128,7 @@ class UsesSql(batches.MakesTimes):
 
 
 class SqlFilter(UsesSql, KeepsRows):
-    """The items for which its one expression is true."""
+    """Keeps the items for which a SQL expression is true."""
 
     @property
     def label(self) -> str:
@@ -153,7 +155,7 @@ class SqlFilter(UsesSql, KeepsRows):
 @dataclass(frozen=True)
 class WithColumns(UsesSql):
     names: tuple[str, ...]
-    """Of the field for each expression. A field that is replaced keeps its place."""
+    """The output field of each expression. A replaced field keeps its position in the row."""
 
     @property
     def label(self) -> str:
@@ -186,9 +188,12 @@ class WithColumns(UsesSql):
 
 
 def _batches(items: Items) -> Items:
-    """The first is small: `take` may need no more, and each item may be slow to make."""
+    """Group items into batches for DuckDB.
+
+    The first batch is small, because `take` may need no more and items may be slow to compute.
+    """
     size, budget_bytes = batches.limits(None)
-    items = itertools.chain(items)  # one pass
+    items = itertools.chain(items)  # both calls below must share one iterator
     yield from batches.lists(itertools.islice(items, size), size, budget_bytes)
     yield from batches.lists(items, BATCH_ROWS, budget_bytes)
 

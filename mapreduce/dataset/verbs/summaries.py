@@ -1,4 +1,4 @@
-"""Operations that leave a few items of a task, or one: `top`, `limit`, `reduce` and `count`."""
+"""Operations that reduce a task's items to one or a few: `top`, `limit`, `reduce` and `count`."""
 
 import functools
 import heapq
@@ -32,7 +32,7 @@ from mapreduce.values.canonical import comparable
 
 @dataclass(frozen=True)
 class Top(KeepsRows):
-    """The largest items, in descending order."""
+    """Yields the `count` largest items, in descending order."""
 
     count: int
     key: Function | None
@@ -60,7 +60,7 @@ class Top(KeepsRows):
 
     def apply(self, items: Items, context: Context) -> Items:
         ranked = KeyBy("top", self.key).apply(items, context)
-        # Even for none it reads its input, whose column types an empty output keeps.
+        # Read the input even for a count of 0, so that the empty output has column types.
         largest = heapq.nlargest(self.count or 1, ranked, key=lambda pair: comparable(pair[0]))
         yield from (item for _, item in largest[: self.count])
 
@@ -91,7 +91,7 @@ class First(KeepsRows):
 
     def apply(self, items: Items, context: Context) -> Items:
         if not self.count:
-            next(items, None)  # so that its columns become known
+            next(items, None)  # read one item, so that the empty output has column types
         yield from itertools.islice(items, self.count)
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
@@ -113,7 +113,7 @@ class First(KeepsRows):
 
 
 class FoldItems(Call):
-    """One item, folded from all by the user's function of two; none if there is none."""
+    """Reduces all items to one with the user's function; yields nothing for an empty input."""
 
     method = "reduce"
     holds = True
@@ -130,7 +130,7 @@ class FoldItems(Call):
 
 
 class CountItems(Operation):
-    """One item: the number of items."""
+    """Yields the number of input items as its only item."""
 
     on_tables = OnTables.GAINS
 

@@ -1,4 +1,4 @@
-"""The last operation of a job that writes files: it makes of items what their format takes."""
+"""The final operations of `Dataset.write`, which convert items to the output format's records."""
 
 import functools
 from collections.abc import Callable, Iterator
@@ -34,13 +34,13 @@ _PLAIN = frozenset([str, int, float, bool])
 
 @dataclass(frozen=True)
 class Rows(KeepsRows):
-    """Records for a format that writes only their values: what `convert` makes of the items."""
+    """Yields (None, convert(item)) records, for formats that write only the values."""
 
     convert: Callable[[Any], Any] | None = None
     takes_tables: bool = False
     """True if a table can be written as it is, instead of its rows."""
     delimited: tuple[str, ...] | None = None
-    """Only for CSV and TSV: the fields that a table must have to be printed by columns."""
+    """For CSV and TSV, the fields to write from a table, or () for all; None for other formats."""
     looks_at = ALL
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
@@ -51,7 +51,7 @@ class Rows(KeepsRows):
         keeps_dicts = convert is None or convert is as_row
         for item in items:
             if keeps_dicts and type(item) is dict and has_plain_values(item):
-                yield None, item.copy()  # the same as below, without two calls
+                yield None, item.copy()  # a fast path with the same result as the `else` branch
             else:
                 yield None, plain(item if convert is None else convert(item))
 
@@ -72,7 +72,7 @@ class Rows(KeepsRows):
 
 @dataclass(frozen=True)
 class Lines(Operation):
-    """A line for each item. The fields of a tuple have a separator `between` them."""
+    """Formats each item as a line of text, joining a tuple's fields with `between`."""
 
     between: str
     none: str
@@ -106,13 +106,16 @@ class Lines(Operation):
 
 
 def _is_flat(value: Any) -> bool:
-    """True for most values that hold no array. To set numpy's options takes far longer."""
+    """Return whether a container holds only plain values, and so no numpy array.
+
+    This check is much faster than setting numpy's print options.
+    """
     parts = value.values() if type(value) is dict else value
     return type(value) in (tuple, list, dict) and are_plain(map(type, parts))
 
 
 def writer_for(output_format: str, output: str, is_partitioned: bool) -> tuple[Operation, str]:
-    """What makes records of items, and the format that writes these records.
+    """Return the operation that turns items into records, and the format that writes them.
 
     >>> [writer_for(name, "out", False)[1] for name in ("csv", "csv:header=no", "csv:keys=yes")]
     ['csv:dicts=yes:keys=no', 'csv:header=no:dicts=yes:keys=no', 'csv:keys=yes']
@@ -150,7 +153,7 @@ def _writer(name: str, form: Any) -> Operation:
 
 
 def _for_columns(names: tuple[str, ...], item: Any) -> Any:
-    """Like `_fields`, for Parquet, which takes the fields of a dict by name itself."""
+    """Prepare an item for Parquet columns: tuples by position, unless they have these names."""
     if isinstance(item, tuple) and not (fields_of(item) or {}).keys() >= set(names):
         return tuple(flat(item) if len(names) > 2 else item)
     return item
@@ -161,19 +164,22 @@ def _named_fields(item: Any) -> dict[str, Any]:
 
 
 def _record_or_fields(item: Any) -> Any:
-    """A tuple by position, and another record by name."""
+    """Convert an item for headerless CSV: flatten a tuple, and make other records dicts."""
     if isinstance(item, tuple):
         return tuple(flat(item))
     return item if (fields := fields_of(item)) is None else fields
 
 
 def _fields(header: str, item: Any) -> Any:
-    """A record by name, a tuple by position. A named tuple with other names is a tuple."""
+    """Return an item's values in header order: a record's by name, and a tuple's by position.
+
+    A named tuple that lacks some of the header's names is treated as a plain tuple.
+    """
     fields = fields_of(item)
     names = header.split(",")
     if fields is None or (isinstance(item, tuple) and not fields.keys() >= set(names)):
         return tuple(flat(item)) if isinstance(item, tuple) else item
-    if header == "no":  # in the stored jobs of earlier releases
+    if header == "no":  # only jobs stored by earlier releases pass this value
         return list(fields.values())
     try:
         return [fields[name] for name in names]
