@@ -154,11 +154,11 @@ def operations_for(key: Key, results: Mapping[str, Asked]) -> tuple[Operation, O
     if both := sorted(keys.keys() & results.keys()):
         raise JobError(f"{both[0]!r} names the key already: give the result another name")
     columns = tuple(_column(name, wanted) for name, wanted in results.items())
-    for function in (*keys.values(), *(one.of for one in columns if one.of is not None)):
+    for function in (*keys.values(), *(col.of for col in columns if col.of is not None)):
         check_function("aggregate", function)
-    folds = tuple((one.name, one.fold) for one in columns)
+    folds = tuple((col.name, col.fold) for col in columns)
     before = PartialRows(tuple(keys.values()), columns)
-    namesakes = (one.name for one in columns if one.of == Field(one.name))
+    namesakes = (col.name for col in columns if col.of == Field(col.name))
     inherited = None if before.wanted(ALL) == ALL else (*keys, *namesakes)
     return before, FinalRows(tuple(keys), folds, inherited)
 
@@ -190,15 +190,15 @@ class PartialRows(MakesKeys):
 
     @property
     def label(self) -> str:
-        return f"aggregate({', '.join(one.name for one in self.columns)})"
+        return f"aggregate({', '.join(col.name for col in self.columns)})"
 
     @property
     def may_change(self) -> bool:
-        functions = (*self.keys, *(one.of for one in self.columns))
-        return any(one is not None and type(one) is not Field for one in functions)
+        functions = (*self.keys, *(col.of for col in self.columns))
+        return any(f is not None and type(f) is not Field for f in functions)
 
     def wanted(self, following: Wanted) -> Wanted:
-        if self.may_change or any(one.of is None and one.fold != "count" for one in self.columns):
+        if self.may_change or any(col.of is None and col.fold != "count" for col in self.columns):
             return ALL
         keys, results = self._fields()
         names = dict.fromkeys([*keys, *(field for field, _ in results if field is not None)])
@@ -206,7 +206,7 @@ class PartialRows(MakesKeys):
 
     @property
     def compares(self) -> Wanted:
-        compared = (one.of for one in self.columns if one.fold != "count")
+        compared = (col.of for col in self.columns if col.fold != "count")
         return functools.reduce(Wanted.plus, map(used_by, (*self.keys, *compared)), ONLY_NAMES)
 
     @property
@@ -218,12 +218,12 @@ class PartialRows(MakesKeys):
         keys = {
             key.name if type(key) is Field else "key": type_of(key, columns) for key in self.keys
         }
-        return keys | {one.name: one.result_type(type_of(one.of, columns)) for one in self.columns}
+        return keys | {col.name: col.result_type(type_of(col.of, columns)) for col in self.columns}
 
     @property
     def on_tables(self) -> OnTables:
         return OnTables.FOLDS.only_if(
-            self.wanted(ALL) != ALL and all(one.fold in _IN_TABLES for one in self.columns)
+            self.wanted(ALL) != ALL and all(col.fold in _IN_TABLES for col in self.columns)
         )
 
     def of_table(self, table: ItemTable) -> ItemTable:
@@ -244,10 +244,10 @@ class PartialRows(MakesKeys):
     def _fields(self) -> tuple[list[str], list[tuple[str | None, str]]]:
         """Return the key's field names, and each result's input field and aggregate name."""
         keys = [name for key in self.keys for name in names_in(key)]
-        return keys, [(next(iter(names_in(one.of)), None), one.fold) for one in self.columns]
+        return keys, [(next(iter(names_in(col.of)), None), col.fold) for col in self.columns]
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
-        folds = [_fold(one.fold).partial for one in self.columns]
+        folds = [_fold(col.fold).partial for col in self.columns]
         for block in lists(self._keyed(items, context), BLOCK_ITEMS):
             groups: dict[Any, tuple[Any, list[Any]]] = {}
             for key, values in block:

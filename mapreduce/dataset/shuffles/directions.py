@@ -14,7 +14,11 @@ def options_for(key: object, reverse: object) -> dict[str, Any]:
     """Return the step options for `sort`'s `reverse`, which is one flag or one per key field."""
     if not isinstance(reverse, list | tuple):
         return {"descending": reverse}
-    count = len(key) if isinstance(key, list | tuple) else 1 if isinstance(key, str) else None
+    count: int | None = None  # the length of a function's keys is not known yet
+    if isinstance(key, list | tuple):
+        count = len(key)
+    elif isinstance(key, str):
+        count = 1
     if not reverse or count not in (None, len(reverse)) or not all(x in (0, 1) for x in reverse):
         raise JobError(
             'reverse is True or False, or has one of these for each field, as in sort(["shop", '

@@ -111,8 +111,8 @@ class MergeJoin(InJoin):
         batcher = Batcher()
         unmatched: tuple[list[Any], list[Any]] = [], []  # sample keys: (right only, left only)
         has_match = False
-        for given, values in items:
-            key = pickle.loads(given.pickled) if type(given) is _Unmatched else given
+        for raw_key, values in items:
+            key = pickle.loads(raw_key.pickled) if type(raw_key) is _Unmatched else raw_key
             rights: list[Any] = []
             for is_left, value in values:
                 if is_left:
@@ -261,8 +261,9 @@ class LookupJoin(UsesSmallSide, InJoin):
         key, value = table.pair()
         if small and type(key) is not Same:
             raise NeedsRows("the small side of a join has rows, or is too large for a table")
-        found = small.get(key.value, ()) if small else () if self.how == "inner" else _MISSING
-        return [table.with_layout((key, (value, Same(other)))) for other in found]
+        missing = () if self.how == "inner" else _MISSING
+        matches = small.get(key.value, ()) if small else missing
+        return [table.with_layout((key, (value, Same(other)))) for other in matches]
 
 
 class SmallSide(ExpectPairs, InJoin):

@@ -39,13 +39,13 @@ def kind_of(key: Any) -> str:
 
 def compare(sample: Iterable[Any], others: Iterable[Any], context: Context) -> None:
     """Warn if the `sample` keys of one join side share no type category with the other side."""
-    own = set(filter(None, map(kind_of, sample)))
+    kinds = set(filter(None, map(kind_of, sample)))
     other = ""
-    for other in filter(None, map(kind_of, others if own else ())):
-        if other in own:
+    for other in filter(None, map(kind_of, others if kinds else ())):
+        if other in kinds:
             return
     if other:
-        first, second = sorted([min(own), other])
+        first, second = sorted([min(kinds), other])
         context.warnings.append(
             f"a join has keys of the type {first} on one side and {second} on the other, which "
             "never match: convert one side, as with read(types=...); partition columns are read "

@@ -138,7 +138,7 @@ def quantile(share: float, values: Iterable[Any]) -> float | None:
     (2.5, 9.0, None)
     """
     counts, nans = partial_tally(values)
-    ordered = sorted((_number("a quantile", one) for one in counts), key=comparable)
+    ordered = sorted((_number("a quantile", value) for value in counts), key=comparable)
     ends = list(itertools.accumulate([*map(counts.__getitem__, ordered), nans]))
     if not ends[-1]:
         return None

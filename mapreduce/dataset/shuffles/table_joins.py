@@ -37,11 +37,11 @@ class RangeJoin:
         return columnar.joins.merge(rights, lefts, groups, self.how, block, portion_bytes)
 
     def _of_one_key(self, keys: KeyRange) -> Iterator[ItemTable]:
-        for tables in self._meetings(keys):
+        for tables in self._block_pairs(keys):
             groups = columnar.groups.Groups(_keys(tables))
             yield from self._join(tables, groups, keys.portion_bytes)
 
-    def _meetings(self, keys: KeyRange) -> Iterator[list[ItemTable]]:
+    def _block_pairs(self, keys: KeyRange) -> Iterator[list[ItemTable]]:
         """Yield every [right block, left block] combination; single blocks if a side is empty."""
         with contextlib.closing(KeptTables(keys.options.scratch)) as rights:
             for is_left, tables in itertools.groupby(keys.in_order(), _is_left):

@@ -66,7 +66,7 @@ class MapWholeGroups(Call, MakesTimes):
         else:
             neighbours = of_rows(items)
         check = ResultCheck(self.label, context, self.batch_format)
-        parts = (part for some in neighbours for part in self._results(some, types, check))
+        parts = (part for batch in neighbours for part in self._results(batch, types, check))
         results = TableStream(parts, context)
         return iter(results) if self.batch_format == "list" else results
 
@@ -96,33 +96,33 @@ class MapWholeGroups(Call, MakesTimes):
         starts = columnar.vectors.starts_of(groups.sizes)
         firsts = groups.keys
 
-        def cut(some: slice) -> _Neighbours:
-            sizes = groups.sizes[some].tolist()
-            own = rows.take(order[starts[some.start] :][: sum(sizes)])
-            table = row_tables().table_of_columns(own.row(), types.text)
+        def cut(span: slice) -> _Neighbours:
+            sizes = groups.sizes[span].tolist()
+            selected = rows.take(order[starts[span.start] :][: sum(sizes)])
+            table = row_tables().table_of_columns(selected.row(), types.text)
             table = empty_times().typed(table, types.text)
-            return _Neighbours(table, firsts.slice(some.start, some.stop), sizes)
+            return _Neighbours(table, firsts.slice(span.start, span.stop), sizes)
 
         widths = groups.sizes * (rows.size_bytes // rows.size)
         return map(cut, columnar.vectors.portions(widths, keys.portion_bytes))
 
-    def _in_format(self, some: _Neighbours) -> Items:
+    def _in_format(self, batch: _Neighbours) -> Items:
         """Yield each group in the batch format that the user's function expects."""
         if self.batch_format == "list":
-            yield some.rows
+            yield batch.rows
         elif self.batch_format == "pandas":
-            yield from group_frames().frames_of(some.rows, some.sizes, in_pandas=self.in_pandas)
+            yield from group_frames().frames_of(batch.rows, batch.sizes, in_pandas=self.in_pandas)
         else:
             convert = CONVERSIONS[self.batch_format]
-            for start, stop in itertools.pairwise(itertools.accumulate(some.sizes, initial=0)):
-                yield convert(some.rows[start:stop], in_pandas=self.in_pandas)
+            for start, stop in itertools.pairwise(itertools.accumulate(batch.sizes, initial=0)):
+                yield convert(batch.rows[start:stop], in_pandas=self.in_pandas)
 
     # Calling the function and converting its results
 
-    def _calls(self, some: _Neighbours, check: ResultCheck) -> Iterator[tuple[Any, Any]]:
+    def _calls(self, batch: _Neighbours, check: ResultCheck) -> Iterator[tuple[Any, Any]]:
         """Call the function for each group, and yield (key, result) unless the result is None."""
-        groups = self._in_format(some)
-        for key in some.keys:
+        groups = self._in_format(batch)
+        for key in batch.keys:
             try:
                 result = group_results.checked(check.returned(self.function(key, next(groups))))
             except Exception as error:
@@ -130,9 +130,11 @@ class MapWholeGroups(Call, MakesTimes):
             if result is not None:
                 yield key, result
 
-    def _results(self, some: _Neighbours, types: TypesAround, check: ResultCheck) -> Iterator[Part]:
-        like = None if self.batch_format == "list" else some.rows
-        calls = self._calls(some, check)
+    def _results(
+        self, batch: _Neighbours, types: TypesAround, check: ResultCheck
+    ) -> Iterator[Part]:
+        like = None if self.batch_format == "list" else batch.rows
+        calls = self._calls(batch, check)
         context = check.context
         for kind, alike in itertools.groupby(calls, lambda call: group_results.kind_of(call[1])):
             if kind is group_results.ITEMS:
@@ -140,8 +142,8 @@ class MapWholeGroups(Call, MakesTimes):
                 for key, items in alike:
                     yield check.items(watched(items, self.function, key, context, "key"))
                 continue
-            most = 1 if kind is group_results.TABLE else MOST_FRAMES
-            for table in self._tables(alike, most, like, context):
+            limit = 1 if kind is group_results.TABLE else MOST_FRAMES
+            for table in self._tables(alike, limit, like, context):
                 vague = ()
                 if like is not None:
                     table, vague = empty_times().untyped(table, like, types.before.text)
@@ -149,18 +151,18 @@ class MapWholeGroups(Call, MakesTimes):
                 if len(table):
                     yield self._part_of(table, context)
 
-    def _tables(self, calls: Items, most: int, like: Any, context: Context) -> Items:
+    def _tables(self, calls: Items, limit: int, like: Any, context: Context) -> Items:
         count = 1
         while together := list(itertools.islice(calls, count)):
             tables = self._convert(together, like, context)
             yield from tables
-            count = min(most, batching.fitting(count, sum(map(batching.array_bytes, tables))))
+            count = min(limit, batching.fitting(count, sum(map(batching.array_bytes, tables))))
 
     def _convert(self, calls: list[tuple[Any, Any]], like: Any, context: Context) -> list[Any]:
         if len(calls) > 1:
             # If this fails, convert each result separately, which works or names the bad key.
             with contextlib.suppress(JobError):
-                frame = sys.modules["pandas"].concat([one for _, one in calls], ignore_index=True)
+                frame = sys.modules["pandas"].concat([df for _, df in calls], ignore_index=True)
                 return [row_tables().as_table(frame, like)]
         tables = []
         for key, result in calls:

@@ -77,7 +77,8 @@ class MakesTimes(Operation):
         line = row_tables().line_of(table, in_pandas=self.in_pandas)
         if line.orders and hints_in(types.text).count("\n") >= MOST_LINES:
             line = line._replace(orders={})
-        types.add(text := str(line))
+        text = str(line)
+        types.add(text)
         times = dict.fromkeys(vague, exact_columns.ANY_DATETIME)
         types.add(exact_columns.line_for({**line.exact(table.column_names), **times}))
         context.returned_types.add(text)

@@ -98,7 +98,7 @@ class Where(KeepsRows):
         used = columnar.filters.fields_in(self.condition)
 
         def kept(table: ItemTable) -> ItemTable:
-            named = {name: one for name, one in table.row().items() if name in used}
+            named = {name: column for name, column in table.row().items() if name in used}
             narrow = table_of_columns(named, types.text)
             return table.filter(self._mask_of(narrow, table.size, tables.context))
 

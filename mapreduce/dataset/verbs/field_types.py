@@ -116,15 +116,15 @@ class Typed(Operation):
         rejects = self.rejects
         lacking: set[Any] = set()
         copies = rejects or bool(self.columns)
-        for given in map(as_row, items) if self.columns else items:
-            row = given.copy() if copies and isinstance(given, dict | list) else given
+        for original in map(as_row, items) if self.columns else items:
+            row = original.copy() if copies and isinstance(original, dict | list) else original
             for name, parse, nulls in parsers:
                 try:
                     value = row[name]
                 except (LookupError, TypeError):
                     if name in self.columns:
                         continue
-                    self._refuse_lacking(given, name, context, is_first=name not in lacking)
+                    self._refuse_lacking(original, name, context, is_first=name not in lacking)
                     lacking.add(name)
                     break
                 try:
@@ -132,7 +132,7 @@ class Typed(Operation):
                     row[name] = None if is_empty or (text := str(value)) in nulls else parse(text)
                 except Exception as error:
                     if rejects:
-                        _reject(given, name)
+                        _reject(original, name)
                         break
                     cause = "not a decimal" if isinstance(error, InvalidOperation) else error
                     raise JobError(
@@ -177,8 +177,8 @@ class Typed(Operation):
         if not self.rejects:
             raise NeedsRows
         places = sorted(unfit)
-        for place, given in zip(places, table.take(places)):
-            _reject(as_row(given), unfit[place])
+        for place, original in zip(places, table.take(places)):
+            _reject(as_row(original), unfit[place])
         return table.with_layout(row).filter(columnar.parsing.all_but(places, table.size))
 
     def _convert_column(self, name: str, column: Column) -> tuple[Column, list[int]]:
@@ -186,13 +186,12 @@ class Typed(Operation):
         parse = _PARSERS.get(kind := self.types[name], kind)
         nulls = self._nulls_for(kind)
         if not columnar.parsing.is_text(column):
-            return columnar.arrays.convert(
-                name, column, functools.partial(self._convert, parse, nulls)
-            ), []
+            convert = functools.partial(self._convert, parse, nulls)
+            return columnar.arrays.convert(name, column, convert), []
         if kind is str:
             return columnar.parsing.with_nulls(column, nulls), []
-        texts = columnar.parsing.with_nulls(column, ("", *nulls))
-        return columnar.parsing.parse(name, texts, parse)
+        strings = columnar.parsing.with_nulls(column, ("", *nulls))
+        return columnar.parsing.parse(name, strings, parse)
 
     def _convert(self, parse: Callable[[str], Any], nulls: Collection[str], value: Any) -> Any:
         """Convert one value. `apply` inlines the same logic for speed."""

@@ -31,16 +31,16 @@ from mapreduce.values.portable_hash import order
 from mapreduce.values.snapshots import IMMUTABLE, snapshot
 
 
-def checked_names(method: str, given: Iterable[Any]) -> tuple[str, ...]:
+def checked_names(method: str, arguments: Iterable[Any]) -> tuple[str, ...]:
     """Return distinct field names, given separately or as one list; else raise `JobError`.
 
     >>> checked_names("select", ["id", "name"]), checked_names("select", [["id", "name"]])
     (('id', 'name'), ('id', 'name'))
     """
-    names = tuple(given)
+    names = tuple(arguments)
     if len(names) == 1 and isinstance(names[0], list | tuple):
         names = tuple(names[0])
-    if not (names and all(isinstance(one, str) for one in names) and len(set(names)) == len(names)):
+    if not (names and all(isinstance(n, str) for n in names) and len(set(names)) == len(names)):
         raise JobError(
             f'{method} takes the names of different fields, such as "id", not {shown(list(names))}'
         )
@@ -114,7 +114,8 @@ class SelectOrNone(Select):
         unseen = set(self.names)
 
         def select(table: ItemTable) -> ItemTable:
-            unseen.difference_update(row := table.row())
+            row = table.row()
+            unseen.difference_update(row)
             warn_of_near_misses("columns", self.names, row, context)
             lacking = (name for name in self.names if name not in row)
             row = row | {name: columnar.arrays.nulls(table.size) for name in lacking}
@@ -300,8 +301,10 @@ class DistinctItems(FirstValues):
         for key, values in items:
             if type(key) is _RowKey:
                 yield key.row
+            elif type(key) is tuple and type(row := next(values)) is dict:
+                yield row
             else:
-                yield row if type(key) is tuple and type(row := next(values)) is dict else key
+                yield key
 
 
 def _frozen(value: Any) -> Any:

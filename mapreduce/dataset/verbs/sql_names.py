@@ -26,7 +26,7 @@ class NameCheck:
     """
 
     def __init__(self, subject: str, expressions: Iterable[Expression], context: Context) -> None:
-        self._named_by = {path: one for one in expressions for path in one.paths}
+        self._named_by = {path: expr for expr in expressions for path in expr.paths}
         self._search = Search(self._named_by)
         self._subject = f"{zlib.crc32(ascii(subject).encode()):08x}"
         self._context = context

@@ -58,7 +58,7 @@ class UsesSql(batches.MakesTimes):
 
     @property
     def looks_at(self) -> Wanted:
-        return Wanted((), any_case=tuple(name for one in self.expressions for name in one.fields))
+        return Wanted((), any_case=tuple(name for expr in self.expressions for name in expr.fields))
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         names = NameCheck(f"{self.texts} {self.occurrence}", self.expressions, context)
@@ -74,17 +74,19 @@ class UsesSql(batches.MakesTimes):
             names.look_at_columns(table.row())
             with names.suggesting():
                 results = [
-                    sql.evaluation.of_table(one, table, schemas(), warn) for one in self.expressions
+                    sql.evaluation.of_table(expr, table, schemas(), warn)
+                    for expr in self.expressions
                 ]
             return self._table_with(table, results)
 
         def of_rows(items: Items) -> Items:
             for batch in _batches(items):
-                names.look_at_rows(rows := list(map(as_row, batch)))
+                rows = list(map(as_row, batch))
+                names.look_at_rows(rows)
                 with names.suggesting():
                     results = [
-                        sql.by_rows.evaluate(one, rows, schemas(), warn, in_pandas=self.in_pandas)
-                        for one in self.expressions
+                        sql.by_rows.evaluate(expr, rows, schemas(), warn, in_pandas=self.in_pandas)
+                        for expr in self.expressions
                     ]
                 yield from self._items_with(batch, results)
 
@@ -165,13 +167,13 @@ class WithColumns(UsesSql):
         return following.minus(self.names).union(self.looks_at)
 
     def columns_after(self, columns: Columns) -> Columns:
-        kinds = (sql.evaluation.result_type(one, columns) for one in self.expressions)
+        kinds = (sql.evaluation.result_type(expr, columns) for expr in self.expressions)
         return {**columns, **dict(zip(self.names, kinds))}
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
         def with_hints(text: str) -> str:
             schemas = exact_columns.each_in(text)
-            return "\n".join([text, *(sql.input_types.hint(one, self.names) for one in schemas)])
+            return "\n".join([text, *(sql.input_types.hint(s, self.names) for s in schemas)])
 
         return KnownTypes(remembered.without(types, self.names), change=with_hints)
 

@@ -108,7 +108,8 @@ class First(KeepsRows):
                 return
             if first := part.slice(0, left):
                 yield first
-            if not (left := left - first.size):
+            left -= first.size
+            if not left:
                 return
 
 
@@ -139,4 +140,4 @@ class CountItems(Operation):
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         parts = items.parts if isinstance(items, TableStream) else [items]
-        yield sum(one.size if isinstance(one, ItemTable) else sum(1 for _ in one) for one in parts)
+        yield sum(p.size if isinstance(p, ItemTable) else sum(1 for _ in p) for p in parts)

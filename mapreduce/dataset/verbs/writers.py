@@ -85,7 +85,7 @@ class Lines(Operation):
 
     def _lines(self, items: Items, count: int) -> list[str]:
         line = self._line
-        return [one if type(one) is str else line(one) for one in islice(items, count)]
+        return [item if type(item) is str else line(item) for item in islice(items, count)]
 
     def _line(self, item: Any) -> str:
         if not isinstance(item, tuple):
