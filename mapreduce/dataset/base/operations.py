@@ -27,7 +27,7 @@ from mapreduce.errors import JobError, place_of, raised_by
 Items = Iterator[Any]
 Function = Callable[[Any], Any]
 
-MOST_LINES = 16
+MAX_HINTS = 16
 """The number of type hints after which an operation stops recording category orders.
 
 This bounds the hints when a user's function creates new categories for every table.

@@ -8,7 +8,7 @@ from typing import Any
 from mapreduce.api import Context
 from mapreduce.data.formats import tabular
 
-MOST_WARNINGS = 20
+MAX_WARNINGS = 20
 """The limit on a task's warnings, which could be many if field names come from the data."""
 
 
@@ -80,7 +80,7 @@ class ResultCheck:
     def _warn(self, text: str) -> None:
         warning = f"{self.label} {text}"
         warnings = self.context.warnings
-        if len(warnings) < MOST_WARNINGS and warning not in warnings:
+        if len(warnings) < MAX_WARNINGS and warning not in warnings:
             warnings.append(warning)
 
 

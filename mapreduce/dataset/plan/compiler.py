@@ -157,7 +157,7 @@ class _Compiler:
                 operations = tuple(map(self._adapt, operations))
                 if per_task:
                     return [self._in_portions(parents[0], per_task, needs).then(*operations)]
-                return [one.then(*operations) for one in self._reserve(parents[0], needs)]
+                return [s.then(*operations) for s in self._reserve(parents[0], needs)]
             case Shuffle(before=before, after=after, options=options):
                 if before == KeyBy("sort", None) and all(map(_is_as_read, parents[0])):
                     before = OwnKeys("sort", None)
@@ -202,7 +202,7 @@ class _Compiler:
         step = self.write(sides[small], SmallSide("join(small side)"))
         lookup = LookupJoin(join.how, small_is_left=small == 0, may_spill=not join.broadcast)
         large = (stream.then(lookup) for stream in sides[1 - small])
-        return [replace(one, small_sides=(*one.small_sides, step)) for one in large]
+        return [replace(s, small_sides=(*s.small_sides, step)) for s in large]
 
     def _in_portions(
         self, streams: Sequence[_Stream], per_task: int, needs: Mapping[str, Any]
@@ -220,9 +220,9 @@ class _Compiler:
         if not needs:
             return streams
         match streams:
-            case [_Stream(origin=_Groups(keeps_tasks=True)) as one] if one.needs in ({}, needs):
-                return [replace(one, needs=needs)]
-        return [replace(one, needs=needs) for one in self._feed_mappers(streams, needs)]
+            case [_Stream(origin=_Groups(keeps_tasks=True)) as only] if only.needs in ({}, needs):
+                return [replace(only, needs=needs)]
+        return [replace(stream, needs=needs) for stream in self._feed_mappers(streams, needs)]
 
     def _feed_mappers(self, streams: Sequence[_Stream], needs: Mapping[str, Any]) -> list[_Stream]:
         """Return equivalent streams that can be map inputs of a step with resources `needs`.
@@ -231,10 +231,10 @@ class _Compiler:
         streams with equal needs are stored by one step.
         """
         mapped: list[_Stream] = []
-        for (is_reduced, own), group in itertools.groupby(streams, _tasks_of):
+        for (is_reduced, group_needs), group in itertools.groupby(streams, _tasks_of):
             if is_reduced:
-                mapped += [self.store([one]) for one in group]
-            elif own and own != needs:
+                mapped += [self.store([stream]) for stream in group]
+            elif group_needs and group_needs != needs:
                 mapped.append(self.store(list(group)))
             else:
                 mapped += group
@@ -255,7 +255,7 @@ class _Compiler:
         If map tasks write the user's files (`makes_files`), large CSV inputs are not split, so
         each ends up in a single output file.
         """
-        if any(isinstance(one.origin, _Groups) or one.needs != streams[0].needs for one in streams):
+        if any(isinstance(s.origin, _Groups) or s.needs != streams[0].needs for s in streams):
             streams = self._feed_mappers(streams, {}) if len(streams) > 1 else streams
         streams = [stream.then(writer) for stream in streams]
         if isinstance(groups := streams[0].origin, _Groups):
@@ -271,10 +271,10 @@ class _Compiler:
 def _split(streams: Sequence[_Stream]) -> list[_Stream]:
     """Allow large CSV files in the streams' inputs to be split among tasks."""
     return [
-        replace(one, origin=sources.with_split(one.origin))
-        if isinstance(one.origin, Input)
-        else one
-        for one in streams
+        replace(stream, origin=sources.with_split(stream.origin))
+        if isinstance(stream.origin, Input)
+        else stream
+        for stream in streams
     ]
 
 

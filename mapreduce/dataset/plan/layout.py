@@ -17,7 +17,7 @@ from mapreduce.dataset.verbs.groups import AllValues
 from mapreduce.dataset.verbs.keying import OneKey, Unchanged
 from mapreduce.errors import JobError
 
-LEAST_FILE_BYTES = 1 << 10
+MIN_FILE_BYTES = 1 << 10
 """The smallest `file_size` accepted. A smaller number probably lacks its unit."""
 
 
@@ -75,6 +75,6 @@ def taken_from(options: dict[str, Any], output: str) -> Layout:
 
 def _file_bytes(size: object) -> int:
     with contextlib.suppress(ValueError):
-        if (size_bytes := sizes.parse(str(size))) >= LEAST_FILE_BYTES:
+        if (size_bytes := sizes.parse(str(size))) >= MIN_FILE_BYTES:
             return size_bytes
     raise JobError(f"file_size must be a size such as 128MB, at least 1 KiB, not {size!r}")

@@ -44,7 +44,7 @@ COMPRESSION = 5
 """The minimum compression ratio that is assumed when estimating a file's content size."""
 RANGE_TASKS = 32
 RANGE_NUMBERS = 1_000_000
-MOST_TASKS = 10_000
+MAX_TASKS = 10_000
 """The maximum default number of tasks for `Dataset.range`.
 
 A range gets `RANGE_TASKS` tasks, or more if each would exceed `RANGE_NUMBERS` numbers.
@@ -66,7 +66,7 @@ def range_input(count: int, per_task: int | None) -> str:
     ('range:100:each=4', 'range:1000000000:each=1000000', 'range:100:each=7')
     """
     usual = min(-(-count // RANGE_TASKS), RANGE_NUMBERS)
-    return f"{RANGE}{count}:each={per_task or max(1, usual, -(-count // MOST_TASKS))}"
+    return f"{RANGE}{count}:each={per_task or max(1, usual, -(-count // MAX_TASKS))}"
 
 
 def has_chosen_tasks(origin: Origin) -> bool:

@@ -166,19 +166,19 @@ def operations_for(key: Key, results: Mapping[str, Asked]) -> tuple[Operation, O
 def _column(name: str, wanted: Asked) -> _Column:
     match wanted:
         case str(fold) if fold != _QUANTILE:
-            of = None
-        case (of, "quantile", int() | float() as share) if 0 <= share <= 1:
-            return _Column(name, function_of(of), f"{_QUANTILE} {float(share)}")
+            source = None
+        case (source, "quantile", int() | float() as share) if 0 <= share <= 1:
+            return _Column(name, function_of(source), f"{_QUANTILE} {float(share)}")
         case (_, "quantile", *_):
             raise JobError(
                 f'a quantile needs a share from 0 to 1: {name}=("price", "quantile", 0.9)'
             )
-        case (of, fold):
+        case (source, fold):
             pass
         case _:
             raise JobError(f'{name}={shown(wanted)} is not a result: write {name}=("price", "sum")')
     check_choice(f"the second part of {name}", fold, (*_FOLDS, _QUANTILE))
-    return _Column(name, function_of(of), fold)
+    return _Column(name, function_of(source), fold)
 
 
 @dataclass(frozen=True)

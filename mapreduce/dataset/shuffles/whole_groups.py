@@ -28,7 +28,7 @@ from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 from mapreduce.errors import JobError
 from mapreduce.values.canonical import comparable
 
-MOST_FRAMES = 256
+MAX_FRAMES = 256
 """The maximum number of returned DataFrames that are converted to Arrow together."""
 
 
@@ -142,7 +142,7 @@ class MapWholeGroups(Call, MakesTimes):
                 for key, items in alike:
                     yield check.items(watched(items, self.function, key, context, "key"))
                 continue
-            limit = 1 if kind is group_results.TABLE else MOST_FRAMES
+            limit = 1 if kind is group_results.TABLE else MAX_FRAMES
             for table in self._tables(alike, limit, like, context):
                 vague = ()
                 if like is not None:

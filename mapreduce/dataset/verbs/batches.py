@@ -16,7 +16,7 @@ from mapreduce.data.formats.wanted import ALL
 from mapreduce.dataset.base import remembered
 from mapreduce.dataset.base.batch_formats import CONVERSIONS, row_tables
 from mapreduce.dataset.base.operations import (
-    MOST_LINES,
+    MAX_HINTS,
     Aliasing,
     Call,
     Items,
@@ -75,7 +75,7 @@ class MakesTimes(Operation):
         `vague` names time columns without values, whose time zone is therefore unknown.
         """
         line = row_tables().line_of(table, in_pandas=self.in_pandas)
-        if line.orders and hints_in(types.text).count("\n") >= MOST_LINES:
+        if line.orders and hints_in(types.text).count("\n") >= MAX_HINTS:
             line = line._replace(orders={})
         text = str(line)
         types.add(text)

@@ -29,7 +29,7 @@ from mapreduce.errors import JobError
 Types = Mapping[Any, Callable[[str], Any]]
 """Maps a field's name, or its index in headerless rows, to a type or a parsing function."""
 
-MOST_COLUMNS = 500
+MAX_COLUMNS = 500
 """The number of columns above which converting row by row is faster than with Arrow.
 
 Arrow costs 0.2 ms per column of each table, and wide tables have few rows.
@@ -162,7 +162,7 @@ class Typed(Operation):
     @property
     def on_tables(self) -> OnTables:
         return OnTables.PASSES.only_if(
-            len(self.types) <= MOST_COLUMNS
+            len(self.types) <= MAX_COLUMNS
             and all(kind in (*_PARSERS, str, float, Decimal) for kind in self.types.values())
         )
 

@@ -16,7 +16,7 @@ from mapreduce.data.formats import tabular
 from mapreduce.data.formats.wanted import ALL
 from mapreduce.dataset.base.category_orders import known_orders
 from mapreduce.dataset.base.operations import (
-    MOST_LINES,
+    MAX_HINTS,
     Aliasing,
     Call,
     Function,
@@ -133,7 +133,7 @@ class ReturnsMany(Call, ABC):
         orders: set[str] = set()
 
         def note(results: Any) -> None:
-            if tabular.is_table(results) and len(orders) <= MOST_LINES:
+            if tabular.is_table(results) and len(orders) <= MAX_HINTS:
                 orders.add(text := known_orders(results))
                 types.after.add(text)
 

@@ -23,7 +23,7 @@ from mapreduce.data.formats.delimited.strict_types import (
 )
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base.operations import Items, OnTables, Operation, TypesAround
-from mapreduce.dataset.verbs.field_types import MOST_COLUMNS
+from mapreduce.dataset.verbs.field_types import MAX_COLUMNS
 from mapreduce.errors import JobError
 
 InferredTypes = Mapping[FieldName, str]
@@ -102,7 +102,7 @@ class Inferred(Operation):
     def of_table(self, table: ItemTable) -> ItemTable:
         row = dict(table.row())
         conversions = self._conversions(row)
-        if len(conversions) > MOST_COLUMNS:
+        if len(conversions) > MAX_COLUMNS:
             raise NeedsRows
         for name, nulls, parse in conversions:
             row[name] = columnar.parsing.with_nulls(row[name].cast(TEXT), list(nulls))
