@@ -64,7 +64,7 @@ def check_read_options(
             "it takes format, types, infer_types, nulls, on_error, columns and partitions; "
             "docs/reference/formats.md lists the options of format="
         )
-    raise JobError(f"read has no argument {' or '.join(unknown)}: {remedy}")
+    raise TypeError(f"read has no argument {' or '.join(unknown)}: {remedy}")
 
 
 def _format_with(options: Mapping[str, str], path: str, input_format: str | None) -> Spelling:

@@ -24,8 +24,8 @@ def both_paths(request, monkeypatch):
         monkeypatch.setattr(item_tables, "MIN_BYTES", 0)
 
 
-def advice(action, pattern):
-    with pytest.raises(JobError) as failure:
+def advice(action, pattern, error=JobError):
+    with pytest.raises(error) as failure:
         action()
     return re.search(pattern, str(failure.value))[1]
 
@@ -48,7 +48,8 @@ def rows_of(path, **options):
 )
 def test_the_advised_format_reads_the_file(both_paths, text, options):
     Path("in.csv").write_text(text)
-    advised = advice(lambda: rows_of("in.csv", **options), r'format="(.*?)"')
+    error = TypeError if "sep" in options else JobError
+    advised = advice(lambda: rows_of("in.csv", **options), r'format="(.*?)"', error)
     assert rows_of("in.csv", format=advised) == ROWS
 
 
