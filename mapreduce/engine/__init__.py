@@ -1,4 +1,4 @@
-"""The MapReduce of the paper. It imports nothing of `mapreduce.features`.
+"""The engine: MapReduce as the paper describes it, without `mapreduce.features`.
 
     plan        what a job is: its options, its steps, and the specs of its tasks
     scheduling  the master: which task runs where, retries, backup tasks
@@ -8,7 +8,8 @@
     usercode    how the user's functions are sent and called
     processes   limits and sandboxes for the processes that call them
 
-docs/internals/papers.md leads through the code in the order of the paper.
+Start reading at `plan/plan.py`, then `runs/lifecycle.py`. docs/internals/papers.md leads
+through the code in the order of the paper.
 """
 
 from functools import partial

@@ -1,7 +1,7 @@
 """The number of reducers of a step with `reducers="auto"`.
 
-It shows in the output, so it follows from the size of the step's input alone, never from the slots.
-It is a power of two, so it rarely changes when the input grows a little.
+The number determines the output files, so it depends on the size of the step's input and
+never on the available slots. It is a power of two, so it rarely changes when the input grows.
 """
 
 from collections.abc import Iterable
@@ -13,21 +13,24 @@ from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.shuffle.sampling import size_of
 
 FEW = 8
-"""Up to this number a reducer gets at most 1 MiB, so that a small job uses several cores."""
+"""A job gets a reducer per MiB of input up to this count, so small jobs use several cores."""
 LARGE_BYTES = 64 * MIB
-"""Beyond it a reducer gets up to this size, as each map task stores a piece for it."""
+"""The input per reducer of larger jobs. More reducers would make every map store more pieces."""
 MOST = 1024
 
 
 def for_splits(splits: Iterable[Split], spec: JobSpec) -> int:
+    """Return the number of reducers for a step that reads these splits."""
     size_bytes = sum(map(size_of, splits))
     wanted = for_size(size_bytes)
     return wanted if spec.limits_tasks else min(wanted, most_for(size_bytes))
 
 
 def most_for(size_bytes: int) -> int:
-    """The partitions of a large input grow, or its pieces would become tiny. Their number doubles
-    when the input has grown eightfold.
+    """Return the maximum number of reducers for an input of this size.
+
+    The limit doubles only when the input grows eightfold, because otherwise the pieces of
+    a large input would become tiny.
 
     >>> [most_for(size * 10**9) for size in (8, 30, 100, 1000, 5000)]
     [128, 128, 256, 512, 1024]
@@ -36,7 +39,7 @@ def most_for(size_bytes: int) -> int:
 
 
 def for_size(size_bytes: int) -> int:
-    """The number of reducers for an input of this size.
+    """Return the number of reducers for an input of this size.
 
     >>> [for_size(size * MIB) for size in (0, 1, 3, 100, 1024, 10**6)]
     [1, 1, 4, 8, 16, 1024]

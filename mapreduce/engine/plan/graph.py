@@ -1,5 +1,7 @@
-"""From the `Step`s and `Input`s of a job, which refer to each other as objects, to the indexes that
-its specification has instead (`mapreduce.engine.plan.plan`)."""
+"""Converts the references between a job's `Step` and `Input` objects into step indexes.
+
+A job's specification is plain data, so it uses indexes (see `mapreduce.engine.plan.plan`).
+"""
 
 import dataclasses
 import graphlib
@@ -11,7 +13,7 @@ from mapreduce.api import JOB_INPUTS, Input, Step, inputs_in
 from mapreduce.errors import JobError
 
 Label = Callable[[int], str]
-"""Returns the name that messages have for the step with an index."""
+"""A function that maps a step's index to the step's name in error messages."""
 
 
 class Edge(NamedTuple):
@@ -22,7 +24,9 @@ class Edge(NamedTuple):
 
 
 def edges_of(steps: Sequence[Step], job_inputs: Sequence[Input], label: Label) -> list[list[Edge]]:
-    """What each step reads. Raises `JobError` if that is neither files nor an earlier step.
+    """Return the inputs of each step.
+
+    Raises `JobError` if a step reads anything other than files or earlier steps.
 
     >>> left, right = Step(), Step(inputs=[JOB_INPUTS])
     >>> edges = edges_of([left, right, Step(inputs=[left, right])], [Input("books")], str)
@@ -46,19 +50,22 @@ def edges_of(steps: Sequence[Step], job_inputs: Sequence[Input], label: Label) -
 
 
 def broadcast_to(steps: Sequence[Step], index: int, label: Label) -> tuple[int, ...]:
-    """The indexes of the steps that a step names in `broadcast`."""
+    """Return the indexes of the steps that step `index` names in `broadcast`."""
     return tuple(_index_of(sent, steps, index, label) for sent in steps[index].broadcast)
 
 
 def reads_job_inputs(steps: Sequence[Step]) -> bool:
-    """True if a step reads the inputs that the job is given."""
+    """Return whether any step reads the inputs that are passed to the job."""
     named = (given.path for step in steps for given in inputs_in(step.inputs))
     return steps[0].inputs is None or JOB_INPUTS in named
 
 
 def mappers_of(steps: Sequence[Step], job_inputs: Sequence[Input]) -> tuple[Any, ...]:
-    """The first step's mapper, and those of single inputs. The job's inputs come last: a run may
-    have other ones, which must not move the rest."""
+    """Return the first step's mapper, followed by the mappers of individual `Input`s.
+
+    The mappers of the job's inputs come last, because a run may have different inputs and
+    that must not change the indexes of the other mappers.
+    """
     inputs = [*(given for step in steps for given in inputs_in(step.inputs)), *job_inputs]
     own = dict.fromkeys(given.mapper for given in inputs if given.mapper is not None)
     return (steps[0].mapper, *own)
@@ -78,13 +85,18 @@ def _edges(
 
 
 def _overridden(given: Input, by: Input) -> Input:
+    """Return a job input with the settings of a step's `Input(JOB_INPUTS, ...)` applied."""
     mapper = given.mapper if by.mapper is None else by.mapper
     name = by.format or given.format
     return dataclasses.replace(given, format=name, mapper=mapper, _partitions=by._partitions)
 
 
 def _index_of(wanted: Step, steps: Sequence[Step], reader: int, label: Label) -> int:
-    """A step that is listed several times, as in rounds, is the nearest one before its reader."""
+    """Return the index of the step `wanted`, which the step at index `reader` reads.
+
+    If the same `Step` is listed several times, as in an iterative job, the nearest
+    occurrence before the reader is chosen.
+    """
     for index in itertools.chain(reversed(range(reader)), range(reader, len(steps))):
         if steps[index] is wanted:
             return index

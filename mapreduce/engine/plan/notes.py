@@ -1,6 +1,7 @@
-"""Notes: sentences that a run has for its user, such as advice and warnings.
+"""Notes: the advice and warnings that a run shows its user.
 
-They are in the summary of a job, and so in the terminal, in `RunResult.notes` and in the dashboard.
+Notes are part of a job's summary, so they appear in the terminal, in `RunResult.notes` and
+in the dashboard.
 A note has one of three origins:
 
 - An attempt: `TaskResult.notes`.
@@ -13,54 +14,55 @@ from collections.abc import Iterable
 import msgspec
 
 NOTES_LIMIT = 100
-"""A run has at most this many, as its record is read twice a second."""
+"""The maximum number of notes per run. Clients poll the run's record, so it must be small."""
 SHARED = "shared:"
-"""How the subject of one of `Context.shared_warnings` begins."""
+"""The `Note.subject` prefix of the warnings from `Context.shared_warnings`."""
 ONCE_PER_PROGRAM = "once:"
-"""The prefix of a subject about which a program prints only its first warning."""
+"""The `Note.subject` prefix of warnings that a program prints only once per subject."""
 OF_ALL_WRITERS = "output"
-"""The subject of a note that counts only if each task that writes the output has one."""
+"""The subject of notes that are shown only if every task that writes the output reports one."""
 
 
 class Note(msgspec.Struct, frozen=True, kw_only=True):
-    """What happened, with the numbers, and what to do."""
+    """Advice or a warning for the user: what happened in a run, and what to do about it."""
 
     topic: str
-    """One word of at most eight letters, such as "slow". "warning" is shown as one."""
+    """A label of at most eight letters, such as "slow". Warnings have the topic "warning"."""
     text: str
     """One or two sentences, without line breaks."""
     step: int = 0
-    """The step that it is about, from 1; 0: the whole job."""
+    """The step that the note is about, counting from 1, or 0 for the whole job."""
     subject: str = ""
-    """What it is about, if tasks say the same with different numbers. The default is `text`."""
+    """Identifies duplicate notes whose texts differ, as in their numbers. Defaults to `text`."""
 
     def __str__(self) -> str:
         return f"{self.topic}: {self.text}"
 
 
 def of_context(warnings: Iterable[str], shared: Iterable[str]) -> tuple[Note, ...]:
-    """The notes for the warnings in a task's `Context`."""
+    """Convert the warnings in a task's `Context` into notes."""
     own = (Note(topic="warning", text=text) for text in warnings)
     return *own, *(Note(topic="warning", text=text, subject=SHARED + text) for text in shared)
 
 
 def of_rows(reasons: Iterable[str]) -> tuple[Note, ...]:
-    """The notes for `Context.reasons_for_rows`."""
+    """Return notes that say why a task had to convert Arrow tables into slower Python rows."""
     texts = (f"tables became rows, which are slower, because {one}" for one in sorted(reasons))
     return tuple(Note(topic="rows", text=text) for text in texts)
 
 
 def distinct(notes: Iterable[Note]) -> tuple[Note, ...]:
-    """The first note about each subject of a topic and step.
+    """Remove duplicate notes, keeping the first for each topic, step and subject.
 
-    >>> said = [Note(topic="slow", text=f"TABLE took {n} s", subject="TABLE") for n in (3, 4)]
-    >>> [str(note) for note in distinct(said)]
+    >>> notes = [Note(topic="slow", text=f"TABLE took {n} s", subject="TABLE") for n in (3, 4)]
+    >>> [str(note) for note in distinct(notes)]
     ['slow: TABLE took 3 s']
     """
     first: dict[tuple[str, int, str], Note] = {}
     for note in notes:
         first.setdefault((note.topic, note.step, note.subject or note.text), note)
-    # Many inputs with the same fields would otherwise repeat one warning.
+    # Once-per-program notes are also compared by text, because many inputs with the same
+    # fields would otherwise repeat the same warning.
     unrepeated: dict[object, Note] = {}
     for key, note in first.items():
         unrepeated.setdefault(note.text if note.subject.startswith(ONCE_PER_PROGRAM) else key, note)

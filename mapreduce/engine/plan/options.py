@@ -1,10 +1,11 @@
 """The options of jobs and steps, each with its type, default, range and help.
 
-The stored form (`mapreduce.engine.plan.specs`), the checks (`mapreduce.features.checks`) and the
-command line (`dynamo.cli.jobs.job_options`) follow from these classes. For a new option add a field
-here, and a parameter of the same name to `mapreduce.Job`, or a field to `mapreduce.Step`. Jobs that
-were stored without it get its default. An option counts in the fingerprints of tasks unless
-`mapreduce.features.reuse.ingredients` lists it as harmless.
+The stored form (`mapreduce.engine.plan.specs`), the checks (`mapreduce.features.checks`) and
+the command line (`dynamo.cli.jobs.job_options`) are derived from these classes.
+
+To add an option, add a field here, and either a parameter of the same name to `mapreduce.Job`
+or a field to `mapreduce.Step`. Jobs that were stored earlier get the default. An option is
+included in task fingerprints unless `mapreduce.features.reuse.ingredients` lists it as harmless.
 """
 
 import functools
@@ -35,31 +36,31 @@ FAILURES = "Limits and failures"
 SHARING = "Beside other jobs"
 REUSE = "Reuse of finished work"
 TOPICS = CODE, FILES, SHUFFLE, TASKS, NEEDS, FAILURES, REUSE, SHARING, PROGRAMS
-"""The headings in the help of commands, in order."""
+"""The headings under which `--help` groups the options, in display order."""
 
 
 class Option(NamedTuple):
-    """What the annotation of an option says besides its type."""
+    """An option's help text and validation rules, attached to its field with `Annotated`."""
 
     topic: str
     help: str
     range: tuple[float, float] | None = None
-    """The least and the greatest value of a number."""
+    """The minimum and maximum of a numeric option."""
     flag: str = ""
-    """On the command line, if it does not follow from the name."""
+    """The command-line flag, if it can't be derived from the option's name."""
     metavar: str = ""
     default_text: str = ""
-    """The default for people, if its value does not say it."""
+    """How `--help` describes the default, if the value itself would be unclear."""
     is_code: bool = False
-    """True: `Step` has a class or function there, and the specification has its name."""
+    """True if `Step` takes a class or function here; the specification stores only its name."""
     word: str = ""
-    """A word that may stand in the place of a number."""
+    """A word, such as "auto", that is accepted instead of a number."""
     check: Callable[[Any], object] = lambda value: None
     """Raises `JobError` for a value that is not valid."""
 
 
 def checked_labels(given: object) -> dict[str, str]:
-    """A copy of a job's labels. Raises `JobError` if they are not valid."""
+    """Return a validated copy of a job's labels, or raise `JobError`."""
     if not isinstance(given, Mapping):
         raise JobError(f'labels must be a dict such as {{"team": "search"}}, not {given!r:.80}')
     if len(given) > LABELS_LIMIT:
@@ -75,7 +76,7 @@ def checked_labels(given: object) -> dict[str, str]:
                 f"the label {key} must be a text of at most {LABEL_CHARACTERS} printable "
                 f"characters, not {value!r:.120}"
             )
-    # Messages can't carry subclasses of str, such as numpy's.
+    # Convert to plain str, because msgspec can't encode subclasses such as numpy's.
     return {str.__str__(key): str.__str__(value) for key, value in given.items()}
 
 
@@ -193,7 +194,8 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
 class StepOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The options of `mapreduce.Step`, with names instead of classes and functions.
 
-    An empty mapper, or None elsewhere, means the default name in a source file, or nothing.
+    If `mapper` is "" or another name is None, the default name (such as `MyMapper`) is looked
+    up in the job's source file, if there is one.
     """
 
     mapper: Annotated[str, _code(
@@ -272,13 +274,13 @@ class LineOptions(msgspec.Struct, frozen=True, kw_only=True):
         default_text="all",
     )] = 0
     reads_keys: bool = False
-    """This and `whole_files` follow from the input format."""
+    """Derived from the input format, as is `whole_files`. Users set neither directly."""
     whole_files: bool = False
 # fmt: on
 
 
 class Declared(NamedTuple):
-    """One option. Of a union of types, `kind` is the first."""
+    """The declaration of one option. If its type is a union, `kind` is the first member."""
 
     name: str
     kind: type
@@ -288,9 +290,9 @@ class Declared(NamedTuple):
 
 @functools.cache
 def declared(options: type[msgspec.Struct]) -> tuple[Declared, ...]:
-    """The options that one of the classes here declares.
+    """Return the options that a class such as `JobOptions` declares.
 
-    >>> [(one.kind, one.default) for one in declared(JobOptions) if one.name == "max_attempts"]
+    >>> [(o.kind, o.default) for o in declared(JobOptions) if o.name == "max_attempts"]
     [(<class 'int'>, 4)]
     """
     defaults = options()
@@ -302,7 +304,7 @@ def declared(options: type[msgspec.Struct]) -> tuple[Declared, ...]:
 
 
 def names(options: type[msgspec.Struct], *, is_code: bool | None = None) -> tuple[str, ...]:
-    """The names of all its options, or of those that are code, or of the others."""
+    """Return the names of a class's options, optionally filtered by `Option.is_code`."""
     return tuple(one.name for one in declared(options) if is_code in (None, one.about.is_code))
 
 
@@ -328,7 +330,7 @@ def check_range(name: str, value: Any, least: float, most: float) -> None:
 
 
 def suggestion(name: str, known: Iterable[str]) -> str:
-    """For the error about an unknown option.
+    """Return a "did you mean" suffix for the error about an unknown option, or "".
 
     >>> suggestion("overwite", ["overwrite", "reuse"]), suggestion("colour", ["reuse"])
     (' (did you mean overwrite?)', '')

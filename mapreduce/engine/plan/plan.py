@@ -10,8 +10,10 @@ from mapreduce.errors import JobError
 
 
 class Plan(msgspec.Struct, frozen=True):
-    """Steps count from 0. A step reads only files and earlier steps. The last step writes the
-    job's output, and each other step is read by a later one.
+    """A job's steps, viewed as a dependency graph.
+
+    Steps are numbered from 0. A step reads only files and earlier steps. The last step
+    writes the job's output, and every other step is read by a later step.
 
     >>> from mapreduce.engine.plan.specs import StepSpec
     >>> join = StepSpec(reads=(Read(step=1), Read(step=0), Read(input=0)))
@@ -19,19 +21,19 @@ class Plan(msgspec.Struct, frozen=True):
     >>> plan = Plan(JobSpec(name="join", inputs=(InputSpec("/in"),), output="/out", steps=steps))
     >>> [plan.needs(step) for step in range(3)]
     [(), (0,), (1, 0)]
-    >>> [one.path for one in plan.inputs(2, "/work/{}".format)]
+    >>> [source.path for source in plan.inputs(2, "/work/{}".format)]
     ['/work/1', '/work/0', '/in']
     """
 
     spec: JobSpec
 
     def needs(self, step: int) -> tuple[int, ...]:
-        """The steps whose outputs `step` reads or gets by broadcast, each once."""
+        """Return the distinct steps whose output `step` reads or receives by broadcast."""
         read = (one for one in self.input_steps(step) if one is not None)
         return tuple(dict.fromkeys((*read, *self.spec.steps[step].broadcast)))
 
     def inputs(self, step: int, folder_of: Callable[[int], str]) -> tuple[InputSpec, ...]:
-        """All that `step` reads. `folder_of` returns the folder with the output of a step."""
+        """Return all inputs of `step`. `folder_of` maps a step to its output folder."""
         return tuple(
             self.spec.inputs[read.input]
             if read.step is None
@@ -40,19 +42,19 @@ class Plan(msgspec.Struct, frozen=True):
         )
 
     def input_steps(self, step: int) -> tuple[int | None, ...]:
-        """For each of `inputs(step)` the step that writes it; None for the user's files."""
+        """Return the step that writes each input of `step`, or None for the user's files."""
         return tuple(read.step for read in self._reads(step))
 
     def files(self, step: int) -> list[InputSpec]:
-        """The user's files that `step` reads."""
+        """Return the inputs of `step` that are the user's files, not outputs of steps."""
         return [self.spec.inputs[read.input] for read in self._reads(step) if read.step is None]
 
     def output_format(self, step: int) -> str:
-        """The format of the files that `step` writes."""
+        """Return the format of the files that `step` writes."""
         return self.spec.output_format if step == len(self.spec.steps) - 1 else INTERMEDIATE_FORMAT
 
     def check(self) -> None:
-        """Raise `JobError` unless the steps are as this class describes them."""
+        """Raise `JobError` if a step has an invalid input, or if its output is never used."""
         steps = range(len(self.spec.steps))
         for step in steps:
             for read in self._reads(step):

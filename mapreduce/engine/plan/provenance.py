@@ -1,8 +1,8 @@
-"""Who wrote a pickled file of a cluster.
+"""Lets readers verify who wrote a pickled file on a cluster.
 
-A pickle can run any code in its reader, and every user can change every file. So the master stores
-the digests (`mapreduce.data.digests`) of the pickled files of a run, at keys that only servers can
-write. docs/operating/security.md has the rules for readers.
+Loading a pickle can run arbitrary code, and any user can replace a shared file. So the master
+stores the digests (`mapreduce.data.digests`) of a run's pickled files under keys that only
+servers can write. docs/operating/security.md has the rules for readers.
 """
 
 import re
@@ -20,25 +20,27 @@ from mapreduce.engine.scheduling.events import JobState
 
 
 def save_digests(store: Store, prefix: str, digests: Mapping[str, bytes]) -> None:
-    """Store the digests of files, by name. `prefix` is from `store_keys`."""
+    """Store each file's digests under the key `prefix` + file name."""
     if digests:
         store.multi_put({prefix + name: value for name, value in digests.items()})
 
 
 def read_digests(store: Store, prefix: str, names: Iterable[str] = ()) -> dict[str, bytes]:
-    """The digests of those of the files `names` that have any; without names, of all files."""
+    """Return the stored digests by file name, for `names` or by default for all files."""
     readings = store.multi_get([prefix + name for name in names] or list(store.list(prefix)))
     return {key.removeprefix(prefix): one.values[0] for key, one in readings.items() if one.values}
 
 
 def has_other_writers(store: Store, person: str) -> bool:
-    """True if someone else than `person` and the servers has, or has had, a key that can write."""
+    """Return whether any user other than `person` has, or once had, write access."""
     return any(one.name != person and one.can_write for one in people.everyone(store))
 
 
 def shared_store(store: Store, owner: str, path: str, source: Source) -> tuple[Store, str] | None:
-    """The store of a job's input and the person who reads it, if others can write there. `store`
-    and `owner` are the job's."""
+    """Return the store that holds an input and the reading user, if others can write there.
+
+    Otherwise return None. `store` and `owner` are the job's own store and owner.
+    """
     stores = _stores(store, owner, path, source)
     return next((one for one in stores if has_other_writers(*one)), None)
 
@@ -49,7 +51,7 @@ def _stores(store: Store, owner: str, path: str, source: Source) -> Iterator[tup
     elif source == "url":
         from mapreduce.data import remote  # slow to import
 
-        # The job's own URL decides, because other people may have named the files.
+        # Use the URL that the job specifies, because other users may have chosen the file names.
         for url in links(path):
             if url.partition("://")[0] == "dynamo":
                 fs, _ = remote.opened(url)
@@ -68,8 +70,11 @@ class _Record(msgspec.Struct):
 
 
 def own_run(store: Store, folder: str, person: str) -> str:
-    """The run of a job of `person` whose output the folder claims to be; "" if there is none. Only
-    the run's digests can confirm the claim. `folder` is a path in `store`, or its URL."""
+    """Return the id of the run that a folder's `_SUCCESS` claims to come from.
+
+    Returns "" unless the job belongs to `person`, has this output folder and has not failed.
+    Only the run's digests can confirm the claim. `folder` is a path in `store`, or its URL.
+    """
     folder = _in_store(folder)
     try:
         success = b"".join(files.read(store, f"{folder}/{SUCCESS}"))
@@ -79,7 +84,7 @@ def own_run(store: Store, folder: str, person: str) -> str:
         return ""
     if record.owner != person or _in_store(record.output) != folder:
         return ""
-    # The stored record says "running" for a moment after the commit.
+    # Accept "running" too, because the stored record is updated only after the commit.
     return record.run if record.state is not JobState.FAILED else ""
 
 

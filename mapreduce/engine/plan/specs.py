@@ -23,32 +23,35 @@ from mapreduce.engine.shuffle.pieces import Piece, with_updates
 INTERMEDIATE_FORMAT = "pickle"
 """The file format of the data between two steps."""
 ITEMS_FILE = ".items-"
-"""How the names of the side files with `Items` begin."""
+"""The name prefix of the side files that hold `Items`, a job's in-memory input."""
 CODE_FILE = ".mapreduce-code"
 """The name of the side file with a large pickle of the job's code."""
 OUR_FILES = ITEMS_FILE, CODE_FILE
 
 
 class Compared(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The program's values in the modules that tasks import: see
-    `mapreduce.features.own_modules`."""
+    """Checksums of module variables as the submitting program sees them.
+
+    Tasks import the modules afresh, and warn if their values differ. See
+    `mapreduce.features.own_modules`.
+    """
 
     checksums: dict[str, int] = {}
-    """By the place of each variable."""
+    """The checksum of each variable, keyed by its qualified name."""
     assigned: tuple[str, ...] = ()
-    """The places that tasks may change. They are compared only before the first task."""
+    """The variables that tasks may change, which are compared only before the first task."""
     locations: dict[str, tuple[str, ...]] = {}
-    """The paths in the program of those top-level modules among them that are sent as files."""
+    """The submitting program's paths of the compared top-level modules that are sent as files."""
     modules: tuple[str, ...] = ()
-    """The names of the modules that the job's code reaches."""
+    """The names of the modules that the job's code uses, directly or indirectly."""
 
 
 class Code(msgspec.Struct, frozen=True, kw_only=True):
-    """The kind of the user's code. The code itself is stored at `store_keys.code(run)`.
+    """Describes how to load the user's code, which is stored at `store_keys.code(run)`.
 
     "source": the text of a Python file. It is loaded as a module, and the names in the job's steps,
     or the name of a whole job, are looked up in it.
-    "pickle": a cloudpickle from a running program. The names in the steps are only for people.
+    "pickle": a cloudpickle from a running program. The names in the steps are only for display.
     "executables": the names in the steps are commands, and no code is stored.
     """
 
@@ -59,53 +62,54 @@ class Code(msgspec.Struct, frozen=True, kw_only=True):
     job: str | None = None
     """The name of a `Job` or a `Dataset` in the source, or of a function that returns one."""
     pipeline: dict[str, str | list[int | None]] = {}
-    """The arguments of `Dataset.to_job`. With the same ones, tasks get the same steps."""
+    """The arguments for `Dataset.to_job`, so that tasks compile the same steps as the client."""
     mappers: tuple[str, ...] = ()
-    """The mappers of single inputs. `InputSpec.mapper` is an index into them, from 1."""
+    """The mappers of individual inputs. `InputSpec.mapper` is a 1-based index into them."""
     libraries: tuple[str, ...] = ()
-    """The modules that its processes may find imported: see
-    `mapreduce.engine.usercode.preloading`."""
+    """Libraries to import before tasks start (see `mapreduce.engine.usercode.preloading`)."""
     compared: Compared = Compared()
     log_levels: dict[str, int] = {}
-    """Those of the program's loggers: see `mapreduce.engine.usercode.shipping.log_levels`."""
+    """The submitting program's log levels by logger name, which tasks apply too."""
     import_sites: tuple[str, ...] = ()
-    """The imports that started the job: see `mapreduce.engine.usercode.shipping.recursion`."""
+    """The imports that were in progress when the job started. They help to detect a task that
+    would start the job again (see `mapreduce.engine.usercode.shipping.recursion`)."""
 
 
 class Read(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One input of a step: the output of the step with the index `step`, or if that is None the
-    files `JobSpec.inputs[input]`."""
+    """One input of a step: the output of `step`, or `JobSpec.inputs[input]` if `step` is None."""
 
     step: int | None = None
     input: int = 0
     mapper: int = 0
-    """For the output of a step, what `InputSpec.mapper` is for files."""
+    """The mapper for a step's output: a 1-based index into `Code.mappers`, or 0 for the default."""
 
 
 class StageHints(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What only the program knows of the map or reduce tasks of a step. It changes no result: see
-    `mapreduce.features.diagnostics.idle_slots`."""
+    """What the submitting program knows about a stage's tasks, for advice on idle slots.
+
+    Hints never affect results. See `mapreduce.features.diagnostics.idle_slots`.
+    """
 
     is_chosen: bool = False
-    """True if the user has chosen their number, or limits their calls with `concurrency`."""
+    """True if the user chose the number of tasks, or limited their calls with `concurrency`."""
     calls: tuple[str, ...] = ()
-    """Their operations that would take `per_task`, such as "map(transcribe)"."""
+    """The stage's operations that accept the option `per_task`, such as "map(transcribe)"."""
     calls_on_many: tuple[str, ...] = ()
-    """Those of them that get many items even of one record, as after `flat_map`."""
+    """The subset of `calls` that can receive many items per input record, as after `flat_map`."""
     ungroups: bool = False
-    """True for reduce tasks in which each value is an item, and not each key."""
+    """True for reduce tasks that produce a dataset item per value rather than per key."""
 
 
 class StepSpec(StepOptions, frozen=True, kw_only=True):
     """One step of a job: its options, and what it reads."""
 
     reads: tuple[Read, ...] | None = None
-    """None: the step before; for the first step, all inputs of the job."""
+    """The step's inputs. None means the previous step, or the job's inputs for the first step."""
     broadcast: tuple[int, ...] = ()
-    """The indexes of the steps whose whole output each of its tasks can read."""
+    """The indexes of the steps whose whole output every task of this step can read."""
     portion_records: int = 0
-    """If not 0, each task writes *portions*: files of so many records, and a shorter last one. A
-    step that reads them has a task for each."""
+    """If not 0, each task writes its output as *portions*: files of at most this many records.
+    The step that reads them runs one task per portion."""
     map_hints: StageHints = StageHints()
     reduce_hints: StageHints = StageHints()
 
@@ -114,7 +118,7 @@ class StepSpec(StepOptions, frozen=True, kw_only=True):
         return Resources(self.cpus, self.memory, self.gpus)
 
     def label(self, index: int) -> str:
-        """The step for messages, if it has that index in its job.
+        """Return the step's name for messages, given its index in the job.
 
         >>> StepSpec(mapper="Words", reducer="Sum").label(0), StepSpec().label(1)
         ('step 1 (Words, Sum)', 'step 2')
@@ -124,8 +128,10 @@ class StepSpec(StepOptions, frozen=True, kw_only=True):
 
 
 class SideFile(msgspec.Struct, frozen=True, kw_only=True):
-    """A file or a zipped module that is sent with the job. `path` is in the store if the job's
-    inputs are, else in the local file system."""
+    """A file or a zipped module that is sent with the job.
+
+    `path` is in the store if the job's inputs are, and otherwise in the local file system.
+    """
 
     name: str
     path: str
@@ -133,18 +139,17 @@ class SideFile(msgspec.Struct, frozen=True, kw_only=True):
     code_only: bool = False
     """For a package that is not zipped yet: send only its code, no other files in its folder."""
     digest: str = ""
-    """In the store: the SHA-256 of the file that was sent. All users can write there."""
+    """The SHA-256 of the file as uploaded, because any user could replace it in the store."""
     content: bytes | None = None
-    """For a file that exists only in memory yet: see
-    `mapreduce.engine.usercode.shipping.modules`."""
+    """The content of a file that so far exists only in memory."""
 
 
 class Dependency(msgspec.Struct, frozen=True):
-    """One entry of `depends_on`: see `mapreduce.features.reuse.code.dependencies`."""
+    """One entry of the option `depends_on`, whose change prevents the reuse of cached results."""
 
     name: str
     version: str
-    """As the program has seen it that has created the job."""
+    """The dependency's version, as seen by the program that created the job."""
     path: str = ""
 
 
@@ -152,80 +157,86 @@ class Caller(msgspec.Struct, frozen=True):
     """The program that runs a job under `mapreduce cluster`. All servers share its disk."""
 
     folder: str
-    """Its current folder."""
+    """The calling program's working directory."""
     inheritance: str
-    """The path of a private file with its `Inheritance`, as variables may be secrets."""
+    """The path of a file with the settings that tasks inherit from the program (`Inheritance`).
+    The file is private because environment variables may contain secrets."""
     began_ns: int
-    """When it began the job."""
+    """The time at which the calling program started the job."""
     keeps_cache: bool = True
-    """False if the cache for reuse ends with the cluster."""
+    """False if the reuse cache is discarded when the cluster stops."""
 
 
 class JobSpec(JobOptions, frozen=True, kw_only=True):
-    """A complete job description, as given by the user: its options, and the following."""
+    """The complete description of a job: its options, code, steps, inputs and output."""
 
     name: str
     inputs: tuple[InputSpec, ...]
-    """All files that its steps read."""
+    """The user's input files, for all steps together."""
     output: str
     code: Code = Code()
     steps: tuple[StepSpec, ...] = (StepSpec(),)
     files: tuple[SideFile, ...] = ()
     modules: tuple[SideFile, ...] = ()
     env: dict[str, str] = msgspec.field(default_factory=dict)
-    """Environment variables of its tasks. Never show or store them:
-    `mapreduce.features.environments.variables`."""
+    """The tasks' environment variables. They may be secrets, so never show or store the values
+    (see `mapreduce.features.environments.variables`)."""
     requirements: str = ""
-    """The libraries that workers install for it: see
+    """The libraries that workers install for the job: see
     `mapreduce.features.environments.requirements`."""
     depends_on: tuple[Dependency, ...] = ()
     python: str = ""
     """The version of Python that pickled the code, such as "3.11"."""
     owner: str = ""
-    """Who created the job, by the name of their key; "" if there was none. The master sets it."""
+    """The name of the credential that created the job, or "" without one. The master sets it."""
     series: str = ""
-    """For a job with a generated name: that of its `Job`. Reuse compares the runs of a series."""
+    """The `Job`'s own name, if `name` is generated. Reuse finds the job's earlier runs by it."""
     arguments: bytes = b""
     """The arguments of the command that created the job: see `dynamo.cli.jobs.job_creation`."""
     submission: str = ""
-    """A random text of the client. A call that creates a job can be repeated with the same one."""
+    """A random token from the client, which makes it safe to retry the call that creates a job."""
     is_attached: bool = False
     """True if only the program that submits the job can read its result: see
     `mapreduce.cluster.master.abandoned`."""
     accepts_inline_output: bool = False
-    """True if that program needs no folder: see `mapreduce.cluster.inline_output`."""
+    """True if the submitting program can receive a small result directly, without an output
+    folder (see `mapreduce.cluster.inline_output`)."""
     caller: Caller | None = None
 
     def writes_portions(self, step: int | None) -> bool:
-        """`step` is the writer of an input: an index, or None for the user's files."""
+        """Return whether a step writes portions. None, for the user's files, gives False."""
         return step is not None and self.steps[step].portion_records > 0
 
     def has_backups(self, step: StepSpec) -> bool:
-        """True if slow tasks of a step get a second attempt. Async mappers usually call other
-        systems, which would get these calls twice."""
+        """Return whether a step's slow tasks get backup attempts.
+
+        By default async mappers get none, because they usually call other systems, which
+        would receive those calls twice.
+        """
         return not step.concurrency if self.backups is None else self.backups
 
     @property
     def updates_table(self) -> bool:
-        """True if files of earlier jobs may stay next to its own
-        (`mapreduce.engine.runs.tables`)."""
+        """True if the job adds to a table, keeping files that earlier jobs wrote there."""
         return self.append or self.overwrite_partitions
 
     @property
     def changes_output(self) -> bool:
-        """True if its folder may have the output of any earlier job."""
+        """True if the output folder is allowed to contain an earlier job's output."""
         return (self.overwrite or self.updates_table) and not self.output.startswith(KEYS)
 
     @property
     def limits_tasks(self) -> bool:
-        """True if a task fails when it takes too long or too much memory. Then tasks don't grow
-        with the input."""
+        """True if tasks have a time or memory limit, so they must not grow with the input."""
         return bool(self.time_limit_s or self.memory_limit_bytes)
 
     @property
     def attempts_outlive_processes(self) -> bool:
-        """True if an attempt can succeed although a process that ran it has died, and has perhaps
-        left data behind. The search for bad records continues in a new process."""
+        """True if an attempt can succeed even though one of its processes died.
+
+        The search for bad records continues in a new process after a crash. The dead process
+        may have left data behind.
+        """
         return bool(self.skip_bad_records)
 
     @property
@@ -235,48 +246,49 @@ class JobSpec(JobOptions, frozen=True, kw_only=True):
 
     @property
     def pipeline_options(self) -> dict[str, bool]:
-        """Those that a `Dataset` in a job file must know, and that may differ from run to run."""
+        """The per-run options that affect how a `Dataset` in a job file is compiled."""
         return {"reuse": self.reuses}
 
 
 class SubjobSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True):
-    """What all attempts of a subjob need to know. A worker receives it once, before the first."""
+    """The settings shared by all attempts of a subjob, which each worker receives once."""
 
     name: str
-    """The same as `TaskId.job` of its tasks."""
+    """The subjob's name, which is also the `TaskId.job` of its tasks."""
     spec: JobSpec
     run: str
     """The unique name of the run, used in store keys such as `store_keys.code(run)`."""
     update: str = ""
+    """The run's unique id if the job adds to a table, otherwise "" (see `Output.update`)."""
     writer: str = ""
-    """For these two see `Output`."""
+    """The name under which the run claims its output folder (see `Output.writer`)."""
     code: bytes | None = None
     """The code of the run, unless it is large: then tasks read it from the store."""
     step: int = 0
     """The index of the step, from 0."""
     inputs: tuple[InputSpec, ...] = ()
-    """All that the step reads. The input of a slice is an index into them."""
+    """All inputs of the step. `Slice.input` is an index into this tuple."""
     input_steps: tuple[int | None, ...] = ()
     """For each of `inputs` the step that wrote it; None for the user's files."""
     sampling: bool = False
-    """True: only compute the split points between the partitions of a total order."""
+    """True if the subjob only samples keys, to find the split points of a total order."""
     output: str = ""
     output_format: str = ""
     attached_bytes: int = 0
-    """If all pieces of a map task together have at most this size, its result has them."""
+    """A map task whose pieces total at most this size sends them in its result, unstored."""
     uncompressed_bytes: int = 0
-    """On one machine, each map task stores so much of its pieces without compression."""
+    """Without a cluster, each map task stores this many bytes of pieces uncompressed."""
     first_slice: Slice | None = None
     """The beginning of the step's input. A Parquet output can take its column types from there."""
     compares_libraries: bool = False
-    """True if the workers have not all installed the same:
+    """True if workers have different libraries installed, so their versions are compared: see
     `mapreduce.features.environments.library_versions`."""
     partitions: int = 0
-    """See `Layout.partitions`."""
+    """The step's number of reducers, as decided during planning."""
     broadcast: tuple[tuple[str, dict[str, bytes]], ...] = ()
-    """For each of `StepSpec.broadcast` its folder, and if that is a URL its files' digests."""
+    """The output folder of each broadcast step, with its files' digests if the folder is a URL."""
     salts: bytes = b""
-    """See `Layout.salts`."""
+    """One byte per reducer, which selects the nodes for its pieces (see `engine.runs.salts`)."""
 
     @property
     def reducers(self) -> int:
@@ -315,7 +327,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True, tag=True, omit_defaults=Tr
 
     @property
     def share_name(self) -> str:
-        """See `Context.split`."""
+        """A name for the task's share of the input, which user code sees as `Context.split`."""
         return f"{self.attempt.task.kind} {self.attempt.task.index}"
 
 
@@ -326,11 +338,11 @@ class MapTask(Task, frozen=True, kw_only=True):
     limit: int | None = None
     """The number of records to map, for a test run; None: all."""
     digests: dict[str, bytes] = {}
-    """Those of the split's files, by path, if they are data between steps at a URL."""
+    """The digests of the split's files by path, if they are intermediate files at a URL."""
 
     @property
     def share_name(self) -> str:
-        """The number of a map task changes when a file is added before it."""
+        """The split's name if it has one, because task indexes shift when input files are added."""
         return f"map {self.split.name or self.attempt.task.index}"
 
 
@@ -344,7 +356,7 @@ class ReduceTask(Task, frozen=True, kw_only=True):
     """How many finished maps `pieces` covers, counted as in `MapOutputUpdate`."""
 
     def with_update(self, update: MapOutputUpdate) -> "ReduceTask":
-        """A copy that includes the pieces of `update`, which may replace earlier ones."""
+        """Return a copy with the pieces of `update`, which may replace earlier pieces."""
         pieces = with_updates(self.pieces, update.pieces)
         return msgspec.structs.replace(
             self, pieces=pieces, maps_left=update.maps_left, known_maps=update.known_maps
@@ -352,29 +364,32 @@ class ReduceTask(Task, frozen=True, kw_only=True):
 
 
 class RewriteTask(Task, frozen=True, kw_only=True):
-    """Write a part of the job's output again, with the `schema` of all (`engine.runs.schemas`)."""
+    """Rewrite an output part with the schema common to all parts (see `engine.runs.schemas`)."""
 
     part: Part
     schema: str
 
 
 TaskSpec = MapTask | ReduceTask
-"""The tasks of steps. Features add theirs in `mapreduce.executor.messages`."""
+"""The task kinds that run a step. Features add other kinds in `mapreduce.executor.messages`."""
 
 
 def slices_of(task: Task) -> Sequence[Slice]:
-    """What a task reads of input files."""
+    """Return the slices of input files that a task reads. Only map tasks have any."""
     return task.split.slices if isinstance(task, MapTask) else ()
 
 
 def is_early(task: Task) -> TypeGuard[ReduceTask]:
-    """True for a reduce task that still waits for maps."""
+    """Return whether this is a reduce task that is still waiting for maps to finish."""
     return isinstance(task, ReduceTask) and task.maps_left > 0
 
 
 class IsolationCost(msgspec.Struct, frozen=True):
-    """The time before a task that went into checking some objects of the job's code for changes, or
-    into loading the code again because of them. It is not part of the task's `seconds`."""
+    """The time spent isolating a task from the earlier tasks in its process.
+
+    This is the time to check the objects `names` for changes, or to reload the job's code
+    because of them. It is not included in the task's `seconds`.
+    """
 
     seconds: float
     names: tuple[str, ...]
@@ -391,7 +406,7 @@ class TaskResult(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     pieces: MapOutput | tuple[Piece, ...] = ()
-    """Single pieces, as tasks make them and older journals have them, become a `MapOutput`."""
+    """A map task's output. A tuple, from a task or an old journal, is converted to `MapOutput`."""
     parts: tuple[Part, ...] = ()
     counters: dict[str, int] = {}
     seconds: float = 0.0
@@ -399,8 +414,9 @@ class TaskResult(msgspec.Struct, frozen=True, kw_only=True):
     """The part of `seconds` in which an early reduce has waited for maps."""
     notes: tuple[Note, ...] = ()
     is_async: bool = False
-    """True if its mapper was async. Only tasks see that of a mapper that a function returns."""
+    """True if the mapper was async. If a function creates the mapper, only tasks can know that."""
     sightings: dict[str, Sighting] = {}
+    """Whether the task saw the fields and results that the job expects. The commit checks this."""
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "pieces", self.map_output if self.pieces else ())

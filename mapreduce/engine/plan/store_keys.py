@@ -3,9 +3,9 @@
     job:NAME:spec                    the job's `JobSpec` as msgpack
     job:NAME:code                    its source file or its pickled classes; job:RUN:code of a run
     job:NAME:spec:REVISION, job:NAME:code:REVISION
-                                     the same of a job that has replaced another one
-    job:NAME:replaced                the rest of that one: `cluster.master.calls.replacement`
-    job:NAME:status                  its current record
+                                     the spec and code of a job that has replaced another job
+    job:NAME:replaced                what is left of the old job: `cluster.master.calls.replacement`
+    job:NAME:status                  the job's current record
     job:NAME:history:RUN:record      the record of an ended run, as JSON
     job:NAME:history:RUN:tasks:STEP:PART
                                      the times of its tasks, in parts; STEP may be "2.sample"
@@ -84,12 +84,12 @@ def check_job_name(name: str) -> None:
 
 
 def of_job(job: str) -> str:
-    """The prefix of all keys about a job, except for pieces."""
+    """Return the prefix of all keys about a job, except for pieces."""
     return f"{JOBS}{job}:"
 
 
 def spec(job: str, revision: str = "") -> str:
-    """The key of a job's specification. `revision` is that of its record.
+    """Return the key of a job's specification. `revision` comes from the job's record.
 
     >>> spec("wc"), spec("wc", "1a2b")
     ('job:wc:spec', 'job:wc:spec:1a2b')
@@ -98,7 +98,7 @@ def spec(job: str, revision: str = "") -> str:
 
 
 def code(job: str, revision: str = "") -> str:
-    """The key of the code of a job, or of a run."""
+    """Return the key of a job's code. `job` may also be the name of a run."""
     return f"{JOBS}{job}:code" + (f":{revision}" if revision else "")
 
 
@@ -115,7 +115,7 @@ def past_run(job: str, run: str = "") -> str:
 
 
 def past_tasks(job: str, run: str, subjob: str = "") -> str:
-    """The prefix of the task times of one subjob.
+    """Return the key prefix of a subjob's task times in the job's history.
 
     >>> past_tasks("wc", "wc-1a2b", "wc-1a2b.2.sample")
     'job:wc:history:wc-1a2b:tasks:2.sample:'
@@ -125,7 +125,7 @@ def past_tasks(job: str, run: str, subjob: str = "") -> str:
 
 
 def subjob(run: str, step: int, sampling: bool = False) -> str:
-    """The name of a subjob for the scheduler. `step` counts from 0.
+    """Return the name by which the scheduler knows a subjob. `step` counts from 0.
 
     >>> subjob("wc-1a2b", 0), subjob("wc-1a2b", 1, sampling=True)
     ('wc-1a2b.1', 'wc-1a2b.2.sample')
@@ -134,7 +134,7 @@ def subjob(run: str, step: int, sampling: bool = False) -> str:
 
 
 def errand(run: str, term: int, number: int) -> str:
-    """The name of a scheduler's job that is none of the run's steps.
+    """Return the subjob name for a run's auxiliary tasks, which belong to none of its steps.
 
     >>> name = errand("wc-1a2b", 7, 1)
     >>> run_of(name), is_errand(name), is_errand("my.errand-1a2b.1")
@@ -148,12 +148,12 @@ def is_errand(subjob: str) -> bool:
 
 
 def whole(run: str) -> str:
-    """Stands for a subjob in the keys of those that are reused as a whole."""
+    """Return the pseudo subjob name under which a run's fully reused subjobs are stored."""
     return f"{run}.whole"
 
 
 def split_points(run: str, step: int | None = None) -> str:
-    """The key of the split points between the partitions of a total order."""
+    """Return the key of the split points between the partitions of a total order."""
     return f"{JOBS}{run}:borders:" + ("" if step is None else f"{step + 1}")
 
 
@@ -162,17 +162,17 @@ def inline_output(run: str) -> str:
 
 
 def output_digests(run: str) -> str:
-    """The prefix of the digests of the pickled files in a run's output."""
+    """Return the key prefix for the digests of a run's pickled output files."""
     return f"{run_keys(run)}digests:output:"
 
 
 def step_digests(run: str, step: int | None = None) -> str:
-    """The prefix of the digests of the files that a step writes for the next one."""
+    """Return the key prefix for the digests of a step's intermediate files."""
     return f"{run_keys(run)}digests:step:" + ("" if step is None else f"{step + 1}:")
 
 
 def is_within(name: str, run: str) -> bool:
-    """True if a job called `name` would have keys that belong to `run`.
+    """Return whether the keys of a job called `name` would collide with the keys of `run`.
 
     >>> [is_within(name, "wc-1a2b") for name in ("wc-1a2b", "wc-1a2b.1", "wc-1a2b3")]
     [True, True, False]
@@ -181,7 +181,7 @@ def is_within(name: str, run: str) -> bool:
 
 
 def subjob_state(subjob: str, *term: int) -> str:
-    """The key which says that the subjob has begun.
+    """Return the key that records that a subjob has begun.
 
     >>> subjob_state("wc-1a2b.1", 7), subjob_state("wc-1a2b.1")
     ('job:wc-1a2b.1:begun:0000000007', 'job:wc-1a2b.1:begun:')
@@ -194,12 +194,12 @@ def subjob_result(subjob: str) -> str:
 
 
 def plan(subjob: str, *term_and_sequence: int) -> str:
-    """The key of one part of the splits of a subjob."""
+    """Return the key of one batch of a subjob's stored splits."""
     return f"{JOBS}{subjob}:plan:{_padded(term_and_sequence)}"
 
 
 def journal(subjob: str, *term_and_sequence: int) -> str:
-    """The key of some entries of a subjob's journal.
+    """Return the key of one batch of a subjob's journal entries.
 
     >>> journal("wc-1a2b.1", 7, 12)
     'job:wc-1a2b.1:journal:0000000007:0000000012'
@@ -208,7 +208,7 @@ def journal(subjob: str, *term_and_sequence: int) -> str:
 
 
 def listing(run: str, subjob: str = "", *term_and_sequence: int) -> str:
-    """The key of a part of the listings that a subjob has read."""
+    """Return the key of one batch of a subjob's stored input file listings."""
     return f"{JOBS}{run}.listing:" + (subjob and f"{subjob}:{_padded(term_and_sequence)}")
 
 
@@ -217,17 +217,17 @@ def _padded(numbers: Iterable[int]) -> str:
 
 
 def run_keys(run: str) -> str:
-    """The prefix of all keys about the subjobs of a run, such as plans and logs of attempts."""
+    """Return the prefix of all keys about a run's subjobs, such as splits and attempt logs."""
     return f"{JOBS}{run}."
 
 
 def logs(subjob: str) -> str:
-    """The prefix of the logs of all attempts of a subjob."""
+    """Return the key prefix of all attempt logs of a subjob."""
     return f"{JOBS}{subjob}:log:"
 
 
 def log(attempt: AttemptId) -> str:
-    """The key of what the user code of one attempt printed.
+    """Return the key of an attempt's log, which holds what the user's code printed.
 
     >>> from mapreduce.engine.scheduling.events import TaskId
     >>> log(AttemptId(TaskId("wc-1a2b.1", "map", 3), 1))
@@ -238,7 +238,7 @@ def log(attempt: AttemptId) -> str:
 
 @functools.lru_cache(1000)
 def run_of(subjob: str) -> str:
-    """The run that a subjob belongs to.
+    """Return the name of the run that a subjob belongs to.
 
     >>> run_of("my.job-1a2b.1"), run_of("wc-1a2b.2.sample")
     ('my.job-1a2b', 'wc-1a2b')
@@ -247,7 +247,7 @@ def run_of(subjob: str) -> str:
 
 
 def status_for_log(log: str) -> str:
-    """The status key of the job that a server log or the log of an attempt belongs to.
+    """Return the status key of the job that a server log or an attempt log belongs to.
 
     >>> status_for_log("job:my-job-1a2b.servers:worker-w1:9f:0000000001")
     'job:my-job:status'
@@ -259,7 +259,7 @@ def status_for_log(log: str) -> str:
 
 
 def server_log(run: str, server: str = "", incarnation: str = "", sequence: int = 0) -> str:
-    """The key of some log lines of one incarnation of a server.
+    """Return the key of a batch of log lines from one incarnation (process) of a server.
 
     >>> server_log("wc-1a2b", "worker-w1", "9f3c", 12)
     'job:wc-1a2b.servers:worker-w1:9f3c:0000000012'
@@ -276,22 +276,23 @@ def reducer_key(job: str, reducer: int, salt: int = 0) -> str:
     >>> reducer_key("wc", 2), reducer_key("wc", 2, salt=41)
     ('piece:{wc:00002}', 'piece:{wc:4100002}')
     """
-    # With a separator, the scans and backups of release 0.5 would take pieces for a user's keys.
+    # The salt has no separator, because scans and backups of release 0.5 would not recognize
+    # such a key as a piece and would treat it as user data.
     return f"piece:{{{job}:{salt or ''}{reducer:05d}}}"
 
 
 def pieces(run: str) -> str:
-    """The prefix of all intermediate pieces of a run."""
+    """Return the key prefix of all pieces of a run."""
     return f"piece:{{{run}."
 
 
 def pieces_of_subjob(subjob: str) -> str:
-    """The prefix of the pieces of one subjob."""
+    """Return the key prefix of all pieces of a subjob."""
     return f"piece:{{{subjob}:"
 
 
 def written_by_tasks(run: str) -> tuple[str, ...]:
-    """The prefixes of all keys that tasks of a run write: pieces, split points, chunks of parts.
+    """Return the key prefixes of what a run's tasks write: pieces, split points and chunks.
 
     >>> written_by_tasks("wc-1a2b")
     ('piece:{wc-1a2b.', 'job:wc-1a2b:borders:', 'file:{wc-1a2b/')
@@ -302,7 +303,7 @@ def written_by_tasks(run: str) -> tuple[str, ...]:
 def block(
     job: str, partition: int, map_index: int, attempt: int, run: int, block: int, salt: int = 0
 ) -> str:
-    """The key of one block of a piece.
+    """Return the key of one block of a piece.
 
     >>> block("wc", 2, 17, 1, 0, 3)
     'piece:{wc:00002}:00017.1.0:00003'
@@ -311,7 +312,7 @@ def block(
 
 
 def origin(job: str, map_index: int, attempt: int) -> str:
-    """Names the map attempt that has stored a piece.
+    """Return a piece's *origin*: a string that identifies the map attempt that stored it.
 
     >>> origin("wc.1", 17, 2), origin_of(block("wc.1", 0, 17, 2, 0, 3))
     ('wc.1:17:2', 'wc.1:17:2')
@@ -320,7 +321,7 @@ def origin(job: str, map_index: int, attempt: int) -> str:
 
 
 class BlockName(NamedTuple):
-    """What the key of a block says."""
+    """The fields parsed from the key of a piece's block."""
 
     origin: str
     partition: int
@@ -329,7 +330,7 @@ class BlockName(NamedTuple):
 
 
 def block_name(key: str) -> BlockName | None:
-    """None for any other key than that of a block.
+    """Parse the key of a piece's block, or return None for any other key.
 
     >>> block_name(block("wc.1", 5, 17, 2, 0, 3))
     BlockName(origin='wc.1:17:2', partition=5, run=0, block=3)
@@ -341,7 +342,7 @@ def block_name(key: str) -> BlockName | None:
 
 
 def origin_of(block_key: str) -> str:
-    """The origin of the piece that has this block; "" for any other key."""
+    """Return the `origin` (map attempt) named in a block's key, or "" for any other key."""
     name = block_name(block_key)
     return name.origin if name else ""
 
@@ -356,10 +357,10 @@ def block_key(job: str, piece: Piece, index: int) -> str:
 
 
 def block_keys(job: str, piece: Piece) -> list[str]:
-    """The keys of all stored blocks of a piece, in order."""
+    """Return the keys of all stored blocks of a piece, in order."""
     return [] if piece.attached else [block_key(job, piece, index) for index in range(piece.blocks)]
 
 
 def own_block_keys(job: str, pieces: Iterable[Piece]) -> Iterator[str]:
-    """The keys of the blocks that the subjob `job` has stored itself: not those from the cache."""
+    """Return the block keys of the pieces that subjob `job` wrote, skipping reused pieces."""
     return (key for piece in pieces if not piece.origin for key in block_keys(job, piece))

@@ -26,8 +26,11 @@ from mapreduce.errors import JobError, JobFailed, OutputExists
 
 
 class Committer:
-    """Commits the subjobs of one run. `summarize` returns the contents of `_SUCCESS`, and
-    `end_run` is called if a commit stops and ends the run."""
+    """Commits the subjobs of one run.
+
+    `summarize` returns the contents of `_SUCCESS`. `end_run` is called when an aborted commit
+    determines how the run ends.
+    """
 
     def __init__(
         self, run: Run, summarize: Callable[[], Mapping[str, Any]], end_run: Callable[[End], None]
@@ -53,7 +56,7 @@ class Committer:
             yield from requests.Publish(subjob, parts, decision.summary)
 
     def _decide(self, subjob: Subjob) -> Steps[Decision]:
-        """Propose the winners to the masters, and return what they decide."""
+        """Propose the commit to the masters and return their decision."""
         run = self._run
         entries = yield from requests.LastEntries(subjob)
         proposal = Commit({"job": run.spec.name}, entries)
@@ -70,7 +73,7 @@ class Committer:
         return (yield from requests.Decide(subjob, proposal))
 
     def _check_sightings(self) -> None:
-        """Fail, or warn, if no task has seen an expression's field or an operation's result."""
+        """Fail or warn if no task saw a field or an operation's result that the job expects."""
         subjobs = self._run.subjobs.values()
         for one in merge_all(subjob.sightings() for subjob in subjobs).values():
             if one.is_ruled_out and all(map(self._has_read_all, subjobs)):
@@ -79,11 +82,13 @@ class Committer:
                 self._run.driver_notes.append(Note(topic="warning", text=one.complaint))
 
     def _has_read_all(self, subjob: Subjob) -> bool:
-        """False if more input may follow, as for `take`. A finished subjob has no layout."""
+        """Return False if `max_splits` may have cut the subjob's input short, as for `take`."""
+        # A finished subjob no longer has its splits, so with a limit it is treated as cut short.
         limit = self._run.spec.steps[subjob.step].max_splits
         return not limit or 0 < len(subjob.layout.splits) < limit
 
     def _look_at_old_output(self, parts: Sequence[Part]) -> Procedure:
+        """Wait for the turn to update a table, or warn of partitions that an overwrite drops."""
         if self._run.update:
             yield from requests.AwaitTurn()
         elif self._run.replaces_output and self._run.spec.partition_by:
@@ -107,13 +112,13 @@ class Committer:
             run.last.digests = digests_of(run.visible, run.merged_name)
             yield from requests.Publish(run.last, run.visible, commit.summary, run.merged_name)
         except OutputExists:
-            raise  # another job has written there, and keeps its files
+            raise  # don't retract, because the files in the folder belong to another job
         except Exception as error:
             yield from requests.DecideRetraction()
             raise DynamoError((yield from self.retract(str(error)))) from error
 
     def _write_keys(self) -> Procedure:
-        """Write a `keys:PREFIX` output. After a kill or a failure, the written keys stay."""
+        """Write a `keys:PREFIX` output. A kill or a failure does not undo the written keys."""
         run = self._run
         run.visible = tuple(run.output_parts())
         try:
@@ -131,8 +136,10 @@ class Committer:
             raise
 
     def retract(self, reason: str) -> Steps[str]:
-        """Remove the visible output of a commit that failed for `reason`. Returns the reason, with
-        a note if something could not be removed."""
+        """Remove the visible output of a commit that failed for `reason`.
+
+        Returns the reason, with an added remark if some files could not be removed.
+        """
         try:
             yield from requests.Retract(reason)
         except JobFailed as failed:

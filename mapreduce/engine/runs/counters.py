@@ -11,7 +11,7 @@ from mapreduce.engine.scheduling.status import JobStatus
 class TotalCounters:
     """Sums the counters of the winning attempts, so each task counts once.
 
-    Each client that waits for a job reads the sum twice a second, so each result is added once.
+    The sum is updated incrementally, because each waiting client reads it twice a second.
     """
 
     def __init__(self) -> None:
@@ -19,7 +19,7 @@ class TotalCounters:
         self._total: Counter[str] = Counter()
 
     def of(self, results: Sequence[TaskResult]) -> Counter[str]:
-        """The summed counters of `results`, which are in task order."""
+        """Return the summed counters of `results`, which must be in task order."""
         added = iter(self._added)
         expected = next(added, None)
         new = []
@@ -28,7 +28,7 @@ class TotalCounters:
                 expected = next(added, None)
             else:
                 new.append(result)
-        if expected is not None:  # its output was lost
+        if expected is not None:  # a result that was already added has been lost, so start over
             self._total, new = Counter(), list(results)
         for result in new:
             self._total.update(result.counters)
@@ -37,8 +37,10 @@ class TotalCounters:
 
 
 def locality_counters(status: JobStatus) -> Counter[str]:
-    """How many tasks of a step ran at a node with their data, on a machine with it, and elsewhere.
-    Tasks without a preferred location are not counted."""
+    """Count the tasks that ran at a node with their data, on the same host, or elsewhere.
+
+    Tasks without a preferred location are not counted.
+    """
     counters: Counter[str] = Counter()
     for name, tasks in (("map", status.map), ("reduce", status.reduce)):
         counters[f"{name}_tasks_beside_data"] = tasks.localities.get(Locality.NODE, 0)

@@ -1,5 +1,8 @@
-"""The requests of a run (`mapreduce.engine.runs.requests`) that all drivers carry out in the same
-way. Everything here blocks on files or on the store."""
+"""The I/O that all drivers share: planning splits, publishing output and deleting data.
+
+These functions carry out requests from `mapreduce.engine.runs.requests`. They block on files
+or on the store.
+"""
 
 import functools
 from collections.abc import Iterable, Sequence
@@ -22,7 +25,7 @@ from mapreduce.engine.shuffle import sampling
 
 
 def plan_first(store: Store, run: Run) -> None:
-    """Plan the subjobs that need no other. Raises `InputMissing`, also for a later step."""
+    """Plan the subjobs without dependencies. Raise `InputMissing` if any step lacks an input."""
     for subjob in run.ready():
         subjob.layout = plan_splits(store, run, subjob)
     for step in filter(run.plan.needs, range(len(run.spec.steps))):
@@ -39,7 +42,7 @@ def plan_splits(store: Store, run: Run, subjob: Subjob) -> Layout:
     run.driver_notes += [Note(topic="warning", text=text) for text in warnings]
     splits = splits[: run.spec.steps[subjob.step].max_splits or None]
     partitions = _choose_partitions(run, subjob, splits)
-    if subjob.sampling:  # one partition has no split points, so nothing is read for them
+    if subjob.sampling:  # a single partition needs no split points, so no input is sampled
         splits = sampling.chosen(splits if partitions > 1 else [inputs.Split(())], partitions)
     return make_layout(store, run, subjob, splits, partitions)
 
@@ -76,6 +79,7 @@ def _split_inputs(store: Store, run: Run, subjob: Subjob) -> list[inputs.Split]:
 
 
 def _choose_partitions(run: Run, subjob: Subjob, splits: Sequence[inputs.Split]) -> int:
+    """Return the step's number of reducers. For "auto", it must agree with the step's sampling."""
     wanted = run.spec.steps[subjob.step].reducers
     if wanted != "auto":
         return wanted
@@ -97,7 +101,7 @@ def make_layout(
 
 
 def publish(store: Store, run: Run, request: Publish, *, sandboxed: bool = False) -> None:
-    """Make the winners' parts visible in the subjob's output folder."""
+    """Make the winning attempts' parts visible in the subjob's output folder."""
     subjob = request.subjob
     is_last = request.subjob is run.last
     if run.files == "store":
@@ -150,7 +154,7 @@ def delete_pieces(
 
 
 def _delete_blocks(store: Store, run: Run, keys: Iterable[str]) -> None:
-    """Delete the keys by name. Only a cluster has replicas that may miss a delete."""
+    """Delete blocks by key. On a cluster, the delete is repeated for replicas that miss it."""
     if run.files == "store":
         piece_deletion.delete(store, keys)
     else:

@@ -1,9 +1,9 @@
-"""Where a run calls the layers above the engine. These base classes do without them.
+"""The hooks through which features extend a run. The base classes add nothing.
 
-Through `Hooks`, `mapreduce.features.reuse` supplies finished tasks, and keeps those that the run
-finishes itself. Hooks that return steps are procedures (`mapreduce.engine.runs.procedures`), so
-they may ask the run's driver for I/O. Through `Reporter`, `mapreduce.features.report` adds what
-users are told.
+`mapreduce.features.reuse` subclasses `Hooks` to supply cached task results and to save new
+results. Hooks that are generators are procedures (`mapreduce.engine.runs.procedures`), so they
+may ask the run's driver for I/O. `mapreduce.features.report` subclasses `Reporter` to add to
+the run's summary.
 """
 
 from collections.abc import Mapping, Sequence
@@ -15,63 +15,69 @@ from mapreduce.engine.runs.subjob import Subjob, SubjobResult, WholeSubjob
 from mapreduce.engine.scheduling.events import AttemptId, AttemptWon, Locality, OutputLost, TaskId
 
 NO_WORKER = "cache"
-"""Stands for the worker of an attempt that has never run."""
+"""The worker name recorded for a task whose result was supplied by the hooks."""
 
 
 class Hooks:
-    """The hooks of one run under one leader. No attempt that runs has the number `spare`."""
+    """The callbacks for one run under one leader.
+
+    The argument `spare` is an attempt number for supplied results. No real attempt uses it.
+    """
 
     def __init__(self, run: Run) -> None:
         self.supplies = False
-        """True if it may supply tasks. Only then is `run_begins` called, before any subjob."""
+        """True if the hooks may supply task results. Only then is `run_begins` called."""
 
     def run_begins(self, spare: int, *, is_settled: bool) -> Steps[dict[str, WholeSubjob[Any]]]:
-        """The subjobs of which no task has to run, unless an earlier leader has settled them."""
+        """Return the subjobs whose results can all be supplied, before any subjob begins.
+
+        If `is_settled`, an earlier leader has already chosen them and the result is ignored.
+        """
         yield from ()
         return {}
 
     def subjob_begins(self, subjob: Subjob, spare: int, now: float) -> Steps[Sequence[AttemptWon]]:
-        """The tasks of a planned subjob that need not run."""
+        """Return results for the tasks of a newly planned subjob that need not run."""
         yield from ()
         return ()
 
     def subjob_continues(self, subjob: Subjob, spare: int, done: Sequence[AttemptWon]) -> None:
-        """Instead of `subjob_begins`, if it is settled which tasks are done."""
+        """Handle a subjob whose finished tasks are already known, in place of `subjob_begins`."""
 
     def task_changed(self, change: AttemptWon | OutputLost) -> None:
-        """A task is won, or its output is lost."""
+        """Handle a task that has finished, or whose output was lost."""
 
     def subjob_is_done(self, subjob: Subjob) -> Procedure:
-        """All its tasks are won. An error fails the run before the commit."""
+        """Handle a subjob whose tasks have all finished. Raising an error prevents the commit."""
         yield from ()
 
     def subjob_is_published(self, subjob: Subjob) -> None:
-        """Its parts have got their names."""
+        """Handle a subjob whose output has become visible."""
 
     def run_fails(self, end: End) -> Steps[str]:
-        """The run ends without success, and still has its data. Returns a line for users, or ""."""
+        """Handle a failed or killed run before its cleanup. Return a line for the user, or ""."""
         yield from ()
         return ""
 
     def background(self) -> Procedure | None:
-        """Asked after each event: a procedure to start beside the run."""
+        """Return a procedure to run in the background, if any. Called after each event."""
         return None
 
 
 class Reporter:
-    """Makes what is stored about a run's work."""
+    """Builds the stored results of a run's subjobs and the run's summary."""
 
     def subjob_result(self, run: Run, subjob: Subjob) -> SubjobResult:
-        """What stays of a subjob that has succeeded, when its tasks are forgotten."""
+        """Return what to keep of a successful subjob after the scheduler forgets its tasks."""
         return subjob.as_result()
 
     def summary(self, run: Run, seconds: float) -> Mapping[str, Any]:
-        """The content of `_SUCCESS`, for a run whose tasks are done after `seconds`."""
+        """Return the contents of `_SUCCESS` for a run whose tasks finished after `seconds`."""
         return {"job": run.spec.name, "counters": run.counters()}
 
 
 def as_won(results: Mapping[TaskId, object], number: int) -> tuple[AttemptWon, ...]:
-    """Supplied results as the scheduler takes them."""
+    """Wrap supplied task results as winning attempts with the attempt number `number`."""
     return tuple(
         AttemptWon(AttemptId(task, number), NO_WORKER, Locality.ANY, result)
         for task, result in results.items()

@@ -22,8 +22,10 @@ class JournalState(NamedTuple):
 
 
 def replay(entries: Iterable[Entry], decided: Iterable[Entry] | None = None) -> JournalState:
-    """The state after `entries`, which are in the order of terms and then of time. `decided` are
-    those in the decision to commit the subjob, if there is one.
+    """Rebuild a subjob's finished tasks and failures from its journal.
+
+    `entries` must be ordered by term, then by time. `decided` holds the entries included in
+    the decision to commit the subjob, or is None if there is no such decision.
 
     A master may write entries after its term has ended. Once a later leader has decided the commit,
     such an entry must not undo a task.

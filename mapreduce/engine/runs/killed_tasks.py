@@ -14,7 +14,7 @@ REMEDY = (
     "run at once"
 )
 _KILLED = r"the task's process was killed by SIGKILL|was killed by signal 9 \(SIGKILL\)"
-"""The errors for a task's process and for an executable. Our own kills have other errors."""
+"""Matches the error of a task or executable killed from outside, but not by the engine."""
 
 
 def warn_if_killed(run: Run, failure: AttemptFailed) -> None:

@@ -6,11 +6,11 @@ all drive it, through `mapreduce.engine.runs.tracker`.
 Another master may already lead while this one still works, and this one may die after any action.
 So four rules hold:
 
-- A subjob's tasks start only when every later leader would find its layout.
+- A subjob's tasks start only when every later leader would find its layout (its splits).
 - An output is published only after the masters have decided its commit. The decision and the
-  journal name the winners, so every leader publishes the same parts.
-- Nothing is deleted that a later leader might choose, or whose readers it might run again.
-- The final record is stored after the cleanup, so a new leader repeats one that was cut short.
+  journal name the winning attempts, so every leader publishes the same parts.
+- Data is not deleted while a later leader might publish it, or rerun a task that reads it.
+- The final record is stored after the cleanup, so a new leader repeats an interrupted cleanup.
 """
 
 import contextlib
@@ -33,31 +33,40 @@ from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.events import AttemptId, JobState
 
 ATTEMPTS_EACH = 1_000_000
-"""Each leader numbers its attempts from the next million on, so that numbers never repeat: no task
-has a million attempts. Failures and losses are bounded (`retry`). But a reduce may be lost once for
-each of the job's maps, and there is no bound for attempts that are preempted or killed by users."""
+"""The size of each leader's range of attempt numbers, so that no two leaders use the same number.
+
+The range is large because a reduce may be lost once per map task, and because nothing limits
+how often a task is preempted or killed by users.
+"""
 CLEANUP_TRIES = 10
 CLEANUP_RETRY_S = 1.0
 LATE_CLEANUP_S = 3.0
-"""Killed attempts may write pieces for this long; then a run is cleaned up a second time."""
+"""The delay before a run's second cleanup, because killed attempts may still write pieces."""
 
 
 class Begin(NamedTuple):
-    """Start a new run. The driver has planned and stored the layouts of the subjobs that are ready,
-    because a job whose input is missing must be refused before anything is stored."""
+    """Start a new run.
+
+    The driver has already planned and stored the layouts of the first subjobs, because a job
+    whose input is missing must be refused before anything is stored.
+    """
 
 
 class TakeOver(NamedTuple):
-    """Continue the run of an earlier leader, which began `age_s` ago. `workers` may still run
-    attempts of it."""
+    """Continue a run that an earlier leader began `age_s` seconds ago.
+
+    `workers` are the workers that may still be running its attempts.
+    """
 
     age_s: float
     workers: tuple[str, ...] = ()
 
 
 class Kill(NamedTuple):
-    """The user has killed the run; if `interrupted`, with Ctrl-C. A master that kills it gives a
-    `reason`."""
+    """Kill the run.
+
+    `interrupted` means that the user pressed Ctrl-C. `reason` is set if a master kills the run.
+    """
 
     interrupted: bool = False
     reason: str = ""
@@ -84,9 +93,9 @@ class Ended(NamedTuple):
 
 
 Event = Begin | TakeOver | Kill | Pause | Answer | events.Action
-"""What the scheduler decides about the run's subjobs is an event here."""
+"""An input of `Lifecycle`. This includes the scheduler's actions for the run's subjobs."""
 Action = Request[Any] | Entry | events.Event | Ended
-"""A request to answer, an entry to append to the journal, an event for the scheduler, or news."""
+"""An output of `Lifecycle`: an I/O request, a journal entry, a scheduler event or the run's end."""
 
 
 class Lifecycle:
@@ -99,7 +108,7 @@ class Lifecycle:
         self.hooks = hooks
         self._reporter = reporter
         self._whole: Mapping[str, WholeSubjob[Any]] | None = None if hooks.supplies else {}
-        """The subjobs that the hooks supply as a whole. Until they are known, none begins."""
+        """The subjobs whose results all come from the hooks. While None, no subjob may begin."""
         self._actions: list[Action] = []
         self._procedures = Procedures(self._emit)
         self._now = self._began_at = 0.0
@@ -113,7 +122,7 @@ class Lifecycle:
 
     @property
     def is_idle(self) -> bool:
-        """True if it waits for no answer."""
+        """True if none of the run's procedures is in progress."""
         return not self._procedures
 
     def handle(self, event: Event, now: float) -> list[Action]:
@@ -160,7 +169,8 @@ class Lifecycle:
                 self.hooks.task_changed(action)
                 if attempt.task.kind == "map":
                     subjobs[attempt.task.job].on_map_won(result)
-                # This is in time, because a stage gets no backups before its first result.
+                # Async mappers get no backup attempts by default. It is not too late to forbid
+                # them, because a stage starts no backups before its first result.
                 if result.is_async and self.run.spec.backups is None:
                     self._emit(events.BackupsForbidden(attempt.task.job))
                 self._count_parts(subjobs[attempt.task.job], len(result.parts))
@@ -174,7 +184,7 @@ class Lifecycle:
                     self._emit(winner)
                 self._discard(attempt, result)
             case events.KillAttempt() if self.run.is_closed:
-                # Its worker was paused, and the attempt may have written after the cleanup.
+                # The attempt's worker was paused, so it may have written data after the cleanup.
                 self._procedures.start(self._sweep_later())
             case events.CommitJob(job=job):
                 self._procedures.start(self._commit(subjobs[job]))
@@ -182,8 +192,9 @@ class Lifecycle:
                 self._on_subjob_ended(subjobs[job], End(state, error))
 
     def _count_parts(self, subjob: Subjob, count: int) -> None:
+        """Count newly written parts, and fail the run if the step has too many portions."""
         subjob.parts_won += count
-        # After the last task it is the commit that fails, because that can't be killed.
+        # A committing subjob can't be killed, so in that case `_commit` reports the failure.
         reason = portion_limit.refusal(self.run, subjob)
         if reason and not subjob.status().committing:
             self._end(End(JobState.FAILED, reason))
@@ -194,7 +205,7 @@ class Lifecycle:
     # Starting subjobs ----------------------------------------------------------------------------
 
     def _advance(self) -> None:
-        """Begin all subjobs whose inputs are there."""
+        """Begin all subjobs whose inputs are ready."""
         self._kill_if_wanted()
         if not (self.run.ending or self.run.kill_wanted or self._whole is None):
             for subjob in self.run.ready():
@@ -206,8 +217,11 @@ class Lifecycle:
                     self._procedures.start(self._begin(subjob))
 
     def _settle_whole(self) -> Procedure:
-        """Decide which subjobs are supplied as a whole, once for all leaders: such a subjob lacks
-        its output if only other such subjobs read it."""
+        """Decide and store which subjobs the hooks supply in full.
+
+        All leaders must use the same choice, because a supplied subjob has no output files
+        if all its readers are supplied too.
+        """
         is_settled = self._whole is not None
         whole = yield from self.hooks.run_begins(self._spare_attempt, is_settled=is_settled)
         if not (is_settled or self.run.ending):
@@ -242,7 +256,7 @@ class Lifecycle:
 
     @property
     def _spare_attempt(self) -> int:
-        """The number before this leader's first attempts. Supplied results get it."""
+        """The attempt number for supplied results, just below this leader's real attempts."""
         return ATTEMPTS_EACH * self.run.takeovers
 
     def _schedule(self, subjob: Subjob, started: events.JobStarted) -> None:
@@ -257,7 +271,7 @@ class Lifecycle:
         stored = yield from requests.Load()
         run.takeovers += 1
         yield from requests.SaveTakeover()
-        yield from requests.ConfirmTerm()  # or two leaders might use the same numbers for attempts
+        yield from requests.ConfirmTerm()  # otherwise two leaders might share attempt numbers
         journals = self._restore(stored)
         decided = stored.decisions.get(run.last.name)
         winners = [won for done, _ in journals.values() for won in done]
@@ -287,16 +301,21 @@ class Lifecycle:
         if self.hooks.supplies:
             self._whole = stored.whole
             self._procedures.start(self._settle_whole())
-        # The last leader may have died while it deleted their data.
+        # The previous leader may have died while deleting the data of finished subjobs.
         finished = (subjob for subjob in run.subjobs.values() if subjob.result)
         self._procedures.start(self._free(dict.fromkeys(finished)))
         self._advance()
 
     def _without_reduces(self, done: Sequence[events.AttemptWon]) -> tuple[events.AttemptWon, ...]:
-        """Discard the finished reduces over maps that vary. A journal merges the entries of several
-        leaders, so it does not show which attempts of the maps a reduce has read."""
+        """Discard the finished reduces, and return only the finished maps.
+
+        This is needed if a map's attempts can give different output, as in a scan of live keys.
+        The journal merges the entries of several leaders, so it does not show which map
+        attempts a reduce has read.
+        """
         maps = tuple(won for won in done if won.attempt.task.kind == "map")
-        self._actions += maps  # or a late entry of an earlier leader could replace one
+        # Journal the maps again, so that an earlier leader's late entry can't replace them.
+        self._actions += maps
         for won in done:
             if won.attempt.task.kind == "reduce":
                 self._discard(won.attempt, won.result)
@@ -343,6 +362,7 @@ class Lifecycle:
             self._procedures.start(self._finish(subjob))
 
     def _finish(self, subjob: Subjob) -> Procedure:
+        """Store a committed subjob's result, free unneeded data and begin the next subjobs."""
         result = self._reporter.subjob_result(self.run, subjob)
         try:
             yield from requests.SaveResult(subjob, result)
@@ -356,14 +376,16 @@ class Lifecycle:
             self._advance()
 
     def _free(self, finished: Mapping[Subjob, Sequence[TaskResult] | None]) -> Procedure:
-        """Delete the pieces of subjobs whose results are stored, and the files whose last readers
-        they were. A run that ends may keep its work, so it leaves the rest to its cleanup."""
+        """Delete the pieces of finished subjobs, and intermediate files that no step still needs.
+
+        This stops if the run is ending, because a failed run may keep its work for reuse.
+        """
         for subjob, map_results in finished.items():
             if not self.run.ending:
                 yield from _delete_pieces(subjob, map_results)
         while not self.run.ending and (unread := self.run.unread()):
             unread[0].has_files = False
-            with contextlib.suppress(Exception):  # the sweep finds what is left
+            with contextlib.suppress(Exception):  # the final cleanup deletes what is left
                 yield from requests.DeleteFiles(unread[0])
 
     # Ending --------------------------------------------------------------------------------------
@@ -386,6 +408,7 @@ class Lifecycle:
             self._procedures.start(self._close(end, is_decided or end.state is JobState.SUCCEEDED))
 
     def _close(self, end: End, is_decided: bool) -> Procedure:
+        """Have the masters agree on the run's end, announce it, and clean up."""
         run = self.run
         if not is_decided:
             run.kept = yield from self.hooks.run_fails(end)
@@ -394,6 +417,7 @@ class Lifecycle:
             yield from requests.Decide(run.last, end)
         run.end = end
         self._emit(Ended(end))
+        # Wait until this is the run's only procedure and all subjobs have stopped.
         yield lambda: len(self._procedures) == 1 and not run.running()
         is_clean = False
         if _is_traceable(run) and not self.hooks.supplies:
@@ -402,7 +426,7 @@ class Lifecycle:
             requests.SaveHistory(),
             requests.Sweep(has_pieces=not is_clean),
             requests.SaveEnd(),
-            requests.FlushJournal(),  # what it has not written yet would not be deleted
+            requests.FlushJournal(),  # entries written after `Forget` would never be deleted
             requests.Forget(),
         )
         run.is_closed = True
@@ -419,19 +443,22 @@ class Lifecycle:
             self._procedures.start(self._delete_unused())
 
     def _delete_unused(self) -> Procedure:
-        """Delete the output of attempts once no later leader can choose them: the journal names
-        other winners, or the masters have decided that the run ends."""
+        """Delete the output of discarded attempts, once no later leader can publish it.
+
+        That is the case when the stored journal names other winners, or when the masters have
+        decided that the run ends.
+        """
         while count := len(self._unused):
             yield from requests.FlushJournal()
             yield from requests.ConfirmTerm()
             yield lambda: self.run.end or not self.run.ending
-            with contextlib.suppress(Exception):  # the sweep finds what is left
+            with contextlib.suppress(Exception):  # the final cleanup deletes what is left
                 yield from requests.Delete(self._unused[:count])
             del self._unused[:count]
 
 
 def _delete_pieces(subjob: Subjob, map_results: Sequence[TaskResult] | None) -> Steps[bool]:
-    """Delete a subjob's pieces. Returns False after a failure; the sweep finds what is left."""
+    """Delete a subjob's pieces. On failure, return False and leave them to the final cleanup."""
     subjob.has_pieces = False
     try:
         yield from requests.DeletePieces(subjob, map_results)
@@ -441,13 +468,13 @@ def _delete_pieces(subjob: Subjob, map_results: Sequence[TaskResult] | None) -> 
 
 
 def _ask_with_retries(*cleanup: Request[None]) -> Procedure:
-    """Ask for all requests in order, and again after a failure, `CLEANUP_TRIES` times at most."""
+    """Issue the requests in order, starting over after a failure, up to `CLEANUP_TRIES` times."""
     for _ in range(CLEANUP_TRIES):
         try:
             for request in cleanup:
                 yield from request
             return
-        except Exception:  # whatever it is, the run must be closed in the end
+        except Exception:  # no error may prevent the run from closing
             yield from requests.Wait(CLEANUP_RETRY_S)
 
 

@@ -1,4 +1,4 @@
-"""The files that the inputs of a run name.
+"""The file listings of a run's inputs.
 
 A run lists each input once, when a step first needs it, so all its steps read one version of a
 table. Before it replaces files that it has read, it makes sure that they are still that version.
@@ -20,11 +20,11 @@ from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import InputChanged, InputMissing
 
 Listed = dict[str, list[InputFile]]
-"""By the input's path, without a slash at its end."""
+"""Maps an input's path, without a trailing slash, to its files."""
 
 
 class Listings:
-    """Those of one run. `steps` has the step of each of its subjobs. Threads may share it."""
+    """A thread-safe cache of one run's input listings. `steps` gives each subjob's step."""
 
     def __init__(self, files: Files, spec: JobSpec, steps: Iterable[int]) -> None:
         self._files = files
@@ -33,15 +33,15 @@ class Listings:
         self._readers = Counter(path for step in steps for path in self._paths(step))
         self._lock = threading.Lock()
         self._kept: Listed = {}
-        """Only those that another subjob or the commit needs."""
+        """The listings that another subjob or the commit will need again."""
 
     def of(
         self, store: Store, step: int, ahead: Listed | None = None
     ) -> dict[str, list[InputFile]]:
-        """The user's files that a step reads, for `inputs.plan`. Raises `InputMissing`.
+        """Return the user's files that a step reads, by input path. Raises `InputMissing`.
 
-        To look at a step before its time, give `ahead`. New listings go there, and don't bind the
-        run unless it `keep`s them.
+        Pass `ahead` to preview a step that has not begun. New listings are then added to that
+        dict, and the run does not use them unless they are passed to `keep`.
         """
         given = self._given(step)
         found = {} if ahead is None else ahead
@@ -55,25 +55,27 @@ class Listings:
         return {one.path: found[_key(one)] for one in given}
 
     def keep(self, step: int, listed: Listed) -> None:
-        """Bind the run to those of the listings that a step has read."""
+        """Cache the step's listings that another subjob or the commit will need again."""
         for path in self._paths(step) & listed.keys():
             if self._readers[path] > 1 or self._may_be_replaced(listed[path]):
                 self._kept.setdefault(path, listed[path])
 
     def kept_for(self, steps: Iterable[int]) -> Listed:
-        """What the next leader must know of these steps."""
+        """Return the cached listings of these steps, to be stored for a later leader."""
         paths = {path for step in steps for path in self._paths(step)}
         return {path: self._kept[path] for path in sorted(paths) if path in self._kept}
 
     def restore(self, listed: Listed) -> None:
-        """Continue with what an earlier leader has kept."""
+        """Load the listings that an earlier leader stored."""
         for path, files in listed.items():
             if self._kept.setdefault(path, files) != files:
                 raise InputChanged(f"two masters have listed other files of {path!r}: run it again")
 
     def check_unchanged(self, store: Store, is_replaced: Choice) -> None:
-        """Raise `InputChanged` if the commit would undo a change that was made to an input since
-        it was listed. `is_replaced` gets names in the output."""
+        """Raise `InputChanged` if the commit would undo a change to an input since its listing.
+
+        `is_replaced` tells, for a file name in the output folder, whether the commit replaces it.
+        """
         for path, given in {_key(one): one for one in self._spec.inputs}.items():
             if path not in self._kept or not self._may_be_replaced(self._kept[path]):
                 continue
@@ -103,12 +105,13 @@ class Listings:
         return inputs.find(self._files, given, store, spec.split_bytes, spec.task_per_file)
 
     def _may_be_replaced(self, files: Sequence[InputFile]) -> bool:
-        """An empty listing does not show where it is."""
+        """Return whether the job's commit may overwrite this input."""
+        # An empty listing has no paths to compare, so assume that it is in the output folder.
         replaces = self._spec.overwrite or self._spec.overwrite_partitions
         return replaces and (not files or bool(self._in_output(files)))
 
     def _in_output(self, files: Iterable[InputFile]) -> Mapping[str, str]:
-        """The versions of those files that are in the job's output, by their names there."""
+        """Return the versions of the files inside the job's output folder, by relative name."""
         output = self._spec.output
         folders = {_without_scheme(output)}
         if output.startswith("file://") or (self._files == "local" and not is_url(output)):
@@ -127,5 +130,5 @@ def _key(given: InputSpec) -> str:
 
 
 def _without_scheme(path: str) -> str:
-    """s3:// and s3a:// name the same files."""
+    """Strip a URL's scheme, because schemes such as s3:// and s3a:// name the same files."""
     return (path.partition("://")[2] if is_url(path) else path).rstrip("/")

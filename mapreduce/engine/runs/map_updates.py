@@ -1,5 +1,4 @@
-"""Map output updates for reduces that started before all maps were done: which finished maps each
-of them knows.
+"""Tells reduces that started early (slow start) about the maps that have finished since.
 
 Each update states how many finished maps the attempt must already know. A worker that has missed an
 update, or has a new master, asks for the complete list.
@@ -16,11 +15,11 @@ from mapreduce.engine.shuffle import map_output
 class _Subscriber(NamedTuple):
     worker: str
     known_maps: int | None
-    """How many finished maps the attempt knows; None: unknown, so it gets all again."""
+    """How many finished maps the attempt knows of. If None, it is sent the complete list."""
 
 
 class MapOutputUpdates:
-    """The updates of one subjob."""
+    """Tracks which finished maps each early reduce attempt of a subjob has been told about."""
 
     def __init__(self) -> None:
         self._won: list[TaskResult] = []
@@ -45,8 +44,10 @@ class MapOutputUpdates:
     def due(
         self, results: Sequence[TaskResult], maps_left: int
     ) -> list[tuple[str, MapOutputUpdate]]:
-        """The updates to send now, each with its worker. `results` are those of all finished maps,
-        and `maps_left` is the number of unfinished ones."""
+        """Return the (worker, update) pairs to send now, and record them as sent.
+
+        `results` covers all finished maps, and `maps_left` is the number of unfinished maps.
+        """
         updates = []
         for attempt, (worker, known_maps) in list(self._attempts.items()):
             if known_maps is None or known_maps < self.won or not maps_left:

@@ -1,4 +1,7 @@
-"""The commit of an output of the format "files" (`mapreduce.data.outputs.listed`)."""
+"""Commit helpers for the output format "files", in which the user's code names each file.
+
+Such an output contains a list of its files: see `mapreduce.data.outputs.listed`.
+"""
 
 import functools
 from collections.abc import Iterable
@@ -11,24 +14,27 @@ from mapreduce.data.outputs.parts import USER_NAMED, Choice, Part, final_name, i
 from mapreduce.engine.runs.run import Run
 
 FILE_LIST = USER_NAMED + listed.FILES
-"""As the name of a part: a former leader may publish the list late, too."""
+"""The part name of the output's file list. Like a part, a former leader may publish it late."""
 
 
 def check(store: Store, run: Run, names: Iterable[str]) -> None:
-    """Raise unless parts with these names can be published. This comes before the commit is
-    decided, as a retraction would delete a user's file that has one of the names."""
+    """Raise an error unless parts with these names can be published.
+
+    This must run before the commit is decided, because retracting a failed commit would
+    delete a user's file that has one of the names.
+    """
     check_folder(run.open_output(store), [*map(final_name, names), listed.FILES])
 
 
 def check_folder(folder: Output, names: list[str]) -> None:
-    folder.exists(max(names, key=lambda name: len(name.encode())))  # raises if it is too long
+    folder.exists(max(names, key=lambda name: len(name.encode())))  # raises if a name is too long
     staying = set(folder.all_entries()).difference(folder.made())
     listed.check_room(str(folder), names, staying)
     folder.check_distinct(names, staying)
 
 
 def prepared(folder: Output, parts: Iterable[Part]) -> list[Part]:
-    """Give the folder its list. Returns the parts with their final names."""
+    """Set the folder's file list, and return the parts with their final names."""
     parts = [replace(part, name=final_name(part.name)) for part in parts]
     folder.file_list = listed.encoded(part.name for part in parts)
     folder.keep_times(parts)
@@ -36,11 +42,11 @@ def prepared(folder: Output, parts: Iterable[Part]) -> list[Part]:
 
 
 def replaced_in(folder: Output) -> Choice:
-    """Chooses the files that `overwrite` replaces, in an output of any format."""
+    """Return a predicate for the file names that `overwrite` replaces, for any output format."""
     has_list = functools.cache(lambda: folder.exists(listed.FILES))
     return lambda name: is_part(name) or has_list()
 
 
 def main_files(folder: Output) -> list[str]:
-    """The names of the files in a committed output, without those of rejected items."""
+    """Return the file names of a committed output, except the files of rejected items."""
     return sorted(one for one in folder.listed_names() or () if not one.startswith(listed.REJECTED))

@@ -1,8 +1,8 @@
 """Removes pieces from a cluster's store, and again from nodes that were down.
 
-All pieces of a subjob or a run are *dropped* by their prefix, with one call to each node. Where
-others with that prefix must stay, or a node is of 0.2.0, they are *deleted* by name, which costs
-more than it did to put them.
+All pieces of a subjob or a run are *dropped* by their key prefix, with one call to each node.
+If other pieces with that prefix must be kept, or a node runs release 0.2.0, pieces are *deleted*
+key by key, which costs more than writing them did.
 
 Pieces are ephemeral, so no anti-entropy tells a node what it has missed. Instead the prefix or the
 names are stored as *pending*, and the leading master repeats them. Everything here blocks on the
@@ -21,17 +21,17 @@ from mapreduce.engine.plan import store_keys
 from mapreduce.engine.shuffle.pieces import KEPT_PIECE_TTL_S
 
 SLICE_KEYS = 1024
-"""So many keys are deleted with one call. The requests of other jobs are served in between."""
+"""The number of keys deleted per call, so that other jobs' requests are served in between."""
 CONFIRM_S, CONFIRM_KEY_S = 1.0, 0.005
-"""How long all replicas have to confirm a slice, and how much longer for each of its keys."""
+"""The timeout for all replicas to confirm a batch of deletes: a base, plus a time per key."""
 
 NOTHING_LEFT = Dropped(0, is_confirmed=True)
 OPEN, CLEAN = b"open", b"clean"
-"""The values of a pending drop: it is clean if its last repetition has found nothing left."""
+"""A pending drop is stored as `CLEAN` if its last repetition found no blocks, else as `OPEN`."""
 
 
 def repeat_pending(store: Store) -> None:
-    """Repeat drops and deletions, each up to the first that some node still does not confirm."""
+    """Retry the pending deletions and drops. Each kind stops at the first unconfirmed retry."""
     _repeat_deletions(store)
     _repeat_drops(store)
 
@@ -40,7 +40,9 @@ def repeat_pending(store: Store) -> None:
 
 
 def drop(store: Store, prefix: str, known_keys: Iterable[str] = ()) -> None:
-    """Remove all blocks with `prefix`. If they must go by name, `known_keys` need no listing.
+    """Remove all blocks whose keys begin with `prefix`.
+
+    If the nodes can't drop by prefix, `known_keys` are deleted first and the rest are listed.
 
     A drop may arrive or be repeated at any later time. So every later leader must already be able
     to see that these pieces are not needed: from the subjob's result, or the decision on the run.
@@ -50,18 +52,22 @@ def drop(store: Store, prefix: str, known_keys: Iterable[str] = ()) -> None:
         delete(store, known_keys)
         delete_listed(store, prefix)
     elif dropped != NOTHING_LEFT:
-        # A full disk takes only deletes. After an outage, though, the caller must try again.
+        # Record the drop as pending. A full disk refuses this put, which is ignored. If the drop
+        # is unconfirmed, other errors are raised so that the caller tries again.
         with contextlib.suppress(DynamoError if dropped.is_confirmed else ReadOnly):
             store.put(store_keys.PENDING_DROPS + prefix, OPEN, ttl_s=KEPT_PIECE_TTL_S)
 
 
 def _repeat_drops(store: Store) -> None:
-    """A drop is pending until it has found nothing twice in a row. Once is not enough: a late put
-    may be in flight, or a copy may move to a node that has just been swept."""
+    """Repeat each pending drop, and forget it once it finds no blocks twice in a row.
+
+    Once is not enough, because a late put may be in flight, or a copy may move to a node that
+    has just been cleared.
+    """
     for pending in store.list(store_keys.PENDING_DROPS):
         prefix = pending.removeprefix(store_keys.PENDING_DROPS)
         dropped = drop_ephemeral(store, prefix)
-        if dropped is None:  # the node that was down is of 0.2.0, and only it has the blocks
+        if dropped is None:  # a 0.2.0 node is back and alone has the blocks, so ask all replicas
             count = delete_listed(store, prefix, r=len(store.locate(prefix)))
             dropped = Dropped(count, is_confirmed=True)
         before = store.get(pending).value
@@ -84,13 +90,16 @@ def in_slices(keys: Iterable[str]) -> Iterator[list[str]]:
 
 
 def delete(store: Store, keys: Iterable[str]) -> int:
-    """Delete blocks of pieces, and return how many. Each slice is pending until all replicas have
-    confirmed it. Raises `DynamoError` without a quorum."""
+    """Delete blocks by key, and return how many.
+
+    Each batch is stored as pending until all replicas have confirmed it. Raises `DynamoError`
+    without a quorum.
+    """
     count = 0
     do_all_answer = True
     for some in in_slices(keys):
         pending = store_keys.PENDING_DELETIONS + secrets.token_hex(8)
-        with contextlib.suppress(DynamoError):  # a full disk takes only deletes
+        with contextlib.suppress(DynamoError):  # a full disk refuses puts but accepts deletes
             store.put(pending, zlib.compress("\n".join(some).encode()), ttl_s=KEPT_PIECE_TTL_S)
         do_all_answer = do_all_answer and _is_deleted_everywhere(store, some)
         store.multi_delete([pending] if do_all_answer else some, durable=False)
@@ -101,8 +110,8 @@ def delete(store: Store, keys: Iterable[str]) -> int:
 def delete_listed(store: Store, prefix: str, r: int | None = None) -> int:
     """Delete the blocks with `prefix` that `r` replicas list, and return how many."""
     if count := delete(store, store.list(prefix, r=r)):
-        # A delete removes only the versions that its coordinator knows, which may have been down
-        # when a block was written. A read finds them.
+        # A delete removes only the versions that its coordinator knows, and the coordinator may
+        # have missed a write. So delete the remaining keys with the context from a read.
         for key in store.list(prefix, r=r):
             store.delete(key, context=store.get(key, r=r).context, durable=False)
             delete(store, [key])
@@ -113,7 +122,7 @@ def _repeat_deletions(store: Store) -> None:
     for pending in store.list(store_keys.PENDING_DELETIONS):
         for value in store.get(pending).values:
             keys = list(filter(store_keys.block_name, zlib.decompress(value).decode().split("\n")))
-            # While a replica is down, one key for each preference list shows that at little cost.
+            # Try one key per preference list first, to detect cheaply that a replica is down.
             probes = list({store.locate(key): key for key in keys}.values())
             if not (_is_deleted_everywhere(store, probes) and _is_deleted_everywhere(store, keys)):
                 return
@@ -121,6 +130,7 @@ def _repeat_deletions(store: Store) -> None:
 
 
 def _is_deleted_everywhere(store: Store, keys: Sequence[str]) -> bool:
+    """Delete the keys, and return whether all their owners confirmed it."""
     if not keys:
         return True
     replicas = len(store.locate(keys[0])) or None

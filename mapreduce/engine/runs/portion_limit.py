@@ -1,6 +1,6 @@
-"""Refuses a step that writes more portions than the next step may have tasks.
+"""Fails a run whose step writes more portions than the maximum number of tasks per step.
 
-Each portion is a file, so the run ends as soon as its finished tasks have too many.
+Each portion is a file, so the run fails as soon as the limit is passed, before writing more.
 """
 
 from mapreduce.data.inputs.sources import SPLITS_LIMIT
@@ -10,7 +10,7 @@ from mapreduce.engine.runs.subjob import Subjob
 
 
 def refusal(run: Run, subjob: Subjob) -> str:
-    """Why the run has to fail; "" if the finished tasks of the subjob are within the limit."""
+    """Return an error message if the subjob has written too many portions, otherwise ""."""
     per_task = run.spec.steps[subjob.step].portion_records
     if not per_task or subjob.parts_won <= SPLITS_LIMIT:
         return ""
@@ -21,7 +21,8 @@ def refusal(run: Run, subjob: Subjob) -> str:
     tasks = subjob.reducers or len(subjob.layout.splits)
     items = sum(part.records for parts in finished for part in parts) * tasks // len(finished)
     is_exact = len(finished) == tasks
-    # Each task leaves a shorter last portion, and an estimate needs a margin.
+    # Suggest a `per_task` that fits. Allow for each task's partly filled last portion, and
+    # double the item count if it is only an estimate.
     enough = -(-items * (1 if is_exact else 2) // max(1, SPLITS_LIMIT - tasks))
     return (
         f"per_task={per_task} would give {'' if is_exact else 'about '}{items:,} items more than "

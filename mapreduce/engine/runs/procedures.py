@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 Condition: TypeAlias = Callable[[], object]
 Steps: TypeAlias = Generator["Request[Any] | Condition", Any, T]
-"""A part of a procedure that returns a T. To yield a condition is to wait until it is true."""
+"""A generator that yields requests, or conditions to wait for, and finally returns a T."""
 Procedure: TypeAlias = Steps[None]
 
 
@@ -35,7 +35,7 @@ class Request(Generic[T]):
 
 
 class Procedures:
-    """The procedures of one state machine that have not ended. `ask` receives their requests."""
+    """Runs the procedures of one state machine, passing each of their requests to `ask`."""
 
     def __init__(self, ask: Callable[[Request[Any]], None]) -> None:
         self._ask = ask
@@ -49,7 +49,7 @@ class Procedures:
         self._continue(procedure)
 
     def answer(self, request: Request[T], result: T, error: Exception | None = None) -> None:
-        """Continue the procedure that has asked. An `error` is raised in it."""
+        """Resume the procedure that made `request` with `result`, or raise `error` inside it."""
         self._continue(self._asking.pop(request), result, error)
 
     def wake(self) -> None:
@@ -73,7 +73,10 @@ class Procedures:
 
 
 def carry_out(steps: Steps[T], perform: Callable[[Request[Any]], Any]) -> T:
-    """Run a procedure outside of a lifecycle. It must wait for nothing but its requests."""
+    """Run a procedure synchronously, calling `perform` for each request.
+
+    The procedure must not yield conditions.
+    """
     try:
         request = next(steps)
         while True:

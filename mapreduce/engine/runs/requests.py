@@ -1,7 +1,7 @@
-"""What a run asks of its driver: all its I/O.
+"""The I/O requests that a run's state machine sends to its driver.
 
-A master carries out every request. A runner on one machine has no successor, so it answers those
-about journals, decisions and takeovers without doing anything.
+A master carries out every request. No one takes over from a runner on one machine, so such a
+runner answers the requests about journals, decisions and takeovers without doing anything.
 """
 
 from collections.abc import Mapping, Sequence
@@ -22,8 +22,10 @@ from mapreduce.engine.scheduling.events import AttemptId
 
 @dataclass(eq=False)
 class SaveWhole(Request[None]):
-    """Store, all or nothing, the subjobs that hooks supply as a whole, by name; also if there are
-    none. They get neither a layout nor a journal. `Load` returns those of the highest term."""
+    """Atomically store the subjobs whose results all come from hooks, even if there are none.
+
+    These subjobs have no stored layout or journal. `Load` returns the highest term's choice.
+    """
 
     subjobs: Mapping[str, WholeSubjob[Any]]
 
@@ -46,13 +48,15 @@ class SaveLayout(Request[None]):
 
 
 class FlushJournal(Request[None]):
-    """Answer when all earlier entries are in the store."""
+    """Wait until all earlier journal entries are in the store."""
 
 
 @dataclass(eq=False)
 class LastEntries(Request[Sequence[Entry]]):
-    """Return the entries of the subjob that are not in the store yet. If they are many, flush them
-    and return none. Fails if one can never be stored."""
+    """Return the subjob's journal entries that are not in the store yet.
+
+    If there are many, flush them and return none. Fails if an entry can never be stored.
+    """
 
     subjob: Subjob
 
@@ -62,18 +66,18 @@ class ConfirmTerm(Request[None]):
 
 
 class Commit(NamedTuple):
-    """The decision to publish a subjob's output: that of the winners in its journal."""
+    """The decision to publish the output of the winning attempts in a subjob's journal."""
 
     summary: Mapping[str, Any]
     """The content of `_SUCCESS`."""
     entries: Sequence[Entry] = ()
-    """Those that the journal may lack."""
+    """The latest journal entries, which may not have reached the store."""
     rewritten: bytes = b""
-    """The answer to `UnifySchemas`."""
+    """A reference to the parts that `UnifySchemas` rewrote, or b"" if there are none."""
 
 
 Decision = Commit | End
-"""The decision about a run's last subjob is the one about the run."""
+"""How a subjob ends. The decision about a run's last subjob also decides the whole run."""
 
 
 @dataclass(eq=False)
@@ -86,7 +90,7 @@ class Decide(Request[Decision]):
 
 @dataclass(eq=False)
 class DecideRetraction(Request[None]):
-    """Decide that the commit of the job's output is abandoned. This is final, too."""
+    """Record the final decision that the commit of the job's output is abandoned."""
 
     end: End | None = None
     """How the run ends, if its visible output is kept. For later leaders this replaces the
@@ -97,13 +101,16 @@ class DecideRetraction(Request[None]):
 
 
 class AwaitTurn(Request[None]):
-    """Answer when no other run of this driver is updating the same table. The turn lasts until the
-    run's final record is stored, so no commit is repeated after that of another run."""
+    """Wait until no other run of this driver is updating the same table.
+
+    The run holds its turn until its final record is stored, so that a new leader never repeats
+    this commit after another run's commit.
+    """
 
 
 @dataclass(eq=False)
 class FindDropped(Request[list[Note]]):
-    """Return a warning if the output has partitions that `parts` would drop."""
+    """Return a warning if replacing the output by `parts` would delete partition folders."""
 
     parts: Sequence[Part]
 
@@ -117,14 +124,18 @@ class CheckNames(Request[None]):
 
 @dataclass(eq=False)
 class UnifySchemas(Request[bytes]):
-    """Rewrite the parts whose schema is not the common one. Returns what `ReadRewritten` needs to
-    find the new parts; b"" if there are none."""
+    """Rewrite the parts whose schema differs from the common schema.
+
+    Returns a reference to the new parts for `ReadRewritten`, or b"" if there are none.
+    """
 
     parts: Sequence[Part]
 
 
 @dataclass(eq=False)
 class ReadRewritten(Request[dict[str, Part]]):
+    """Return the parts that `UnifySchemas` rewrote, by name."""
+
     rewritten: bytes
 
 
@@ -136,7 +147,7 @@ class Publish(Request[None]):
     parts: Sequence[Part]
     summary: Mapping[str, Any]
     merged: str = ""
-    """The name of the one file for the main output, or ""."""
+    """The name of the single file into which the main output is merged, or "" not to merge."""
 
 
 class WriteKeys(Request[bool]):
@@ -152,8 +163,10 @@ class StopKeys(Request[str]):
 
 @dataclass(eq=False)
 class Retract(Request[None]):
-    """Remove what has become visible of the job's output. The error is a `JobFailed` with `reason`
-    and what the folder has, if parts of the run may still be visible."""
+    """Remove the files that a failed commit has made visible.
+
+    If some may still be visible, raise `JobFailed` with `reason` and the state of the folder.
+    """
 
     reason: str
 
@@ -177,20 +190,20 @@ class StoredSubjob(NamedTuple):
 
 
 class StoredRun(NamedTuple):
-    """What earlier leaders have stored and decided of a run. Subjobs are given by name."""
+    """What earlier leaders stored and decided about a run. The keys are subjob names."""
 
     results: Mapping[str, SubjobResult]
     begun: Mapping[str, StoredSubjob]
-    """Without those that have a result."""
+    """The subjobs that have begun but have no result yet."""
     decisions: Mapping[str, Decision]
     is_retracted: bool = False
     replaces_output: bool = False
     whole: Mapping[str, WholeSubjob[Any]] | None = None
-    """See `SaveWhole`; None if no leader has stored it."""
+    """The fully reused subjobs from `SaveWhole`, or None if no leader has stored them."""
 
 
 class Load(Request[StoredRun]):
-    """Read what is stored of the run."""
+    """Read the run's stored state, in order to take the run over."""
 
 
 class SaveTakeover(Request[None]):
@@ -202,15 +215,17 @@ class SaveTakeover(Request[None]):
 
 @dataclass(eq=False)
 class Delete(Request[None]):
-    """Delete the pieces of these attempts, and unless the run has to keep them, their parts."""
+    """Delete the pieces of these attempts, and their parts unless `Run.keep_parts` is set."""
 
     results: Sequence[tuple[AttemptId, TaskResult]]
 
 
 @dataclass(eq=False)
 class DeletePieces(Request[None]):
-    """Delete the pieces of a subjob that has succeeded, unless the cache names them. `results` are
-    those of its maps; None if an earlier leader had them."""
+    """Delete the pieces of a successful subjob, unless the reuse cache refers to them.
+
+    `results` are its map results, or None if the subjob finished under an earlier leader.
+    """
 
     subjob: Subjob
     results: Sequence[TaskResult] | None

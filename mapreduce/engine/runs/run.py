@@ -1,4 +1,4 @@
-"""One run of a job: the graph of its subjobs, and what follows from their state.
+"""The state of one run of a job: the graph of its subjobs, its progress and its output.
 
 `mapreduce.engine.runs.lifecycle` changes a run; drivers read it. Each step but the last writes a
 folder of files for later steps, which is deleted when these have finished.
@@ -33,10 +33,10 @@ ATTACHED_BYTES = 4 << 10
 """Map tasks with an output of up to this size send it with their results, which saves a put, a get
 and a delete."""
 ALL_ATTACHED_BYTES = 1 << 20
-"""The limit for all map tasks of a subjob: the master keeps their results in memory."""
+"""The limit on output sent with results, per subjob, because the master keeps it in memory."""
 UNCOMPRESSED_BYTES = 512 << 20
-"""On one machine, so much of a shuffle is not compressed; each map task gets an equal share. The
-file cache holds a small shuffle, so only a large one gains from being compressed."""
+"""Without a cluster, this many bytes of a shuffle are not compressed, shared equally by the maps.
+A small shuffle fits in the page cache, so compression helps only a large shuffle."""
 
 
 class End(NamedTuple):
@@ -47,11 +47,11 @@ class End(NamedTuple):
 
 
 class Run:
-    """The state of a run outside the scheduler's `tables`.
+    """The state of one run, except for its tasks, which are in the scheduler's `tables`.
 
     `files` says whether plain paths are local or in the store. `work` is a folder for the data
     between steps. `limit` is the number of input records to map; it needs a runner that runs one
-    task at a time. `code` is that of the run, which is also in the store.
+    task at a time. `code` is the job's source or pickle, which is also in the store.
     """
 
     def __init__(
@@ -70,57 +70,56 @@ class Run:
         self.plan = Plan(spec)
         self.files = files
         self.code = code if code is not None and len(code) <= SENT_CODE_BYTES else None
-        """None if tasks have to read it from the store."""
+        """The job's code if it is small enough to send. If None, tasks read it from the store."""
         self._work = work.rstrip("/")
         self._limit = limit
         self._steps: list[Subjob] = []
         self.subjobs: dict[str, Subjob] = {}
-        """By name. Each comes after all that it needs."""
+        """The subjobs by name, in dependency order."""
         for step in range(len(spec.steps)):
             self._add_step(step, tables)
         self.last = self._steps[-1]
-        """The subjob that writes the job's output. It needs all others."""
+        """The subjob that writes the job's output. It depends on all other subjobs."""
 
         self.listings = Listings(files, spec, (one.step for one in self.subjobs.values()))
         self.table_files = KnownFiles()
         self.unique_id = id
-        """Marks the output that replaces another. Without a cluster, `id` is the job's name."""
+        """Identifies this run in its output folder. Without a cluster, `id` is not unique."""
         self.replaces_output = spec.changes_output
         """True if the output folder may have the output of an earlier job."""
         self.driver_notes: list[Note] = []
-        """What its driver has to tell the user."""
+        """Notes for the user that come from the run's driver rather than from tasks."""
         self.person = ""
-        """Whose share of a cluster's slots it uses."""
+        """The user whose fair share of the cluster's slots this run uses."""
         self.paused = False
         self.kill_wanted = False
         self.is_interrupted = False
-        """True if it is killed by Ctrl-C. Then it keeps its finished work, as after a failure."""
+        """True if Ctrl-C killed the run. Its finished work is then kept, as after a failure."""
         self.kept = ""
-        """If it has not succeeded and has saved work: how to continue."""
+        """A message on how to resume, if the run did not succeed but saved work for reuse."""
         self.can_skip_tasks = True
-        """False if its scheduler can only skip whole subjobs."""
+        """False if the scheduler can reuse only whole subjobs, not individual tasks."""
         self.takeovers = 0
         self.has_logs = False
-        """Set by a master once an attempt has ended that has printed something, or has failed."""
+        """True once a master has seen an attempt fail, or end with printed output."""
         self.rewritten: dict[str, Part] = {}
-        """Name -> the part that is published instead of a task's own
-        (`mapreduce.engine.runs.schemas`)."""
+        """Parts rewritten with the common schema, by name. They replace the tasks' own parts."""
         self.visible: tuple[Part, ...] = ()
-        """The parts of the job's output, from the moment at which they are being published."""
+        """The output parts that may be visible. Set just before they are published."""
         self.written_keys = 0, 0
-        """See `JobStatus.written_keys`. The thread that commits sets it."""
+        """The progress of a `keys:PREFIX` commit, set by the committing thread for `JobStatus`."""
         self.commit_waits_for = ""
-        """See `Output.on_wait`. The same thread sets it."""
+        """Why the commit is waiting, for the user. The committing thread sets it."""
         self.verified_bytes = 0, 0
-        """See `JobStatus.verified_bytes`. The threads that read the cache set it."""
+        """The progress of verifying cached data, set by the reading threads for `JobStatus`."""
         self.keep_parts = False
         """True if parts of a failed commit may still be visible. Then none may be deleted."""
         self.ending: End | None = None
-        """How this leader wants the run to end. No further subjob begins."""
+        """How this leader wants the run to end. Once this is set, no further subjob begins."""
         self.end: End | None = None
-        """The same, once every later leader would agree."""
+        """How the run ended. Set only once every later leader would agree."""
         self.is_closed = False
-        """True once it has ended, is cleaned up, and its final record is stored."""
+        """True once the run has ended, is cleaned up, and its final record is stored."""
 
     def _add_step(self, step: int, tables: TaskTables) -> None:
         needs = [self._steps[need] for need in self.plan.needs(step)]
@@ -134,7 +133,7 @@ class Run:
     # The graph -----------------------------------------------------------------------------------
 
     def ready(self) -> list[Subjob]:
-        """The subjobs that have not begun, and whose inputs are all there."""
+        """Return the subjobs that have not begun and whose dependencies have all finished."""
         waiting = (subjob for subjob in self.subjobs.values() if not subjob.is_begun)
         return [subjob for subjob in waiting if all(need.result for need in subjob.needs)]
 
@@ -142,34 +141,36 @@ class Run:
         return [subjob for subjob in self.subjobs.values() if subjob.is_running]
 
     def unfinished(self) -> list[Subjob]:
-        """The subjobs whose results only the scheduler has."""
+        """Return the scheduled subjobs that have no `result` yet."""
         return [one for one in self.subjobs.values() if one.is_scheduled and not one.result]
 
     def unread(self) -> list[Subjob]:
-        """The steps that still have their files, though all their readers have finished."""
+        """Return the steps whose files still exist although all their readers have finished."""
         waiting = (step for step in self._steps if not step.result)
         read = {need for step in waiting for need in self.plan.needs(step.step)}
         return [one for one in self._steps if one.result and one.has_files and one.step not in read]
 
     def of_step(self, step: int) -> Subjob:
-        """The subjob that writes a step's output."""
+        """Return the subjob that writes a step's output."""
         return self._steps[step]
 
     def part_versions(self, step: int) -> dict[str, str]:
-        """See `SubjobResult.versions`. The step has finished."""
+        """Return a content digest for each file that a finished step wrote, by file name."""
         result = self._steps[step].result
         return result.versions if result else {}
 
     def folder(self, step: int) -> str:
-        """The folder that a step writes."""
+        """Return the output folder of a step."""
         return self.spec.output if step == self.last.step else step_folder(self._work, step)
 
     def inputs(self, step: int) -> tuple[InputSpec, ...]:
         return self.plan.inputs(step, self.folder)
 
     def check_sizes(self, step: int, splits: Iterable[Split]) -> None:
-        """Raise if files that `step` reads of other steps were added, removed, moved or cut. Tasks
-        check the content."""
+        """Raise `OutputChanged` if a step's intermediate input is not as earlier steps wrote it.
+
+        Only file names and sizes are compared here. Tasks check the content.
+        """
         writers = self.plan.input_steps(step)
         found: dict[int, Counter[str]] = {}
         for part in (part for split in splits for part in split.slices):
@@ -184,9 +185,10 @@ class Run:
             if any(sizes != Counter(result.sizes) for sizes in read or [Counter()]):
                 raise OutputChanged(self.folder(need))
 
-    # What the scheduler and the tasks get --------------------------------------------------------
+    # Messages for the scheduler and the tasks ----------------------------------------------------
 
     def started(self, subjob: Subjob) -> JobStarted:
+        """Return the event that submits a subjob to the scheduler."""
         # With one worker, early reduces and backups would only take slots from other tasks.
         is_local = self.files == "local"
         return JobStarted(
@@ -235,7 +237,7 @@ class Run:
         )
 
     def task_spec(self, attempt: AttemptId, failures: int = 0) -> TaskSpec:
-        """The spec of an attempt. `failures` is the number of earlier failures of its task."""
+        """Return an attempt's spec. `failures` is the number of earlier failures of its task."""
         subjob = self.subjobs[attempt.task.job]
         task = subjob.task_spec(attempt, failures)
         if not isinstance(task, MapTask):
@@ -244,7 +246,10 @@ class Run:
         return replace(task, limit=self._records_left(subjob, task.split), digests=digests)
 
     def _digests_for(self, step: int, split: Split) -> dict[str, bytes]:
-        """See `TaskSpec.digests`. A file that no task wrote gets those of an empty file."""
+        """Return the expected digests of a split's intermediate files, by path.
+
+        A file that no task wrote is expected to be empty.
+        """
         writers = self.plan.input_steps(step)
         return {
             part.path: self._steps[writer].digests.get(part.path.rpartition("/")[2], b"")
@@ -253,22 +258,25 @@ class Run:
         }
 
     def _records_left(self, subjob: Subjob, split: Split) -> int | None:
-        """How many records of the user's files a step may still map; None: no limit."""
+        """Return how many more records of the user's files a step may map, or None for no limit."""
         if self._limit is None or not self._is_input(subjob.step, split):
             return None
-        done = zip(subjob.layout.splits, subjob.map_results())  # they have run in order
+        done = zip(subjob.layout.splits, subjob.map_results())  # with a limit, maps run in order
         counted = (result.counters for one, result in done if self._is_input(subjob.step, one))
         return max(0, self._limit - sum(one.get("map_input_records", 0) for one in counted))
 
     def _is_input(self, step: int, split: Split) -> bool:
-        """True for a split of the user's files, False for one of what a step has written."""
+        """Return whether a split comes from the user's files rather than from an earlier step."""
         return all(self.plan.input_steps(step)[part.input] is None for part in split.slices[:1])
 
     # Progress ------------------------------------------------------------------------------------
 
     def status(self) -> JobStatus | None:
-        """That of the first subjob that has not finished, with the later ones that have started
-        beside it. None if this leader has started none."""
+        """Return the run's status, or None if this leader has scheduled no subjob yet.
+
+        The status describes the first unfinished subjob. Later subjobs that have already
+        started are listed in `parallel`.
+        """
         started = [subjob for subjob in self.subjobs.values() if subjob.is_scheduled]
         if not started:
             return None
@@ -299,7 +307,7 @@ class Run:
         )
 
     def counters(self) -> dict[str, int]:
-        """The sums over all steps so far."""
+        """Return the counters so far, summed over all steps."""
         counters: Counter[str] = Counter()
         for subjob in self.subjobs.values():
             counters.update(subjob.counters())
@@ -309,13 +317,16 @@ class Run:
 
     @property
     def update(self) -> str:
-        """See `Output.update`."""
+        """The run's unique id if the job adds to a table, otherwise "" (see `Output.update`)."""
         return self.unique_id if self.spec.updates_table else ""
 
     @property
     def writer(self) -> str:
-        """See `Output.writer`. A caller claims the output before there is a run, and gives each
-        job a new name."""
+        """The name under which the run claims its output folder (see `Output.writer`).
+
+        A program under `mapreduce cluster` claims the folder before the run exists, so it uses
+        the job's name, which it makes unique.
+        """
         return self.spec.name if self.spec.caller else self.unique_id
 
     @property
@@ -323,7 +334,7 @@ class Run:
         return self.spec.output_format == formats.FILES
 
     def open_output(self, store: Store, folder: str = "") -> outputs.Output:
-        """One of the folders that the run writes; by default the job's output."""
+        """Open a folder that the run writes, by default the job's output folder."""
         path = folder or self.spec.output
         owner = self.spec.owner
         return outputs.open_output(
@@ -331,21 +342,24 @@ class Run:
         )
 
     def published(self, parts: Iterable[Part]) -> list[Part]:
-        """What the output gets for these parts of tasks. A table gets none without rows."""
+        """Return the tasks' parts as they are published, with rewritten parts substituted.
+
+        When the job adds to a table, empty parts are left out and names include the run's tag.
+        """
         if self.update:
             tag = tag_for(self.update)
             parts = (replace(part, name=tagged(part.name, tag)) for part in parts if part.records)
         return [self.rewritten.get(part.name, part) for part in parts]
 
     def output_parts(self) -> list[Part]:
-        """The parts of the job's output, named ones included; none before the last subjob."""
+        """Return the parts of the main and named outputs, or [] before the last subjob starts."""
         if not self.last.is_scheduled:
             return []
         named = (part for step in self._steps if step.result for part in step.result.named_parts)
         return self.published((*self.last.parts(), *named))
 
     def output_names(self) -> list[str]:
-        """The file names of the main output, in partition order."""
+        """Return the file names of the main output, in partition order."""
         if self.merged_name:
             return [self.merged_name]
         names = [
@@ -363,13 +377,15 @@ class Run:
 
 
 def step_folder(work: str, step: int) -> str:
-    """Where a step that is not the last writes its files, in a run's folder `work`."""
+    """Return the folder for a step's intermediate files, inside the run's folder `work`."""
     return f"{work}/step-{step + 1}"
 
 
 def digests_of(parts: Sequence[Part], merged: str) -> dict[str, bytes]:
-    """The digests of the pickled files that a commit of `parts` creates, by name. `merged` is the
-    name of the one file for the main output, or ""."""
+    """Return the digests of the pickled files that a commit of `parts` creates, by name.
+
+    `merged` is the name of the single file into which the main output is merged, or "".
+    """
     of_files: dict[str, list[bytes | None]] = {}
     for part in parts:
         name = merged if merged and outputs.is_main(part.name) else part.name

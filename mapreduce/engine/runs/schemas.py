@@ -1,10 +1,10 @@
-"""Gives all parts of an output one schema, before they are committed: the column types of Parquet,
-or the header of rows that were dicts.
+"""Gives all parts of an output the same schema before they are committed.
 
-Each task finds the column types from its own values, so one part may have integers where another
-has floats, only nulls, or no rows. Other programs take the first part's schema for that of all, and
-fail or round. So the parts that differ from the common schema are written again, each by a
-task. The run's driver only compares their descriptions, and writes the parts without rows.
+A schema is the column types of a Parquet file, or the header of rows that were dicts. Each task
+infers it from its own values, so one part may have integers where another has floats, only
+nulls, or no rows. Other programs apply the first part's schema to all parts, and fail or round.
+So each part that differs from the common schema is rewritten by a task. The run's driver only
+compares the schemas, and rewrites the parts without rows.
 """
 
 import json
@@ -24,7 +24,7 @@ from mapreduce.errors import BadRecord, JobError
 
 
 def differing(parts: Iterable[Part]) -> dict[str, list[Part]]:
-    """All parts of the outputs that have several schemas, by name; "" is the main output."""
+    """Return all parts of each output whose schemas differ, by output name ("" for the main)."""
     outputs = defaultdict(list)
     for part in parts:
         if part.schema:
@@ -33,16 +33,22 @@ def differing(parts: Iterable[Part]) -> dict[str, list[Part]]:
 
 
 def _is_open(schemas: set[str]) -> bool:
-    """Empty dicts in Parquet need the fields of other parts, so alone they are refused too."""
+    # Parquet can't store a struct without fields, which comes from empty dicts. Unifying
+    # either finds the fields in other parts or reports the error.
     return len(schemas) > 1 or any("struct<>" in schema for schema in schemas)
 
 
 def unify(
     run: Run, folder: Output, parts: Sequence[Part], errand: str, *, sandboxed: bool = False
 ) -> tuple[list[Part], list[RewriteTask]]:
-    """What has to replace some of a job's `parts`: parts without rows, which this writes, and the
-    tasks of the subjob `errand` that write the others. Raises `JobError` if there is no common
-    schema. Parts for a table get its columns; see `tables.columns_to_fit` for `sandboxed`."""
+    """Plan the rewriting of the parts that differ from their output's common schema.
+
+    Returns the replacements for empty parts, which are written at once, and tasks of the
+    auxiliary subjob `errand` for the other parts. When the job adds to a table, the schema
+    includes the table's columns; see `tables.columns_to_fit` for `sandboxed`.
+
+    Raises `JobError` if there is no common schema.
+    """
     spec = run.spec
     outputs = differing(parts)
     if table := tables.columns_to_fit(run, folder, parts, sandboxed=sandboxed):
@@ -63,7 +69,7 @@ def unify(
 
 
 def _one_header(parts: Sequence[Part], table: str) -> tuple[str, list[Part]]:
-    """The common schema, and the parts that have another."""
+    """Return the common header, and the parts whose header differs from it."""
     deciding = [part for part in parts if part.records] or parts
     headers = [table or "[]", *(part.schema for part in deciding)]
     names = list(dict.fromkeys(name for header in headers for name in json.loads(header)))
@@ -71,7 +77,7 @@ def _one_header(parts: Sequence[Part], table: str) -> tuple[str, list[Part]]:
 
 
 def _one_schema(parts: Sequence[Part], table: str) -> tuple[str, list[Part]]:
-    """The same for Parquet."""
+    """Return the common Parquet schema, and the parts whose schema differs from it."""
     from mapreduce.data.formats.parquet import schemas  # it needs pyarrow
 
     with_rows = [part for part in parts if part.records]
@@ -81,8 +87,10 @@ def _one_schema(parts: Sequence[Part], table: str) -> tuple[str, list[Part]]:
 
 
 def subjob_of(run: Run, errand: str) -> SubjobSpec:
-    """The subjob of the tasks that `unify` returns. They run none of the job's code, so they have
-    neither its needs nor its limits."""
+    """Return the subjob spec for the rewrite tasks from `unify`.
+
+    These tasks run no user code, so the job's resource requests and limits don't apply.
+    """
     steps = tuple(replace(step, cpus=0, memory=0, gpus=0) for step in run.spec.steps)
     spec = replace(run.spec, steps=steps, time_limit_s=0.0, memory_limit_bytes=0)
     return SubjobSpec(

@@ -27,7 +27,7 @@ Result = TypeVar("Result", bound=TaskResult)
 
 
 class TaskTables(Protocol):
-    """What a run reads of its scheduler (`mapreduce.engine.scheduling.status.StatusViews`)."""
+    """The read-only view of the scheduler that a run needs: task statuses and results."""
 
     def status(self, job: str) -> JobStatus: ...
 
@@ -46,33 +46,37 @@ class Layout(msgspec.Struct, frozen=True):
     partitions: int = 0
     """The number of reducers of the step, as decided when it, or its sampling, was planned."""
     salts: bytes = b""
-    """For each reduce the salt of new pieces (`engine.runs.salts`); empty without a cluster."""
+    """One byte per reducer, which selects the nodes for its pieces. Empty without a cluster."""
 
 
 class SubjobResult(msgspec.Struct, frozen=True, kw_only=True):
-    """What the rest of a run needs to know of a subjob whose output is published. The run's
-    `Reporter` adds fields in a subclass, which the engine carries unread."""
+    """What the rest of a run needs to know about a subjob whose output is published.
+
+    The run's `Reporter` adds fields in a subclass, which the engine passes on without reading.
+    """
 
     counters: dict[str, int] = {}
     named_parts: tuple[Part, ...] = ()
     """The parts of named outputs, which are published with the job's output."""
     sizes: dict[str, int] = {}
-    """The files that it has written for later steps: name -> size in bytes."""
+    """The size in bytes of each file written for later steps, by file name."""
     partitions: int = 0
-    """`Layout.partitions` of the subjob."""
+    """The step's number of reducers, as decided during planning."""
     versions: dict[str, str] = {}
-    """Of the same files, a digest of the content."""
+    """A content digest of each file written for later steps, by file name."""
     sightings: dict[str, Sighting] = {}
 
 
 class WholeSubjob(NamedTuple, Generic[Result]):
-    """The supplied results of all tasks of a subjob. They have no pieces, and parts of the main
-    output only if something will read them."""
+    """The results of all tasks of a subjob, supplied by hooks so that no task has to run.
+
+    The results contain no pieces. They contain main output parts only if those will be read.
+    """
 
     maps: tuple[Result, ...]
     reduces: tuple[Result, ...]
     partitions: int = 0
-    """`Layout.partitions` of the subjob."""
+    """The step's number of reducers, as decided during planning."""
 
     @property
     def layout(self) -> Layout:
@@ -103,21 +107,21 @@ class Subjob:
         self.needs = needs
         self.layout = Layout()
         self.is_begun = False
-        """True from the moment at which it is planned or loaded."""
+        """True once the subjob's planning has started, or it was loaded in a takeover."""
         self.is_scheduled = False
-        """True once this leader's scheduler has been told to run it."""
+        """True once this leader's scheduler has been told to run the subjob."""
         self.has_ended = False
-        """True once the scheduler has ended it, in any state."""
+        """True once the scheduler has ended the subjob, successfully or not."""
         self.result: SubjobResult | None = None
-        """Set when later subjobs may read its output. The last subjob never has one."""
+        """Set once later subjobs may read this subjob's output. Always None for the last subjob."""
         self.has_pieces = self.has_files = True
-        """False once this leader has begun to delete its pieces, or its files for later steps."""
+        """False once this leader starts deleting the pieces or intermediate files, respectively."""
         self.digests: dict[str, bytes] = {}
         """The digests of the pickled files that this leader has published, by name."""
         self.parts_won = 0
-        """At least as many as its `parts`, which take longer to count."""
+        """An upper bound on `len(self.parts())`, which is slower to compute."""
         self.hook_notes: Callable[[Subjob], Iterable[Note]] = lambda subjob: ()
-        """What the run's hooks have to tell the user about it."""
+        """A callback that returns the hooks' notes for the user about this subjob."""
         self.updates = MapOutputUpdates()
         self._tables = tables
         self._final_status: JobStatus | None = None
@@ -133,7 +137,7 @@ class Subjob:
 
     @property
     def maps_vary(self) -> bool:
-        """See `JobStarted.maps_vary`."""
+        """True if two attempts of a map may give different output, because they scan live keys."""
         return any(split.is_scan for split in self.layout.splits)
 
     @property
@@ -143,7 +147,7 @@ class Subjob:
     # Tasks ---------------------------------------------------------------------------------------
 
     def task_spec(self, attempt: AttemptId, failures: int = 0) -> TaskSpec:
-        """The spec of an attempt. `failures` is the number of earlier failures of its task."""
+        """Return an attempt's spec. `failures` is the number of earlier failures of its task."""
         index = attempt.task.index
         if attempt.task.kind == "map":
             return MapTask(attempt=attempt, failures=failures, split=self.layout.splits[index])
@@ -161,7 +165,7 @@ class Subjob:
         self.updates.map_finished(result)
 
     def take_due_updates(self) -> list[tuple[str, MapOutputUpdate]]:
-        """The updates to send to early reduces now, each with its worker."""
+        """Return the (worker, update) pairs that tell running reduces of newly finished maps."""
         if not self.updates:
             return []
         results = self.map_results()
@@ -179,15 +183,15 @@ class Subjob:
         return self._tables.map_results(self.name)
 
     def results(self) -> list[Any]:
-        """The results of the winning attempts: the maps, then the reduces."""
+        """Return the results of the winning attempts: the maps, then the reduces."""
         return self._tables.results(self.name)
 
     def parts(self) -> list[Part]:
-        """What the winning attempts have written, named outputs included."""
+        """Return the parts that the winning attempts wrote, including named outputs."""
         return [part for result in self.results() for part in result.parts]
 
     def counters(self) -> Counter[str]:
-        """The sums over the winning attempts so far. A sampling counts nothing."""
+        """Return the summed counters of the winning attempts. A sampling subjob has none."""
         if self.result:
             return Counter(self.result.counters)
         if self.sampling or not self.is_scheduled:
@@ -197,14 +201,14 @@ class Subjob:
         return counters
 
     def sightings(self) -> dict[str, Sighting]:
-        """Those of all its tasks, which are done."""
+        """Return the merged reports on whether tasks saw the fields and results the job expects."""
         if self.result:
             return self.result.sightings
         results = self.results() if self.is_scheduled and not self.sampling else ()
         return merge_all(result.sightings for result in results)
 
     def as_result(self) -> SubjobResult:
-        """The result of the subjob, which has succeeded."""
+        """Build the `SubjobResult`. The subjob must have succeeded."""
         parts = [] if self.sampling else self.parts()
         return SubjobResult(
             counters=dict(self.counters()),

@@ -1,4 +1,4 @@
-"""Warnings of what a commit takes from a table, or hides in it. A sound load gets none."""
+"""Warnings about commits that probably lose, duplicate or misalign a table's data by mistake."""
 
 import csv
 from collections import defaultdict
@@ -11,10 +11,10 @@ from mapreduce.data.outputs.parts import holds_output, is_main, is_part
 
 SHOWN = 5
 SHRINKAGE = 10
-"""A partition that becomes so many times smaller has probably got only some late rows."""
+"""Warn if a replaced partition shrinks by this factor: the job probably had only late rows."""
 
 Sizes = Mapping[str, Sequence[int]]
-"""A partition -> the sizes of its files in bytes."""
+"""Maps a partition folder to the sizes of its files in bytes."""
 
 
 def by_partition(files: Iterable[tuple[str, int]]) -> Sizes:
@@ -26,7 +26,7 @@ def by_partition(files: Iterable[tuple[str, int]]) -> Sizes:
 
 
 def dropped(table: str, old: Iterable[str], new: Iterable[str]) -> Iterator[str]:
-    """For a job that replaces the whole table, by the names of the files."""
+    """Yield a warning if replacing the files `old` by `new` deletes whole partitions."""
     before, after = (set(map(hive.partition_of, filter(is_main, one))) for one in (old, new))
     if gone := sorted(before - after - {""}):
         yield (
@@ -37,7 +37,7 @@ def dropped(table: str, old: Iterable[str], new: Iterable[str]) -> Iterator[str]
 
 
 def shrunk(table: str, old: Sizes, new: Sizes) -> Iterator[str]:
-    """For a job that replaces partitions."""
+    """Yield a warning if replaced partitions have become much smaller."""
     found = [
         f"{one} from {sum(old[one]):,} to {sum(new[one]):,} bytes"
         for one in sorted(old.keys() & new.keys())
@@ -51,8 +51,10 @@ def shrunk(table: str, old: Sizes, new: Sizes) -> Iterator[str]:
 
 
 def _has_shrunk(old: Sequence[int], new: Sequence[int]) -> bool:
-    """Each file has a header or a footer, so the same rows need less in fewer files. That overhead
-    is at most the smallest file.
+    """Return whether a partition shrank by more than the factor `SHRINKAGE`, given its file sizes.
+
+    Each file has a header or footer, so the same rows need less space in fewer files. The
+    smallest file's size is an upper bound on that overhead, and is subtracted per extra file.
 
     >>> _has_shrunk([90_000], [800]), _has_shrunk([800] * 100, [2_000])
     (True, False)
@@ -61,7 +63,7 @@ def _has_shrunk(old: Sequence[int], new: Sequence[int]) -> bool:
 
 
 def doubled(table: str, old: Sizes, new: Sizes) -> Iterator[str]:
-    """For a job that adds partitions."""
+    """Yield a warning if a new partition folder seems to spell an existing value differently."""
     present = {one for partition in old for one in _levels(partition)}
     known = {hive.likely_values(one): one for one in sorted(present)}
     added = sorted({one for partition in new for one in _levels(partition)} - present)
@@ -77,13 +79,14 @@ def doubled(table: str, old: Sizes, new: Sizes) -> Iterator[str]:
 
 
 def _levels(partition: str) -> Iterator[str]:
+    """Yield a partition folder and each of its parent folders."""
     while partition:
         yield partition
         partition = partition.rpartition("/")[0]
 
 
 def lacking(table: str, old: Collection[str], new: Collection[str]) -> Iterator[str]:
-    """For the columns of the table and those of the new rows."""
+    """Yield a warning if the `new` columns lack some of the table's `old` columns."""
     if new and (missing := [repr(name) for name in old if name not in new]):
         added = _some([repr(name) for name in new if name not in old])
         yield (
@@ -93,8 +96,12 @@ def lacking(table: str, old: Collection[str], new: Collection[str]) -> Iterator[
 
 
 def misaligned(table: str, old: str, new: str, form: Any, *, may_lack: bool) -> Iterator[str]:
-    """For the first lines of an old file and of a new one in the format `form`. The header of dicts
-    gets the table's order later. An old partition `may_lack` the last columns."""
+    """Yield a warning if new CSV or TSV files don't match the table's delimiter or header.
+
+    `old` and `new` are the first lines of an existing and a new file, and `form` is the output
+    format. The column order of dict rows is not compared, because they are reordered later.
+    With `may_lack`, trailing columns may be missing, as when an old partition is rewritten.
+    """
     delimiter = form.reads_back().separator
     is_fixed = form.has_header and not form.dicts
     theirs, own = (next(csv.reader([line], delimiter=delimiter)) for line in (old, new))
@@ -116,7 +123,7 @@ def misaligned(table: str, old: str, new: str, form: Any, *, may_lack: bool) -> 
 
 
 def exports(table: str, names: Iterable[str]) -> Iterator[str]:
-    """For merged files that no job has written."""
+    """Yield a warning if the table's folder contains merged files that no job wrote."""
     if found := [name for name in names if holds_output(name) and not is_part(name)]:
         yield (
             f"the table {table} has {_some(found)}, which no job has written, and whose rows are "
@@ -125,5 +132,6 @@ def exports(table: str, names: Iterable[str]) -> Iterator[str]:
 
 
 def _some(names: Sequence[str]) -> str:
+    """Join the first few names for a message, and count the rest."""
     more = len(names) - SHOWN
     return ", ".join(names[:SHOWN]) + f" and {more:,} more" * (more > 0)

@@ -1,7 +1,7 @@
 """The output of a job as a table that grows: the options `append` and `overwrite_partitions`.
 
-New files must be like those that stay: in their format, their partition columns and the types of
-their columns. `mapreduce.data.outputs.updates` has the commit.
+New files must match the existing files that are kept, in format, partition columns and column
+types. The commit itself is in `mapreduce.data.outputs.updates`.
 """
 
 import contextlib
@@ -35,16 +35,20 @@ def check_output(spec: JobSpec, folder: Output) -> None:
 
 
 def columns_to_fit(run: Run, folder: Output, parts: Sequence[Part], *, sandboxed: bool) -> str:
-    """The columns of the files that stay next to `parts`, as a `Part.schema`; "" if there are none,
-    or if the format has none. Files of `sandboxed` tasks are not opened. The run gets warnings if
-    the parts don't suit the table."""
+    """Return the columns of the table's kept files, which the new `parts` must match.
+
+    The result has the form of `Part.schema`. It is "" if no files are kept or the format has no
+    columns. If tasks are `sandboxed`, no data file is opened. Adds warnings to the run if the
+    parts don't suit the table.
+    """
     if not run.update:
         return ""
     update = _update(run, folder)
     with update.alone():
         columns = _union(run.spec, _kept_schemas(run.spec, update, parts, sandboxed))
         if not sandboxed:
-            with contextlib.suppress(DynamoError, OSError):  # a damaged old file stops no load
+            # This only produces warnings, so a damaged old file must not fail the job.
+            with contextlib.suppress(DynamoError, OSError):
                 run.driver_notes += _notes(_compare_first_lines(run.spec, update, parts))
     run.driver_notes += _notes(_warnings(run.spec, update, parts, columns))
     return columns
@@ -59,8 +63,11 @@ def commit(
     *,
     sandboxed: bool,
 ) -> None:
-    """Add the parts to the table. Another process may have changed it since `columns_to_fit`, so
-    they are checked once more."""
+    """Add the parts to the table.
+
+    The parts are checked again, because another process may have changed the table since
+    `columns_to_fit`.
+    """
     spec = run.spec
     update = _update(run, folder)
 
@@ -86,7 +93,7 @@ def _update(run: Run, folder: Output) -> TableUpdate:
 
 
 def dropped_partitions(folder: Output, parts: Iterable[Part]) -> list[Note]:
-    """A warning if `parts`, which replace all that the folder has, lack some of its partitions."""
+    """Return a warning if replacing the folder's files by `parts` deletes whole partitions."""
     return _notes(table_warnings.dropped(str(folder), folder.names(), (one.name for one in parts)))
 
 
@@ -101,7 +108,8 @@ def _warnings(
     yield from table_warnings.exports(table, update.files)
     yield from table_warnings.doubled(table, old, new)
     own = dict.fromkeys(part.schema for part in parts if is_main(part.name))
-    # An old day that is written again need not have the columns that came later.
+    # Compare with the replaced files if possible, because a rewritten old partition need not
+    # have columns that were added to the table later.
     replaced = set(map(tag_in, filter(update.is_replaced(parts), update.files)))
     before = {one: tags for one, tags in update.known_schemas().items() if replaced & set(tags)}
     columns = _union(spec, before) or columns
@@ -111,7 +119,7 @@ def _warnings(
 def _compare_first_lines(
     spec: JobSpec, update: TableUpdate, parts: Sequence[Part]
 ) -> Iterator[str]:
-    """For CSV and TSV. The table's largest file stands for all."""
+    """Yield warnings if a new CSV or TSV part begins unlike the table's largest kept file."""
     if not spec.output_format.startswith(("csv", "tsv")):
         return
     folder = update.folder
@@ -164,7 +172,7 @@ def _check_layout(spec: JobSpec, folder: Output, names: Iterable[str]) -> None:
 
 
 def _schema_of(parts: Iterable[Part]) -> str:
-    """That of the main output, whose parts have the same one by now."""
+    """Return the main output's schema, taken from its first part."""
     return next((part.schema for part in parts if is_main(part.name)), "")
 
 
@@ -175,8 +183,11 @@ def _is_parquet(spec: JobSpec) -> bool:
 def _kept_schemas(
     spec: JobSpec, update: TableUpdate, parts: Sequence[Part], sandboxed: bool
 ) -> Schemas:
-    """Those of the files that stay, in the order in which they came. All files of one commit have
-    the same schema, so one of them is opened if `_SUCCESS` does not know it."""
+    """Return the schemas of the files that the commit keeps, oldest first.
+
+    All files of one commit share a schema. If `_SUCCESS` does not record that schema, it is
+    read from one of the files.
+    """
     kept = update.kept(parts)
     _check_layout(spec, update.folder, kept)
     if not sandboxed:
@@ -196,7 +207,7 @@ def _kept_schemas(
 
 
 def _stored_schema(spec: JobSpec, folder: Output, names: Sequence[str], sandboxed: bool) -> str:
-    """The schema of the first of these files that has rows; "" if none has."""
+    """Return the schema of the first of these files that has rows, or "" if all are empty."""
     if sandboxed:
         raise JobError(
             f"the columns of the table {folder} can't be checked, because the files of sandboxed "
@@ -223,11 +234,14 @@ def _header(spec: JobSpec, folder: Output, name: str) -> str:
 
 
 def _check_header(spec: JobSpec, folder: Output, kept: Mapping[str, int], schema: str) -> None:
-    """Refuse files without a header for a table whose files begin with the names in `schema`.
-    Readers would take the first row of each new file for its header."""
+    """Refuse to add files without a header to a table whose files have one.
+
+    Readers would mistake the first row of each new file for its header. An existing header is
+    recognized by the column names in `schema`.
+    """
     if not (kept and schema) or getattr(formats.writing(spec.output_format), "has_header", True):
         return
-    name = max(kept, key=kept.__getitem__)  # a smaller one may be empty
+    name = max(kept, key=kept.__getitem__)  # the largest file, since others may be empty
     first = set(_first_row(spec, folder, name) or ())
     own = set(json.loads(schema))
     if first and (first <= own or own <= first):
@@ -238,7 +252,7 @@ def _check_header(spec: JobSpec, folder: Output, kept: Mapping[str, int], schema
 
 
 def _first_row(spec: JobSpec, folder: Output, name: str) -> list[Any] | None:
-    """The fields of a file's first row; their names if the job's format has a header."""
+    """Return a file's column names if the job's format has a header, else its first row."""
     codec = codecs.codec_of(name)
     written = ":".join(one for one in spec.output_format.split(":") if "compress=" not in one)
     rows = formats.decode_output(
@@ -248,8 +262,11 @@ def _first_row(spec: JobSpec, folder: Output, name: str) -> list[Any] | None:
 
 
 def _union(spec: JobSpec, schemas: Schemas) -> str:
-    """One schema with the columns of all, except the partition columns. An older file may have
-    one of those, but new files would get it with nulls, which hide the values of their folders."""
+    """Return one schema with the columns of all `schemas`, except the partition columns.
+
+    An older file may contain a partition column. New files would fill that column with nulls,
+    which would hide the values in their folder names.
+    """
     if not schemas:
         return ""
     in_folders = spec.partition_by.split(",") if spec.partition_by else []
@@ -261,7 +278,7 @@ def _union(spec: JobSpec, schemas: Schemas) -> str:
 
 
 def _names_in(spec: JobSpec, schemas: Iterable[str]) -> list[str]:
-    """The columns of all, in order."""
+    """Return the distinct column names of the schemas, in order of first appearance."""
     parse: Callable[[str], Iterable[str]] = json.loads
     if _is_parquet(spec):
         from mapreduce.data.formats.parquet.schemas import described  # it needs pyarrow

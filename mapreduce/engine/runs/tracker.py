@@ -21,11 +21,11 @@ from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.events import AttemptId
 
 REMEMBERED_SUBJOBS = 20
-"""The last subjobs that have ended stay in the scheduler, for late results."""
+"""The number of ended subjobs that the scheduler keeps, so that it can handle late results."""
 
 
 class TaskScheduler(TaskTables, Protocol):
-    """`mapreduce.engine.scheduling.scheduler.Scheduler`, or Spark in its place."""
+    """The scheduler interface of the tracker, implemented by `Scheduler` and the Spark runner."""
 
     def handle(self, event: events.Event, now: float) -> list[events.Action]: ...
 
@@ -33,7 +33,7 @@ class TaskScheduler(TaskTables, Protocol):
 
 
 class RunEvent(NamedTuple):
-    """An event for one run. The first one adds the run to the tracker."""
+    """An event for one run. A `Begin` or `TakeOver` event adds the run to the tracker."""
 
     run: Run
     event: lifecycle.Event
@@ -48,7 +48,7 @@ class Assign(NamedTuple):
 
 
 class SendUpdate(NamedTuple):
-    """Tell an early reduce on a worker of further pieces."""
+    """Tell a reduce attempt that started early about the pieces of newly finished maps."""
 
     worker: str
     update: MapOutputUpdate
@@ -68,14 +68,17 @@ class RunEnded(NamedTuple):
 
 
 Action = Assign | events.KillAttempt | SendUpdate | Entry | Ask | RunEnded
-"""An entry is for the journal."""
+"""What the tracker asks its driver to do. An `Entry` is to be appended to the journal."""
 Observer = Callable[[events.Event, list[events.Action]], None]
-"""Sees each event of the scheduler, with the actions that it has caused."""
+"""A callback that receives each scheduler event and the actions that it caused."""
 
 
 class Tracker:
-    """Passes events between the runs and `scheduler`, with which they must have been created.
-    Drivers carry out its actions in order."""
+    """Passes events between the runs' lifecycles and the scheduler.
+
+    Each `Run` must have been created with this `scheduler` as its `tables`. The driver must
+    carry out the returned actions in order.
+    """
 
     def __init__(
         self,
@@ -92,12 +95,12 @@ class Tracker:
         self._scheduled: dict[str, SubjobSpec] = {}
         """The subjobs that the scheduler knows, by name."""
         self._ended: list[str] = []
-        """Those of them that have ended, the oldest first."""
+        """The names of the subjobs in `_scheduled` that have ended, oldest first."""
         self._events: deque[events.Event] = deque()
         self._now = 0.0
 
     def run(self, id: str) -> Run | None:
-        """The run, unless it is unknown or was closed some time ago."""
+        """Return the run with this id, or None if it is unknown or was closed some time ago."""
         life = self._lives.get(id)
         return life.run if life else None
 
@@ -112,8 +115,10 @@ class Tracker:
         self._lives.pop(id, None)
 
     def resend_updates(self, attempt: AttemptId, worker: str) -> None:
-        """Send a reduce attempt the complete list of pieces: it has missed an update, or an earlier
-        leader has started it."""
+        """Send a reduce attempt the complete list of pieces at the next tick.
+
+        This is needed if the attempt missed an update, or was started by an earlier leader.
+        """
         if life := self._life_of(attempt.task.job):
             life.run.subjobs[attempt.task.job].updates.started(attempt, worker, None)
 
@@ -137,8 +142,11 @@ class Tracker:
         return actions
 
     def _life_of(self, subjob: str) -> Lifecycle | None:
-        """The lifecycle of a subjob's run; None unless the scheduler knows the subjob. It takes the
-        results of other subjobs for unused, though an earlier leader may have published them."""
+        """Return the lifecycle of a subjob's run, or None if the subjob is not scheduled.
+
+        The scheduler discards results of subjobs that it does not know. Such actions must not
+        reach the run, because an earlier leader may have published those results.
+        """
         return self._lives[store_keys.run_of(subjob)] if subjob in self._scheduled else None
 
     def _tell_run(self, life: Lifecycle, event: lifecycle.Event) -> Iterator[Action]:
@@ -188,7 +196,7 @@ class Tracker:
                 yield from map(SendUpdate._make, subjob.take_due_updates())
 
     def _forget(self) -> None:
-        """Free old subjobs that their runs no longer read, and closed runs that have none left."""
+        """Forget old subjobs whose tasks are no longer needed, then closed runs without subjobs."""
         for name in self._ended[:-REMEMBERED_SUBJOBS]:
             run = self._lives[store_keys.run_of(name)].run
             if run.is_closed or run.subjobs[name].result:
