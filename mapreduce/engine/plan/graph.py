@@ -33,8 +33,8 @@ def edges_of(steps: Sequence[Step], job_inputs: Sequence[Input], label: Label) -
     >>> [[edge.input.path if edge.step is None else edge.step for edge in own] for own in edges]
     [['books'], ['books'], [0, 1]]
     """
-    for given in job_inputs:
-        if isinstance(given.path, Step) or given.path is JOB_INPUTS:
+    for source in job_inputs:
+        if isinstance(source.path, Step) or source.path is JOB_INPUTS:
             raise JobError(
                 "the inputs of a job are files or results: give steps and JOB_INPUTS to the step "
                 "that reads them, Step(inputs=[...])"
@@ -56,7 +56,7 @@ def broadcast_to(steps: Sequence[Step], index: int, label: Label) -> tuple[int, 
 
 def reads_job_inputs(steps: Sequence[Step]) -> bool:
     """Return whether any step reads the inputs that are passed to the job."""
-    named = (given.path for step in steps for given in inputs_in(step.inputs))
+    named = (source.path for step in steps for source in inputs_in(step.inputs))
     return steps[0].inputs is None or JOB_INPUTS in named
 
 
@@ -66,29 +66,29 @@ def mappers_of(steps: Sequence[Step], job_inputs: Sequence[Input]) -> tuple[Any,
     The mappers of the job's inputs come last, because a run may have different inputs and
     that must not change the indexes of the other mappers.
     """
-    inputs = [*(given for step in steps for given in inputs_in(step.inputs)), *job_inputs]
-    own = dict.fromkeys(given.mapper for given in inputs if given.mapper is not None)
-    return (steps[0].mapper, *own)
+    inputs = [*(source for step in steps for source in inputs_in(step.inputs)), *job_inputs]
+    mappers = dict.fromkeys(source.mapper for source in inputs if source.mapper is not None)
+    return (steps[0].mapper, *mappers)
 
 
 def _edges(
     steps: Sequence[Step], index: int, job_inputs: Sequence[Input], label: Label
 ) -> Iterator[Edge]:
     default = steps[index - 1] if index else JOB_INPUTS
-    for given in inputs_in(steps[index].inputs or default):
-        if isinstance(given.path, Step):
-            yield Edge(given, _index_of(given.path, steps, index, label))
-        elif given.path is JOB_INPUTS:
-            yield from (Edge(_overridden(one, given)) for one in job_inputs)
+    for source in inputs_in(steps[index].inputs or default):
+        if isinstance(source.path, Step):
+            yield Edge(source, _index_of(source.path, steps, index, label))
+        elif source.path is JOB_INPUTS:
+            yield from (Edge(_overridden(job_input, source)) for job_input in job_inputs)
         else:
-            yield Edge(given)
+            yield Edge(source)
 
 
-def _overridden(given: Input, by: Input) -> Input:
+def _overridden(source: Input, override: Input) -> Input:
     """Return a job input with the settings of a step's `Input(JOB_INPUTS, ...)` applied."""
-    mapper = given.mapper if by.mapper is None else by.mapper
-    name = by.format or given.format
-    return dataclasses.replace(given, format=name, mapper=mapper, _partitions=by._partitions)
+    mapper = source.mapper if override.mapper is None else override.mapper
+    name = override.format or source.format
+    return dataclasses.replace(source, format=name, mapper=mapper, _partitions=override._partitions)
 
 
 def _index_of(wanted: Step, steps: Sequence[Step], reader: int, label: Label) -> int:
@@ -108,8 +108,8 @@ def _index_of(wanted: Step, steps: Sequence[Step], reader: int, label: Label) ->
 
 def _check_order(edges: Sequence[Sequence[Edge]], label: Label) -> None:
     needs = {
-        index: [edge.step for edge in own if edge.step is not None]
-        for index, own in enumerate(edges)
+        index: [edge.step for edge in inputs if edge.step is not None]
+        for index, inputs in enumerate(edges)
     }
     try:
         graphlib.TopologicalSorter(needs).prepare()
@@ -119,8 +119,8 @@ def _check_order(edges: Sequence[Sequence[Edge]], label: Label) -> None:
             f"the steps form a circle: {first} reads {', which reads '.join(others)}. A step "
             "without `inputs` reads the one before it"
         ) from None
-    for index, own in needs.items():
-        if (last := max(own, default=0)) > index:
+    for index, inputs in needs.items():
+        if (last := max(inputs, default=0)) > index:
             raise JobError(
                 f"{label(index)} reads {label(last)}, which comes after it: list each step after "
                 "those that it reads"

@@ -47,7 +47,7 @@ def of_context(warnings: Iterable[str], shared: Iterable[str]) -> tuple[Note, ..
 
 def of_rows(reasons: Iterable[str]) -> tuple[Note, ...]:
     """Return notes that say why a task had to convert Arrow tables into slower Python rows."""
-    texts = (f"tables became rows, which are slower, because {one}" for one in sorted(reasons))
+    texts = (f"tables became rows, which are slower, because {why}" for why in sorted(reasons))
     return tuple(Note(topic="rows", text=text) for text in texts)
 
 

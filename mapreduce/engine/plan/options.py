@@ -59,13 +59,13 @@ class Option(NamedTuple):
     """Raises `JobError` for a value that is not valid."""
 
 
-def checked_labels(given: object) -> dict[str, str]:
+def checked_labels(labels: object) -> dict[str, str]:
     """Return a validated copy of a job's labels, or raise `JobError`."""
-    if not isinstance(given, Mapping):
-        raise JobError(f'labels must be a dict such as {{"team": "search"}}, not {given!r:.80}')
-    if len(given) > LABELS_LIMIT:
-        raise JobError(f"a job has at most {LABELS_LIMIT} labels, not {len(given)}")
-    for key, value in given.items():
+    if not isinstance(labels, Mapping):
+        raise JobError(f'labels must be a dict such as {{"team": "search"}}, not {labels!r:.80}')
+    if len(labels) > LABELS_LIMIT:
+        raise JobError(f"a job has at most {LABELS_LIMIT} labels, not {len(labels)}")
+    for key, value in labels.items():
         if not (_is_short_line(key) and re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]*", key)):
             raise JobError(
                 f"{key!r:.120} is not a valid key of a label: use 1 to {LABEL_CHARACTERS} letters, "
@@ -77,7 +77,7 @@ def checked_labels(given: object) -> dict[str, str]:
                 f"characters, not {value!r:.120}"
             )
     # Convert to plain str, because msgspec can't encode subclasses such as numpy's.
-    return {str.__str__(key): str.__str__(value) for key, value in given.items()}
+    return {str.__str__(key): str.__str__(value) for key, value in labels.items()}
 
 
 def _is_short_line(text: object) -> bool:
@@ -305,7 +305,7 @@ def declared(options: type[msgspec.Struct]) -> tuple[Declared, ...]:
 
 def names(options: type[msgspec.Struct], *, is_code: bool | None = None) -> tuple[str, ...]:
     """Return the names of a class's options, optionally filtered by `Option.is_code`."""
-    return tuple(one.name for one in declared(options) if is_code in (None, one.about.is_code))
+    return tuple(o.name for o in declared(options) if is_code in (None, o.about.is_code))
 
 
 def _kind(hint: Any) -> Any:
@@ -338,5 +338,5 @@ def suggestion(name: str, known: Iterable[str]) -> str:
     import difflib  # only errors need it
 
     return "".join(
-        f" (did you mean {one}?)" for one in difflib.get_close_matches(name, known, 1, 0.75)
+        f" (did you mean {match}?)" for match in difflib.get_close_matches(name, known, 1, 0.75)
     )

@@ -29,7 +29,7 @@ class Plan(msgspec.Struct, frozen=True):
 
     def needs(self, step: int) -> tuple[int, ...]:
         """Return the distinct steps whose output `step` reads or receives by broadcast."""
-        read = (one for one in self.input_steps(step) if one is not None)
+        read = (writer for writer in self.input_steps(step) if writer is not None)
         return tuple(dict.fromkeys((*read, *self.spec.steps[step].broadcast)))
 
     def inputs(self, step: int, folder_of: Callable[[int], str]) -> tuple[InputSpec, ...]:

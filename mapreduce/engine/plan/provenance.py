@@ -28,12 +28,12 @@ def save_digests(store: Store, prefix: str, digests: Mapping[str, bytes]) -> Non
 def read_digests(store: Store, prefix: str, names: Iterable[str] = ()) -> dict[str, bytes]:
     """Return the stored digests by file name, for `names` or by default for all files."""
     readings = store.multi_get([prefix + name for name in names] or list(store.list(prefix)))
-    return {key.removeprefix(prefix): one.values[0] for key, one in readings.items() if one.values}
+    return {key.removeprefix(prefix): r.values[0] for key, r in readings.items() if r.values}
 
 
 def has_other_writers(store: Store, person: str) -> bool:
     """Return whether any user other than `person` has, or once had, write access."""
-    return any(one.name != person and one.can_write for one in people.everyone(store))
+    return any(user.name != person and user.can_write for user in people.everyone(store))
 
 
 def shared_store(store: Store, owner: str, path: str, source: Source) -> tuple[Store, str] | None:
@@ -42,7 +42,7 @@ def shared_store(store: Store, owner: str, path: str, source: Source) -> tuple[S
     Otherwise return None. `store` and `owner` are the job's own store and owner.
     """
     stores = _stores(store, owner, path, source)
-    return next((one for one in stores if has_other_writers(*one)), None)
+    return next((pair for pair in stores if has_other_writers(*pair)), None)
 
 
 def _stores(store: Store, owner: str, path: str, source: Source) -> Iterator[tuple[Store, str]]:

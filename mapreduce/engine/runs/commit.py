@@ -75,11 +75,11 @@ class Committer:
     def _check_sightings(self) -> None:
         """Fail or warn if no task saw a field or an operation's result that the job expects."""
         subjobs = self._run.subjobs.values()
-        for one in merge_all(subjob.sightings() for subjob in subjobs).values():
-            if one.is_ruled_out and all(map(self._has_read_all, subjobs)):
-                raise JobError(one.complaint)
-            if one.complaint:
-                self._run.driver_notes.append(Note(topic="warning", text=one.complaint))
+        for sighting in merge_all(subjob.sightings() for subjob in subjobs).values():
+            if sighting.is_ruled_out and all(map(self._has_read_all, subjobs)):
+                raise JobError(sighting.complaint)
+            if sighting.complaint:
+                self._run.driver_notes.append(Note(topic="warning", text=sighting.complaint))
 
     def _has_read_all(self, subjob: Subjob) -> bool:
         """Return False if `max_splits` may have cut the subjob's input short, as for `take`."""

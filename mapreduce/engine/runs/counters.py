@@ -29,7 +29,8 @@ class TotalCounters:
             else:
                 new.append(result)
         if expected is not None:  # a result that was already added has been lost, so start over
-            self._total, new = Counter(), list(results)
+            self._total = Counter()
+            new = list(results)
         for result in new:
             self._total.update(result.counters)
         self._added = tuple(results)

@@ -30,8 +30,8 @@ def plan_first(store: Store, run: Run) -> None:
         subjob.layout = plan_splits(store, run, subjob)
     for step in filter(run.plan.needs, range(len(run.spec.steps))):
         read = zip(run.inputs(step), run.plan.input_steps(step))
-        if own := [given for given, writer in read if writer is None]:
-            inputs.check(run.files, own, store)
+        if user_inputs := [source for source, writer in read if writer is None]:
+            inputs.check(run.files, user_inputs, store)
 
 
 def plan_splits(store: Store, run: Run, subjob: Subjob) -> Layout:
@@ -52,11 +52,11 @@ def _split_inputs(store: Store, run: Run, subjob: Subjob) -> list[inputs.Split]:
     step = run.spec.steps[subjob.step]
     writers = run.plan.input_steps(subjob.step)
     reads_files = None in writers
-    of_steps = {index for index, writer in enumerate(writers) if writer is not None}
+    intermediate = {index for index, writer in enumerate(writers) if writer is not None}
     listed = run.listings.of(store, subjob.step)
-    for given in filter(lambda given: given.partitions, run.plan.files(subjob.step)):
+    for source in filter(lambda source: source.partitions, run.plan.files(subjob.step)):
         missed = hive.near_misses(
-            given.partitions, (file.path for file in listed.get(given.path, ()))
+            source.partitions, (file.path for file in listed.get(source.path, ()))
         )
         run.driver_notes += [Note(topic="warning", text=text) for text in missed]
     splits = inputs.plan(
@@ -71,8 +71,8 @@ def _split_inputs(store: Store, run: Run, subjob: Subjob) -> list[inputs.Split]:
         # An async mapper can't run more calls at a time than its task has records.
         least_numbers=step.concurrency if spec.combine_files else 0,
         prefers_small=spec.limits_tasks,
-        stable_inputs=of_steps if step.stable_splits else (),
-        whole_inputs={index for index in of_steps if spec.writes_portions(writers[index])},
+        stable_inputs=intermediate if step.stable_splits else (),
+        whole_inputs={index for index in intermediate if spec.writes_portions(writers[index])},
     )
     run.check_sizes(subjob.step, splits)
     return splits
@@ -105,8 +105,8 @@ def publish(store: Store, run: Run, request: Publish, *, sandboxed: bool = False
     subjob = request.subjob
     is_last = request.subjob is run.last
     if run.files == "store":
-        between = store_keys.step_digests(run.id, subjob.step)
-        prefix = store_keys.output_digests(run.id) if is_last else between
+        step_prefix = store_keys.step_digests(run.id, subjob.step)
+        prefix = store_keys.output_digests(run.id) if is_last else step_prefix
         provenance.save_digests(store, prefix, subjob.digests)
     folder = run.open_output(store, run.folder(subjob.step))
     folder.on_wait = lambda reason: setattr(run, "commit_waits_for", reason)
@@ -158,8 +158,8 @@ def _delete_blocks(store: Store, run: Run, keys: Iterable[str]) -> None:
     if run.files == "store":
         piece_deletion.delete(store, keys)
     else:
-        for some in piece_deletion.in_slices(keys):
-            store.multi_delete(some)
+        for batch in piece_deletion.in_slices(keys):
+            store.multi_delete(batch)
 
 
 def delete_files(store: Store, run: Run, subjob: Subjob) -> None:

@@ -211,7 +211,8 @@ class Lifecycle:
             for subjob in self.run.ready():
                 subjob.is_begun = True
                 if whole := self._whole.get(subjob.name):
-                    subjob.layout, done = whole.layout, as_won(whole.by_task(subjob.name), 0)
+                    subjob.layout = whole.layout
+                    done = as_won(whole.by_task(subjob.name), 0)
                     self._schedule(subjob, replace(self.run.started(subjob), done=done))
                 else:
                     self._procedures.start(self._begin(subjob))

@@ -43,16 +43,16 @@ class Listings:
         Pass `ahead` to preview a step that has not begun. New listings are then added to that
         dict, and the run does not use them unless they are passed to `keep`.
         """
-        given = self._given(step)
-        found = {} if ahead is None else ahead
+        sources = self._listable_inputs(step)
+        listed = {} if ahead is None else ahead
         with self._lock:
-            found |= self.kept_for([step])
-            for one in given:
-                if _key(one) not in found:
-                    found[_key(one)] = self._list(store, one)
+            listed |= self.kept_for([step])
+            for source in sources:
+                if _key(source) not in listed:
+                    listed[_key(source)] = self._list(store, source)
             if ahead is None:
-                self.keep(step, found)
-        return {one.path: found[_key(one)] for one in given}
+                self.keep(step, listed)
+        return {source.path: listed[_key(source)] for source in sources}
 
     def keep(self, step: int, listed: Listed) -> None:
         """Cache the step's listings that another subjob or the commit will need again."""
@@ -76,11 +76,11 @@ class Listings:
 
         `is_replaced` tells, for a file name in the output folder, whether the commit replaces it.
         """
-        for path, given in {_key(one): one for one in self._spec.inputs}.items():
+        for path, source in {_key(spec): spec for spec in self._spec.inputs}.items():
             if path not in self._kept or not self._may_be_replaced(self._kept[path]):
                 continue
             try:
-                now = self._in_output(self._list(store, given))
+                now = self._in_output(self._list(store, source))
             except InputMissing:
                 now = {}
             differing = (
@@ -93,16 +93,18 @@ class Listings:
                     "nothing was changed, so run the job again"
                 )
 
-    def _given(self, step: int) -> list[InputSpec]:
-        read = self._plan.files(step)
-        return [one for one in read if source_for(self._files, one) in ("store", "local", "url")]
+    def _listable_inputs(self, step: int) -> list[InputSpec]:
+        listable = ("store", "local", "url")
+        return [
+            spec for spec in self._plan.files(step) if source_for(self._files, spec) in listable
+        ]
 
     def _paths(self, step: int) -> set[str]:
         return set(map(_key, self._plan.files(step)))
 
-    def _list(self, store: Store, given: InputSpec) -> list[InputFile]:
+    def _list(self, store: Store, source: InputSpec) -> list[InputFile]:
         spec = self._spec
-        return inputs.find(self._files, given, store, spec.split_bytes, spec.task_per_file)
+        return inputs.find(self._files, source, store, spec.split_bytes, spec.task_per_file)
 
     def _may_be_replaced(self, files: Sequence[InputFile]) -> bool:
         """Return whether the job's commit may overwrite this input."""
@@ -125,8 +127,8 @@ class Listings:
         }
 
 
-def _key(given: InputSpec) -> str:
-    return given.path.rstrip("/")
+def _key(source: InputSpec) -> str:
+    return source.path.rstrip("/")
 
 
 def _without_scheme(path: str) -> str:

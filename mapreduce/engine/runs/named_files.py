@@ -49,4 +49,6 @@ def replaced_in(folder: Output) -> Choice:
 
 def main_files(folder: Output) -> list[str]:
     """Return the file names of a committed output, except the files of rejected items."""
-    return sorted(one for one in folder.listed_names() or () if not one.startswith(listed.REJECTED))
+    return sorted(
+        name for name in folder.listed_names() or () if not name.startswith(listed.REJECTED)
+    )

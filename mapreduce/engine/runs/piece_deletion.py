@@ -22,11 +22,13 @@ from mapreduce.engine.shuffle.pieces import KEPT_PIECE_TTL_S
 
 SLICE_KEYS = 1024
 """The number of keys deleted per call, so that other jobs' requests are served in between."""
-CONFIRM_S, CONFIRM_KEY_S = 1.0, 0.005
+CONFIRM_S = 1.0
+CONFIRM_KEY_S = 0.005
 """The timeout for all replicas to confirm a batch of deletes: a base, plus a time per key."""
 
 NOTHING_LEFT = Dropped(0, is_confirmed=True)
-OPEN, CLEAN = b"open", b"clean"
+OPEN = b"open"
+CLEAN = b"clean"
 """A pending drop is stored as `CLEAN` if its last repetition found no blocks, else as `OPEN`."""
 
 
@@ -97,13 +99,13 @@ def delete(store: Store, keys: Iterable[str]) -> int:
     """
     count = 0
     do_all_answer = True
-    for some in in_slices(keys):
+    for batch in in_slices(keys):
         pending = store_keys.PENDING_DELETIONS + secrets.token_hex(8)
         with contextlib.suppress(DynamoError):  # a full disk refuses puts but accepts deletes
-            store.put(pending, zlib.compress("\n".join(some).encode()), ttl_s=KEPT_PIECE_TTL_S)
-        do_all_answer = do_all_answer and _is_deleted_everywhere(store, some)
-        store.multi_delete([pending] if do_all_answer else some, durable=False)
-        count += len(some)
+            store.put(pending, zlib.compress("\n".join(batch).encode()), ttl_s=KEPT_PIECE_TTL_S)
+        do_all_answer = do_all_answer and _is_deleted_everywhere(store, batch)
+        store.multi_delete([pending] if do_all_answer else batch, durable=False)
+        count += len(batch)
     return count
 
 

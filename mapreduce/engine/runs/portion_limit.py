@@ -14,7 +14,7 @@ def refusal(run: Run, subjob: Subjob) -> str:
     per_task = run.spec.steps[subjob.step].portion_records
     if not per_task or subjob.parts_won <= SPLITS_LIMIT:
         return ""
-    written = ([part for part in one.parts if is_main(part.name)] for one in subjob.results())
+    written = ([part for part in result.parts if is_main(part.name)] for result in subjob.results())
     finished = list(filter(None, written))
     if sum(map(len, finished)) <= SPLITS_LIMIT:
         return ""

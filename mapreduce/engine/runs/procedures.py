@@ -54,7 +54,7 @@ class Procedures:
 
     def wake(self) -> None:
         """Continue the procedures whose conditions have become true."""
-        while due := next((one for one, holds in self._waiting.items() if holds()), None):
+        while due := next((p for p, holds in self._waiting.items() if holds()), None):
             del self._waiting[due]
             self._continue(due)
 

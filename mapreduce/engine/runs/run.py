@@ -81,7 +81,7 @@ class Run:
         self.last = self._steps[-1]
         """The subjob that writes the job's output. It depends on all other subjobs."""
 
-        self.listings = Listings(files, spec, (one.step for one in self.subjobs.values()))
+        self.listings = Listings(files, spec, (subjob.step for subjob in self.subjobs.values()))
         self.table_files = KnownFiles()
         self.unique_id = id
         """Identifies this run in its output folder. Without a cluster, `id` is not unique."""
@@ -125,7 +125,8 @@ class Run:
         needs = [self._steps[need] for need in self.plan.needs(step)]
         if self.spec.steps[step].total_order and self.spec.steps[step].reducers not in (0, 1):
             sampling = Subjob(self.id, tables, step, needs, sampling=True)
-            self.subjobs[sampling.name], needs = sampling, [sampling]
+            self.subjobs[sampling.name] = sampling
+            needs = [sampling]
         subjob = Subjob(self.id, tables, step, needs)
         self.subjobs[subjob.name] = subjob
         self._steps.append(subjob)
@@ -142,13 +143,13 @@ class Run:
 
     def unfinished(self) -> list[Subjob]:
         """Return the scheduled subjobs that have no `result` yet."""
-        return [one for one in self.subjobs.values() if one.is_scheduled and not one.result]
+        return [s for s in self.subjobs.values() if s.is_scheduled and not s.result]
 
     def unread(self) -> list[Subjob]:
         """Return the steps whose files still exist although all their readers have finished."""
         waiting = (step for step in self._steps if not step.result)
         read = {need for step in waiting for need in self.plan.needs(step.step)}
-        return [one for one in self._steps if one.result and one.has_files and one.step not in read]
+        return [s for s in self._steps if s.result and s.has_files and s.step not in read]
 
     def of_step(self, step: int) -> Subjob:
         """Return the subjob that writes a step's output."""
@@ -172,16 +173,16 @@ class Run:
         Only file names and sizes are compared here. Tasks check the content.
         """
         writers = self.plan.input_steps(step)
-        found: dict[int, Counter[str]] = {}
+        sizes_by_input: dict[int, Counter[str]] = {}
         for part in (part for split in splits for part in split.slices):
             name = part.path.rpartition("/")[2]
             if part.source == "store" and (writer := writers[part.input]) is not None:
                 name = part.path.removeprefix(f"{self.folder(writer)}/")
-            found.setdefault(part.input, Counter())[name] += part.size_bytes
+            sizes_by_input.setdefault(part.input, Counter())[name] += part.size_bytes
         for need in {writer for writer in writers if writer is not None}:
             result = self._steps[need].result
             assert result
-            read = [sizes for index, sizes in found.items() if writers[index] == need]
+            read = [sizes for index, sizes in sizes_by_input.items() if writers[index] == need]
             if any(sizes != Counter(result.sizes) for sizes in read or [Counter()]):
                 raise OutputChanged(self.folder(need))
 
@@ -262,8 +263,10 @@ class Run:
         if self._limit is None or not self._is_input(subjob.step, split):
             return None
         done = zip(subjob.layout.splits, subjob.map_results())  # with a limit, maps run in order
-        counted = (result.counters for one, result in done if self._is_input(subjob.step, one))
-        return max(0, self._limit - sum(one.get("map_input_records", 0) for one in counted))
+        counted = (result.counters for s, result in done if self._is_input(subjob.step, s))
+        return max(
+            0, self._limit - sum(counters.get("map_input_records", 0) for counters in counted)
+        )
 
     def _is_input(self, step: int, split: Split) -> bool:
         """Return whether a split comes from the user's files rather than from an earlier step."""
@@ -289,8 +292,8 @@ class Run:
             error=error,
             committing=self.last.is_scheduled and statuses[-1].committing,
             written_keys=self.written_keys,
-            first_error=next((one.first_error for one in statuses if one.first_error), ""),
-            backups=sum(one.backups for one in statuses),
+            first_error=next((status.first_error for status in statuses if status.first_error), ""),
+            backups=sum(status.backups for status in statuses),
             parallel=tuple(statuses[index:][1:]),
         )
 
@@ -386,12 +389,12 @@ def digests_of(parts: Sequence[Part], merged: str) -> dict[str, bytes]:
 
     `merged` is the name of the single file into which the main output is merged, or "".
     """
-    of_files: dict[str, list[bytes | None]] = {}
+    by_file: dict[str, list[bytes | None]] = {}
     for part in parts:
         name = merged if merged and outputs.is_main(part.name) else part.name
-        of_files.setdefault(name, []).append(part.digests)
+        by_file.setdefault(name, []).append(part.digests)
     return {
         name: b"".join(filter(None, digests))
-        for name, digests in of_files.items()
+        for name, digests in by_file.items()
         if None not in digests
     }

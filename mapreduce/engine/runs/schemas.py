@@ -29,10 +29,14 @@ def differing(parts: Iterable[Part]) -> dict[str, list[Part]]:
     for part in parts:
         if part.schema:
             outputs[named_output_of(part.name)].append(part)
-    return {name: own for name, own in outputs.items() if _is_open({part.schema for part in own})}
+    return {
+        name: group
+        for name, group in outputs.items()
+        if _needs_unifying({part.schema for part in group})
+    }
 
 
-def _is_open(schemas: set[str]) -> bool:
+def _needs_unifying(schemas: set[str]) -> bool:
     # Parquet can't store a struct without fields, which comes from empty dicts. Unifying
     # either finds the fields in other parts or reports the error.
     return len(schemas) > 1 or any("struct<>" in schema for schema in schemas)
@@ -55,9 +59,9 @@ def unify(
         outputs[""] = [part for part in parts if part.schema and is_main(part.name)]
     empty: list[Part] = []
     tasks: list[RewriteTask] = []
-    for name, own in outputs.items():
+    for name, group in outputs.items():
         is_parquet = spec.outputs.get(name, spec.output_format).startswith("parquet")
-        schema, others = (_one_schema if is_parquet else _one_header)(own, "" if name else table)
+        schema, others = (_one_schema if is_parquet else _one_header)(group, "" if name else table)
         for part in others:
             attempt = AttemptId(TaskId(errand, "map", len(tasks)), 1)
             task = RewriteTask(attempt=attempt, part=part, schema=schema)

@@ -226,5 +226,7 @@ class Subjob:
     def finish(self, result: SubjobResult) -> None:
         """Keep only `result` and the status: the scheduler may now forget the tasks."""
         self._final_status = self.status()
-        self.result, self.layout = result, Layout()
-        self.updates, self._counters = MapOutputUpdates(), TotalCounters()
+        self.result = result
+        self.layout = Layout()
+        self.updates = MapOutputUpdates()
+        self._counters = TotalCounters()

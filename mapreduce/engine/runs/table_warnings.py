@@ -27,7 +27,7 @@ def by_partition(files: Iterable[tuple[str, int]]) -> Sizes:
 
 def dropped(table: str, old: Iterable[str], new: Iterable[str]) -> Iterator[str]:
     """Yield a warning if replacing the files `old` by `new` deletes whole partitions."""
-    before, after = (set(map(hive.partition_of, filter(is_main, one))) for one in (old, new))
+    before, after = (set(map(hive.partition_of, filter(is_main, names))) for names in (old, new))
     if gone := sorted(before - after - {""}):
         yield (
             f"overwrite has deleted the partitions of {table} for which the job had no rows: "
@@ -38,14 +38,14 @@ def dropped(table: str, old: Iterable[str], new: Iterable[str]) -> Iterator[str]
 
 def shrunk(table: str, old: Sizes, new: Sizes) -> Iterator[str]:
     """Yield a warning if replaced partitions have become much smaller."""
-    found = [
-        f"{one} from {sum(old[one]):,} to {sum(new[one]):,} bytes"
-        for one in sorted(old.keys() & new.keys())
-        if _has_shrunk(old[one], new[one])
+    changes = [
+        f"{partition} from {sum(old[partition]):,} to {sum(new[partition]):,} bytes"
+        for partition in sorted(old.keys() & new.keys())
+        if _has_shrunk(old[partition], new[partition])
     ]
-    if found:
+    if changes:
         yield (
-            f"the job has shrunk partitions of {table}: {_some(found)}; if it had only late rows "
+            f"the job has shrunk partitions of {table}: {_some(changes)}; if it had only late rows "
             "for them, load them again in full, and add such rows with append=True"
         )
 
@@ -64,15 +64,17 @@ def _has_shrunk(old: Sequence[int], new: Sequence[int]) -> bool:
 
 def doubled(table: str, old: Sizes, new: Sizes) -> Iterator[str]:
     """Yield a warning if a new partition folder seems to spell an existing value differently."""
-    present = {one for partition in old for one in _levels(partition)}
-    known = {hive.likely_values(one): one for one in sorted(present)}
-    added = sorted({one for partition in new for one in _levels(partition)} - present)
-    found = [
-        f"{one} beside {other}" for one in added if (other := known.get(hive.likely_values(one)))
+    present = {folder for partition in old for folder in _levels(partition)}
+    known = {hive.likely_values(folder): folder for folder in sorted(present)}
+    added = sorted({folder for partition in new for folder in _levels(partition)} - present)
+    duplicates = [
+        f"{folder} beside {other}"
+        for folder in added
+        if (other := known.get(hive.likely_values(folder)))
     ]
-    if found:
+    if duplicates:
         yield (
-            f"the job has written {_some(found)} in {table}, and the rows of both stay: if they "
+            f"the job has written {_some(duplicates)} in {table}, and the rows of both stay: if they "
             "are one value, delete the new folder and write the value as the table spells it; "
             "read(types={NAME: str}) keeps that spelling"
         )
@@ -104,13 +106,13 @@ def misaligned(table: str, old: str, new: str, form: Any, *, may_lack: bool) -> 
     """
     delimiter = form.reads_back().separator
     is_fixed = form.has_header and not form.dicts
-    theirs, own = (next(csv.reader([line], delimiter=delimiter)) for line in (old, new))
+    old_fields, new_fields = (next(csv.reader([line], delimiter=delimiter)) for line in (old, new))
     difference = ""
-    if len(theirs) == 1 < len(own) and theirs[0] not in own:
+    if len(old_fields) == 1 < len(new_fields) and old_fields[0] not in new_fields:
         difference = f"the delimiter {delimiter!r}"
-    elif is_fixed and any(one != other for one, other in zip(theirs, own)):
+    elif is_fixed and any(a != b for a, b in zip(old_fields, new_fields)):
         difference = f"the header {shown(new)}"
-    elif form.has_header and theirs and set(theirs).isdisjoint(own):
+    elif form.has_header and old_fields and set(old_fields).isdisjoint(new_fields):
         difference = "a header of their own"
     if difference:
         yield (
@@ -119,14 +121,14 @@ def misaligned(table: str, old: str, new: str, form: Any, *, may_lack: bool) -> 
             "format the table's header and delimiter, with new columns last"
         )
     elif is_fixed and not may_lack:
-        yield from lacking(table, theirs, own)
+        yield from lacking(table, old_fields, new_fields)
 
 
 def exports(table: str, names: Iterable[str]) -> Iterator[str]:
     """Yield a warning if the table's folder contains merged files that no job wrote."""
-    if found := [name for name in names if holds_output(name) and not is_part(name)]:
+    if foreign := [name for name in names if holds_output(name) and not is_part(name)]:
         yield (
-            f"the table {table} has {_some(found)}, which no job has written, and whose rows are "
+            f"the table {table} has {_some(foreign)}, which no job has written, and whose rows are "
             "read with the others: if they are a copy, move them elsewhere"
         )
 

@@ -74,12 +74,12 @@ def commit(
     def check() -> Schemas:
         run.listings.check_unchanged(store, update.is_replaced(parts))
         schemas = _kept_schemas(spec, update, parts, sandboxed)
-        if own := _schema_of(parts):
+        if new_schema := _schema_of(parts):
             if _is_parquet(spec) and schemas:
                 from mapreduce.data.formats.parquet.schemas import check_fits  # it needs pyarrow
 
-                check_fits(own, _union(spec, schemas))
-            schemas.setdefault(own, []).append(tag_for(folder.update))
+                check_fits(new_schema, _union(spec, schemas))
+            schemas.setdefault(new_schema, []).append(tag_for(folder.update))
         return schemas
 
     update.commit(parts, summary, check)
@@ -94,7 +94,7 @@ def _update(run: Run, folder: Output) -> TableUpdate:
 
 def dropped_partitions(folder: Output, parts: Iterable[Part]) -> list[Note]:
     """Return a warning if replacing the folder's files by `parts` deletes whole partitions."""
-    return _notes(table_warnings.dropped(str(folder), folder.names(), (one.name for one in parts)))
+    return _notes(table_warnings.dropped(str(folder), folder.names(), (p.name for p in parts)))
 
 
 def _warnings(
@@ -107,13 +107,17 @@ def _warnings(
         yield from table_warnings.shrunk(table, old, new)
     yield from table_warnings.exports(table, update.files)
     yield from table_warnings.doubled(table, old, new)
-    own = dict.fromkeys(part.schema for part in parts if is_main(part.name))
+    new_schemas = dict.fromkeys(part.schema for part in parts if is_main(part.name))
     # Compare with the replaced files if possible, because a rewritten old partition need not
     # have columns that were added to the table later.
     replaced = set(map(tag_in, filter(update.is_replaced(parts), update.files)))
-    before = {one: tags for one, tags in update.known_schemas().items() if replaced & set(tags)}
+    before = {
+        schema: tags for schema, tags in update.known_schemas().items() if replaced & set(tags)
+    }
     columns = _union(spec, before) or columns
-    yield from table_warnings.lacking(table, _names_in(spec, [columns]), _names_in(spec, own))
+    yield from table_warnings.lacking(
+        table, _names_in(spec, [columns]), _names_in(spec, new_schemas)
+    )
 
 
 def _compare_first_lines(
@@ -124,7 +128,7 @@ def _compare_first_lines(
         return
     folder = update.folder
     kept = update.kept(parts)
-    part = next((one for one in parts if one.records and is_main(one.name)), None)
+    part = next((part for part in parts if part.records and is_main(part.name)), None)
     if part and (name := max(kept, key=kept.__getitem__, default="")):
         yield from table_warnings.misaligned(
             str(folder),
@@ -243,8 +247,8 @@ def _check_header(spec: JobSpec, folder: Output, kept: Mapping[str, int], schema
         return
     name = max(kept, key=kept.__getitem__)  # the largest file, since others may be empty
     first = set(_first_row(spec, folder, name) or ())
-    own = set(json.loads(schema))
-    if first and (first <= own or own <= first):
+    columns = set(json.loads(schema))
+    if first and (first <= columns or columns <= first):
         raise JobError(
             f"the files of the table {folder} have a header, such as {name}, and the job writes "
             "none: leave header=no out, because each file needs its own header"
@@ -254,7 +258,9 @@ def _check_header(spec: JobSpec, folder: Output, kept: Mapping[str, int], schema
 def _first_row(spec: JobSpec, folder: Output, name: str) -> list[Any] | None:
     """Return a file's column names if the job's format has a header, else its first row."""
     codec = codecs.codec_of(name)
-    written = ":".join(one for one in spec.output_format.split(":") if "compress=" not in one)
+    written = ":".join(
+        option for option in spec.output_format.split(":") if "compress=" not in option
+    )
     rows = formats.decode_output(
         written + f":compress={codec}" * bool(codec), folder.read(name), name
     )
@@ -284,4 +290,4 @@ def _names_in(spec: JobSpec, schemas: Iterable[str]) -> list[str]:
         from mapreduce.data.formats.parquet.schemas import described  # it needs pyarrow
 
         parse = described
-    return list(dict.fromkeys(name for one in schemas if one for name in parse(one)))
+    return list(dict.fromkeys(name for schema in schemas if schema for name in parse(schema)))
