@@ -1,2 +1,5 @@
-"""What a job can do without, such as reuse and profiles. ARCHITECTURE.md lists the places where
-these reach the engine."""
+"""Optional features that build on the engine, such as reuse and profiling.
+
+Start with `outcomes`, which defines what each feature adds to a task's result.
+ARCHITECTURE.md lists the places where features hook into the engine.
+"""

@@ -50,7 +50,7 @@ def check_spec(spec: JobSpec) -> None:
 
 
 def check_scans(spec: JobSpec) -> None:
-    """Raise `JobError` if a job on a cluster has options that its scans can't follow."""
+    """Raise `JobError` if a cluster job combines a `scan:` input with `skip_bad_records`."""
     for given in spec.inputs:
         if spec.skip_bad_records and source_for("store", given) == "scan":
             raise JobError(
@@ -78,7 +78,7 @@ def check_requests(spec: JobSpec, capacities: Mapping[str, Capacity], remedy: st
 
 
 def request_warnings(spec: JobSpec, capacities: Mapping[str, Capacity]) -> Iterator[str]:
-    """One for each step whose tasks need more than Slurm has given to some workers."""
+    """Yield a warning for each step whose tasks need more than Slurm gave to some workers."""
     for index, step in enumerate(spec.steps):
         if small := {
             who: one for who, one in capacities.items() if one.is_stretched_by(step.request)
@@ -90,8 +90,11 @@ def request_warnings(spec: JobSpec, capacities: Mapping[str, Capacity]) -> Itera
 
 
 def can_load(spec: JobSpec, pythons: Collection[str]) -> bool:
-    """False if it is certain that none of the versions `pythons`, such as "3.11.7", can load the
-    job's code. "" is an unknown version."""
+    """Return whether any of the given Python versions might be able to load the job's code.
+
+    Pickled code needs the minor version that pickled it. `pythons` contains versions such
+    as "3.11.7", or "" for an unknown version, which is assumed to work.
+    """
     if spec.code.kind != "pickle" or not spec.python or not pythons:
         return True
     return any(not python or python.startswith(f"{spec.python}.") for python in pythons)
@@ -199,7 +202,8 @@ def _check_outputs(spec: JobSpec) -> None:
     if spec.updates_table:
         _check_update(spec)
     if spec.changes_output and is_url(spec.output) and (paths := paths_in_store(spec.output)):
-        # Through a file system the exchange needs room for both, and spoils the deleted files.
+        # This URL points into a cluster's store. Replacing the output through the file system
+        # interface would need space for both versions, and would spoil the deleted files.
         change = "append can't add to" if spec.append else "overwrite can't replace"
         raise JobError(
             f"{change} {spec.output}: run the job on that cluster with the output "

@@ -1,4 +1,4 @@
-"""How an attempt has ended, with all that the features have found out about it.
+"""The outcome of an attempt, including the data that features add to a task's result.
 
 The engine knows only the fields of `TaskResult`. Decode results as `FullResult`, or the other
 fields are lost. Journals and caches store them by name, so names must stay. Each feature's
@@ -19,20 +19,23 @@ RELOADS = "reloads"
 
 
 class Skipped(msgspec.Struct, frozen=True, kw_only=True):
-    """A skipped record, a key with its values, or one item that a `Dataset` made of either."""
+    """A record, reduce key or `Dataset` item that `skip_bad_records` has skipped."""
 
     number: int
     """The index of the record or key in the task, from 0."""
     input: str = ""
     position: str = ""
-    """The `repr` of its key, shortened."""
+    """The shortened `repr` of the record's key."""
     error: str = ""
     item: str = ""
     """The shortened `repr` of the item, if only an item was skipped."""
     gate: int = 0
-    """The gate that left the item out; 0 for a whole record or key."""
+    """Where in the pipeline the item was dropped (see `skipping.selection.RECORDS`).
+
+    It is 0 if a whole record or key was skipped.
+    """
     index: int = 0
-    """The item's index at its gate."""
+    """The item's index among all items that reached `gate`."""
 
 
 class HeavyKey(msgspec.Struct, frozen=True, kw_only=True):
@@ -53,8 +56,11 @@ class LargestKey(msgspec.Struct, frozen=True, array_like=True):
 
 
 class HotLine(msgspec.Struct, frozen=True, kw_only=True):
-    """A line of the user's code, and the time in it and in the libraries that it calls. The entry
-    without a `file` has all other time: reading, shuffling, writing and waiting."""
+    """A line of user code in a profile, with the time spent in it and in libraries it calls.
+
+    The entry without a `file` accounts for all other time: reading, shuffling, writing
+    and waiting.
+    """
 
     file: str = ""
     line: int = 0
@@ -65,7 +71,7 @@ class HotLine(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def place(self) -> str:
-        """Such as "wc.py:12 in map"."""
+        """The line's location for display, such as "wc.py:12 in map"."""
         if not self.file:
             return "outside the job's code: reading, shuffle, writing"
         return f"{self.file.rpartition('/')[2]}:{self.line} in {self.function}"
@@ -78,17 +84,19 @@ class Reads(msgspec.Struct, frozen=True, omit_defaults=True):
     """What a task has read besides its input (`mapreduce.features.reuse.reads`)."""
 
     files: dict[str, str] = {}
-    """A path -> its version. A relative path begins in the folder of the job's tasks."""
+    """The version of each file read, by path. Relative paths start in the tasks' folder."""
     written: tuple[str, ...] = ()
     context: dict[str, str] = {}
-    """The fields `job`, `run` and `task` of its context, if it has read them. Also the job's
-    limits, if it has skipped records."""
+    """The values of the context fields `job`, `run` and `task`, if the task read them.
+
+    If the task skipped records, the job's time and memory limits are included too.
+    """
     never: str = ""
     """Why the task can't be reused, for example because its reads are not all known."""
 
 
 class CodePrint(msgspec.Struct, frozen=True, omit_defaults=True):
-    """All code and values that the tasks of one kind can reach.
+    """The fingerprint of all code and values that a step's map or reduce tasks can reach.
 
     >>> old = CodePrint({"`tokenize` in text.py": "1f", "`STOP` in text.py": "a0"})
     >>> new = CodePrint({"`tokenize` in text.py": "c3", "the library numpy": "77"})
@@ -97,27 +105,29 @@ class CodePrint(msgspec.Struct, frozen=True, omit_defaults=True):
     """
 
     ingredients: dict[str, str] = {}
-    """A name for people -> a digest, or a version."""
+    """The digest or version of each function, value and library, by its display name."""
     never: str = ""
     """Why these tasks can't be reused; "" if they can."""
     sees_task: bool = False
     """True if the code may read the number of its task, which then is part of the task's input."""
     files: tuple[str, ...] = ()
-    """The local modules and side files that were read for it. They are not part of the digest."""
+    """The local modules and side files read while fingerprinting; not part of the digest."""
     named: dict[str, str] = {}
-    """The files that the code names -> their versions. Those that no task writes become
-    ingredients."""
+    """The version of each file whose path appears in the code.
+
+    Files that no task writes are later added to `ingredients`.
+    """
     may_read: tuple[str, ...] = ()
     """The keys of `Reads.context` that occur in the code."""
 
     @property
     def digest(self) -> str:
-        """Equal for equal ingredients."""
+        """A hash of `ingredients` that does not depend on their order."""
         encoded = msgspec.json.encode(self.ingredients, order="sorted")
         return hashlib.sha256(encoded).hexdigest()
 
     def changes(self, earlier: "CodePrint") -> list[str]:
-        """How this differs from an earlier fingerprint, the likely causes first."""
+        """Describe the differences from an earlier fingerprint, likeliest causes first."""
         new = self.ingredients
         old = earlier.ingredients
         return [
@@ -131,7 +141,7 @@ class StepPrints(msgspec.Struct, frozen=True):
     """The fingerprints of one step's code."""
 
     maps: dict[int, CodePrint]
-    """For each `InputSpec.mapper` among the step's inputs; 0 is the step's own mapper."""
+    """The fingerprint of each mapper, by `InputSpec.mapper`; 0 is the step's own mapper."""
     reduce: CodePrint = CodePrint()
 
     @property
@@ -152,13 +162,13 @@ class FullResult(TaskResult, frozen=True, kw_only=True):
     reload_seconds: dict[str, float] = msgspec.field(default_factory=dict)
     """The time spent refilling each cache or global that isolation had reset."""
     shuffle_core: str = ""
-    """What the task's process has for the shuffle: "compiled" or "python"."""
+    """The shuffle implementation in the task's process: "compiled" or "python"."""
 
     # mapreduce.features.skipping
     records: int = 0
-    """How many records, groups or items have arrived at the gate of a probe."""
+    """In a trial run of the bad-record search, how many records or items reached its gate."""
     gates: tuple[int, ...] = ()
-    """The gates for items that a probe has found in the task, in order."""
+    """The gates (places where items can be skipped) that a trial run found, in order."""
     skipped: tuple[Skipped, ...] = ()
 
     # mapreduce.features.environments
@@ -168,12 +178,12 @@ class FullResult(TaskResult, frozen=True, kw_only=True):
 
     # mapreduce.features.reuse
     code_prints: tuple[StepPrints, ...] = ()
-    """For each step, from a `FingerprintTask`."""
+    """The code fingerprints of each step. Only a `FingerprintTask` sets this field."""
     reads: Reads = Reads()
     reused_as: str = ""
     """The fingerprint under which the result was in the cache; "" if the task has run."""
     despite_changes: bool = False
-    """True if it is reused although it is from other code."""
+    """True if the result was reused although the job's code has changed since."""
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True, tag=True):
@@ -182,33 +192,39 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     attempt: AttemptId
     result: FullResult | None = None
     error: str = ""
-    """For people: the traceback of user code, or how the process ended."""
+    """The message for the user: the traceback of user code, or how the process ended."""
     lost: tuple[TaskId, ...] = ()
     """Map tasks whose output this reduce attempt could not read."""
     is_input_changed: bool = False
-    """True: it has failed because what it reads was changed or damaged, so no record is bad."""
+    """True if the attempt failed because its input changed or is damaged, not on a bad record."""
     usage: Usage | None = None
-    """None if it has ended before anything was measured."""
+    """The resources that the attempt used, or None if it ended before any measurement."""
     process_cpu_seconds: float = 0.0
-    """The processor time of its process so far, from which that of the next attempt counts."""
+    """The total CPU time of the process so far: the baseline for measuring its next attempt."""
     output: str = ""
     """The last 64 KiB that user code printed."""
     has_log: bool = True
-    """False if its worker has nothing to store of it: neither output nor an error."""
+    """False if the attempt has neither output nor an error for the worker to store as a log."""
     spent: bool = False
-    """True: its process can't run further attempts. If there is neither a result nor an error, the
-    attempt has not begun and must run in another process."""
+    """True if the attempt's process can't run further attempts.
+
+    If there is neither a result nor an error, the attempt has not begun and must run in
+    another process.
+    """
     is_returned: bool = False
-    """True: the process has an outdated result of an earlier local run. That is no failure, but the
-    task needs a new attempt, as this one may have stored pieces."""
+    """True if the attempt stopped because its process holds an outdated `per_process` result.
+
+    That result comes from an earlier local run. This is not a failure, but the task needs a
+    new attempt, because the stopped attempt may have stored pieces.
+    """
     keeps_results: bool = False
-    """True: its process has results of `per_process`, which later tasks of the run will need."""
+    """True if the process holds `per_process` results that later tasks of the run will need."""
     advice: tuple[Note, ...] = ()
-    """For a program with local runs: what the next one will load again."""
+    """Notes that tell the user what the program's next local run will have to load again."""
 
 
 def too_large(size_bytes: int, limit_bytes: int) -> str:
-    """The error for a result that can't be sent or stored."""
+    """Return the error message for a task result that is too large to send or store."""
     return (
         f"the result of a task has {size_bytes:,} bytes, over the limit of {limit_bytes:,}. It "
         "lists the task's counters, its files and one piece for each reducer: use fewer of these. "

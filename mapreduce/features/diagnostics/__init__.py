@@ -1,5 +1,7 @@
 """Measures attempts, and tells users why a job is slow (docs/guides/why-is-it-slow.md).
 
+Start with `metering`.
+
 metering, usage_watch      what an attempt uses, from inside its process and from outside
 profiling, profiles        samples of a task's code, and their sums
 stragglers                 the key, file or reducer that has held a step up

@@ -1,8 +1,8 @@
 """Notices that a running job has too few tasks for its slots, and says once how to get more.
 
-A job is *narrow* while none of its tasks waits, and it uses at most half of the slots that it could
-have. It gets a note when that has lasted for `LEAST_S` and for most of a stage, and if there is a
-remedy. The last tasks of a long stage are no such case.
+A job is *narrow* while none of its tasks is waiting and it uses at most half of the slots
+available to it. The job receives a note if it has been narrow for `LEAST_S` and for most of a
+stage, and if there is a remedy. So the last few tasks of a long stage cause no note.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -23,16 +23,16 @@ from mapreduce.terminal import safe_name
 LEAST_S = 20.0
 INTERVAL_S = 1.0
 TOPIC = "idle"
-"""That of the note. Its subject is "map" or "reduce"."""
+"""The topic of the note about idle slots. The note's subject is "map" or "reduce"."""
 
 
 def advice_in(notes: Iterable[Note]) -> str:
-    """The text of a run's note; "" if it has none."""
+    """Return the text of the note about idle slots, or "" if there is none."""
     return next((note.text for note in notes if note.topic == TOPIC), "")
 
 
 class _Stage(NamedTuple):
-    """The map tasks of a running subjob, or after these its reduce tasks."""
+    """A running subjob's current stage: its map tasks or, once they are done, its reduces."""
 
     subjob: Subjob
     kind: str
@@ -43,22 +43,25 @@ class _Stage(NamedTuple):
     busy: Sequence[RunningAttempt]
     """One attempt for each running task."""
     spare: Sequence[RunningAttempt]
-    """Backups, and reducers that wait for maps. More tasks could have their slots."""
+    """Backup attempts and reduces that wait for maps. Their slots are counted as free."""
 
 
 class IdleWatch:
-    """Watches the runs of a scheduler. `slots` replaces those of its worker: the local runner
-    offers no more than the job has tasks."""
+    """Watches a scheduler's runs for stages that leave most slots idle.
+
+    If `slots` is given, it overrides the worker's slot count. The local runner needs that,
+    because its worker offers no more slots than the job has tasks.
+    """
 
     def __init__(self, scheduler: StatusViews, slots: int = 0) -> None:
         self._scheduler = scheduler
         self._slots = slots
         self._due_at = 0.0
         self._narrow_since: dict[tuple[str, str], float] = {}
-        """By the subjob's name and the kind of the stage."""
+        """When each stage began to leave most slots idle, by subjob name and task kind."""
 
     def look(self, runs: Iterable[Run], progress: Iterable[AttemptProgress], now: float) -> None:
-        """Add the note to the runs for which it is due. `now` is on the scheduler's clock."""
+        """Add a note to runs that have long left slots idle. `now` is the scheduler's time."""
         if now < self._due_at:
             return
         self._due_at = now + INTERVAL_S
@@ -79,7 +82,7 @@ class IdleWatch:
     def _narrow_stages(
         self, run: Run, workers: Mapping[str, WorkerStatus]
     ) -> Iterator[tuple[_Stage, int, int]]:
-        """Each with the slots that the run uses, and that it could use with more such tasks."""
+        """Yield `(stage, used slots, possible slots)` if more tasks could double the slots used."""
         running = {one: self._scheduler.running(one.name) for one in run.running()}
         if not all(running.values()):
             return
@@ -102,7 +105,7 @@ class IdleWatch:
     def _used_and_free(
         self, stages: Sequence[_Stage], workers: Mapping[str, WorkerStatus]
     ) -> tuple[int, dict[str, Claim]]:
-        """The slots of the busy tasks, and what these and other jobs leave of each worker."""
+        """Return the number of slots that busy tasks use, and each worker's free resources."""
         used = 0
         free = {
             name: one.capacity.whole(self._slots or one.slots).minus(Claim(**one.claimed))
@@ -124,7 +127,7 @@ class IdleWatch:
 
 
 def _fitting(claim: Claim, free: Claim) -> list[int]:
-    """The slots of each task with this claim that could start.
+    """Return the slot count of each additional task with this claim that fits into `free`.
 
     >>> _fitting(Claim(slots=4, gpus=1), Claim(slots=60, gpus=2))
     [4, 4]
@@ -170,7 +173,10 @@ def _note(run: Run, stage: _Stage, used: int, possible: int, remedy: str) -> Not
 def _remedy(
     run: Run, stage: _Stage, reports: Mapping[AttemptId, AttemptProgress], slots: int
 ) -> str:
-    """Empty if the user has chosen the tasks, or if more tasks could not share their work."""
+    """Return advice on how to divide a stage into more tasks.
+
+    Return "" if the user chose the number of tasks, or if the work can't be divided.
+    """
     step = run.spec.steps[stage.subjob.step]
     hints = step.map_hints if stage.kind == "map" else step.reduce_hints
     known = (reports[one.attempt] for one in stage.busy if one.attempt in reports)
@@ -209,7 +215,9 @@ def _is_chosen_by_options(run: Run, stage: _Stage) -> bool:
 
 
 def _has_several_items(stage: _Stage, hints: StageHints, task: AttemptProgress) -> bool:
-    """A task counts records in batches, before it calls the user's code for them."""
+    """Return whether a task's input has several items that separate tasks could process."""
+    # A task counts each batch of records before it calls user code for them, so the count
+    # can exceed 1 while the first record is still being processed.
     has_records = task.usage is not None and task.usage.records > 1
     if stage.kind == "reduce":
         return has_records and (hints.ungroups or not task.has_one_key)

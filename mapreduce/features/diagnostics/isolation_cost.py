@@ -8,11 +8,11 @@ from mapreduce.features.outcomes import FullResult
 
 LEAST_S = 1.0
 LEAST_SHARE = 0.1
-"""Less than these seconds in all, or than this part of the tasks' time, is not worth a note."""
+"""Isolation is reported if it takes `LEAST_S` in total, and this fraction of the tasks' time."""
 
 
 def notes(results: Sequence[FullResult]) -> Iterator[Note]:
-    """At most one note, for the tasks of a step.
+    """Yield a note if isolating a step's tasks from each other took much of their time.
 
     >>> from mapreduce.engine.plan.specs import IsolationCost
     >>> cost = IsolationCost(1.5, ("PRICES",))

@@ -1,4 +1,4 @@
-"""Measures an attempt: what it uses, its largest keys, its profile."""
+"""Measures an attempt from inside its process: resource usage, largest keys and profile."""
 
 import contextlib
 import itertools
@@ -27,13 +27,16 @@ _short.maxstring = _short.maxother = 60
 
 
 class Meter:
-    """The measurements of one attempt, from their creation on: loading and checking the job's code
-    count. `owns_process` is False if the process is the user's, whose own peak of memory must stay
-    as it is."""
+    """Collects the measurements of one attempt.
+
+    Measuring starts when the meter is created, so loading and checking the job's code are
+    included. Pass `owns_process=False` in the user's own process, whose peak memory
+    statistic must not be reset.
+    """
 
     def __init__(self, *, owns_process: bool) -> None:
         self.usage: Usage | None = None
-        """None if the attempt has not begun."""
+        """The resources that the attempt used, or None until `measuring` has ended."""
         self._profile: tuple[HotLine, ...] = ()
         self._notes: list[Note] = []
         self._memory = PeakMemory(resets=owns_process)
@@ -53,7 +56,7 @@ class Meter:
             )
 
     def completed(self, result: FullResult, task: AttemptContext) -> FullResult:
-        """The attempt's result with the measurements."""
+        """Return the attempt's result with the measurements added."""
         heavy = itertools.islice(task.heavy_keys, HEAVY_KEYS_LISTED)
         return replace(
             result,
@@ -85,13 +88,13 @@ class Meter:
 
 
 def _largest_key(progress: ReduceProgress) -> LargestKey | None:
-    """The key with the most values in a reduce task, if one had several."""
+    """Return a reduce task's key with the most values, or None if no key had several."""
     if progress.largest_size < 2:
         return None
     return LargestKey(safe_name(_short.repr(progress.largest_key)), progress.largest_size)
 
 
 def process_cpu_s() -> float:
-    """The processor time of all threads of this process, and of its children that have ended."""
+    """Return the CPU time of all threads of this process and of its terminated children."""
     children = resource.getrusage(resource.RUSAGE_CHILDREN)
     return time.process_time() + children.ru_utime + children.ru_stime

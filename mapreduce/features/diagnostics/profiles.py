@@ -12,15 +12,15 @@ from mapreduce.errors import JobError
 from mapreduce.features.outcomes import HotLine
 
 LINES_KEPT = 30
-"""For each task, step and job."""
+"""The number of lines kept in the profile of each task, step and job."""
 NOT_INSTALLED = 'profiling needs pyinstrument: pip install "pyinstrument>=5.1,<6"'
 
 
 def merged(lines: Iterable[HotLine]) -> tuple[HotLine, ...]:
-    """The `LINES_KEPT` lines with the most time in all, the hottest first.
+    """Sum the time of each line, and return the `LINES_KEPT` slowest lines, slowest first.
 
     >>> lines = [HotLine(file="wc.py", line=n, seconds=s) for n, s in ((7, 1), (9, 3), (7, 4))]
-    >>> [(one.line, one.seconds) for one in merged(lines)]
+    >>> [(total.line, total.seconds) for total in merged(lines)]
     [(7, 5), (9, 3)]
     """
     seconds: dict[HotLine, float] = {}

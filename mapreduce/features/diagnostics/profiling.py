@@ -36,22 +36,22 @@ from mapreduce.features.outcomes import HotLine
 from mapreduce.terminal import safe_name
 
 PERIOD_S = 0.0049
-"""Not a round number, or it might keep pace with something periodic."""
+"""The sampling interval. A round number might stay in step with periodic work in the task."""
 WAITS_PERIOD_S = 0.019
 SOURCE_CHARACTERS = 120
 
 _GENERATED = "<frozen ", "<string>", "<built-in>", "<thread>"
-"""Names in the place of a file, for code that the user has not written."""
+"""Prefixes of the pseudo file names of code that the user did not write."""
 _OUTSIDE = HotLine()
 _AWAITED = HotLine(function="awaited")
-"""Stands for the lines of async functions, until the time is divided among them."""
+"""A placeholder for the time spent awaiting async functions, later divided among their lines."""
 _LONGEST_QUEUE_S = 0.1
 Stack = list[FrameType]
-"""The innermost frame is first."""
+"""A call stack, with the innermost frame first."""
 
 
 class Profiler:
-    """Keeps sums instead of samples, so its memory does not grow with the time."""
+    """A sampling profiler that keeps only a total for each line, so its memory is bounded."""
 
     def __init__(self) -> None:
         self._seconds: defaultdict[HotLine, float] = defaultdict(float)
@@ -84,7 +84,7 @@ class Profiler:
 
 
 def _line_of(frame: str) -> HotLine | None:
-    """The line that a frame's time belongs to; None if it belongs to the caller."""
+    """Return the line to charge for a pyinstrument frame's time, or None to charge the caller."""
     identifier, attributes = parse_frame_info(frame)
     function, file, first_line = identifier.split("\0")
     if frames.awaits_user(file, function):
@@ -103,8 +103,11 @@ def _line_at(file: str, line: int, function: str) -> HotLine | None:
 
 
 class _AsyncLines:
-    """The shares of the lines of async functions. A moment belongs to the line that the event loop
-    executes, or if there is none, in equal parts to the lines at which calls wait."""
+    """Estimates how the time in async functions is divided among their lines.
+
+    Each sample is charged to the line that the event loop is executing. If there is none, the
+    sample is divided equally among the lines at which coroutines are waiting.
+    """
 
     def __init__(self) -> None:
         self._shares: defaultdict[HotLine, float] = defaultdict(float)
@@ -127,7 +130,7 @@ class _AsyncLines:
         return {line: seconds * share / total for line, share in shares.items()}
 
     def _lines(self, stacks: Sequence[Stack]) -> list[HotLine]:
-        """The innermost line of each stack that has one."""
+        """Return the innermost line of each stack that time can be charged to, if any."""
         found = (next(filter(None, map(self._line_of, stack)), None) for stack in stacks)
         return list(filter(None, found))
 
@@ -150,11 +153,12 @@ def _in_a_thread(watch: Callable[[threading.Event], None]) -> Iterator[None]:
 
 
 class _Clock:
-    """The time in which a task has computed or waited.
+    """A clock for pyinstrument that advances only in the line where a task spends its time.
 
-    The handler of SIGPROF adds processor time. It is a call inside the line that computes, so the
-    sample follows at once. A thread adds waits, and their sample follows when the call that waits
-    returns. SIGALRM could do both, but user code needs it for timeouts.
+    The SIGPROF handler adds CPU time. The handler runs as a call inside the line that is
+    computing, so pyinstrument takes a sample at once. A thread adds waiting time, which is
+    sampled when the blocking call returns. SIGALRM could do both, but user code needs that
+    signal for timeouts.
     """
 
     def __init__(self) -> None:
@@ -171,7 +175,7 @@ class _Clock:
                 yield
         finally:
             signal.setitimer(signal.ITIMER_PROF, 0)
-            signal.signal(signal.SIGPROF, signal.SIG_IGN)  # discards one that is on its way
+            signal.signal(signal.SIGPROF, signal.SIG_IGN)  # discards a pending signal
             signal.signal(signal.SIGPROF, signal.SIG_DFL)
 
     def _add_cpu(self, *_: object) -> None:
@@ -184,8 +188,9 @@ class _Clock:
             blocked_s = _blocked_s(thread_id)
             self._waited_s += max(0.0, blocked_s - added_s)
             self.now_s = self._cpu_s + self._waited_s
-            # `blocked_s` steps back when the kernel books a wait for a processor, which cancels
-            # what was added. It also runs backwards while several threads compute, which must not.
+            # `blocked_s` steps back when the kernel accounts for a wait in the run queue, and
+            # that should offset the time already added. It also runs backwards while several
+            # threads compute, which must not offset later waits. So the offset is capped.
             added_s = min(max(added_s, blocked_s), blocked_s + _LONGEST_QUEUE_S)
 
 
@@ -195,8 +200,11 @@ def _can_use_signal() -> bool:
 
 
 def _blocked_s(thread_id: int) -> float:
-    """A clock that runs while this process does not compute. On Linux it also stands still while
-    the thread waits for a processor: that time would go to whatever line releases the GIL."""
+    """Read a clock that advances only while this process is not computing.
+
+    On Linux, time that the thread spends waiting for a CPU is excluded too, because it would
+    be charged to whichever line releases the GIL.
+    """
     queued_ns = 0
     with contextlib.suppress(OSError):
         queued_ns = int(Path(f"/proc/self/task/{thread_id}/schedstat").read_text().split()[1])
@@ -211,7 +219,7 @@ def _loop_threads() -> list[LoopThread]:
 
 
 def _running(thread: LoopThread) -> Stack:
-    """What the thread executes."""
+    """Return the current call stack of an event loop's thread."""
     stack = []
     frame = sys._current_frames().get(thread.ident or 0)
     while frame is not None:
@@ -221,14 +229,14 @@ def _running(thread: LoopThread) -> Stack:
 
 
 def _waiting(thread: LoopThread) -> list[Stack]:
-    """What each of the loop's asyncio tasks awaits."""
+    """Return the stack of awaiting coroutines for each of the loop's asyncio tasks."""
     import asyncio
 
     return [list(_frames(task.get_coro()))[::-1] for task in asyncio.all_tasks(thread.loop)]
 
 
 def _frames(awaited: object) -> Iterator[FrameType]:
-    """The frames of a coroutine and of those that it awaits, from the outside in."""
+    """Yield the frames of a coroutine and of the coroutines it awaits, outermost first."""
     while awaited is not None:
         if inspect.iscoroutine(awaited):
             frame = awaited.cr_frame
@@ -236,7 +244,7 @@ def _frames(awaited: object) -> Iterator[FrameType]:
         elif inspect.isasyncgen(awaited):
             frame = awaited.ag_frame
             awaited = awaited.ag_await
-        else:  # what `async for` awaits has no attribute for its generator
+        else:  # The awaitable of an `async for` has no attribute that leads to its generator.
             frame = None
             awaited = next(filter(inspect.isasyncgen, gc.get_referents(awaited)), None)
         if frame is not None:

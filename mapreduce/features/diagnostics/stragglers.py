@@ -1,7 +1,8 @@
 """Judges whether one key, one file or one reducer has held a step up, and says what to do.
 
 A task has held its step up if it took `FACTOR` times as long as the typical task of its stage, and
-the difference is at least `LEAST_S` and `LEAST_SHARE` of the step's time. Its input tells why.
+the difference is at least `LEAST_S` and `LEAST_SHARE` of the step's time. The cause is
+inferred from the task's input.
 """
 
 import statistics
@@ -19,7 +20,7 @@ FACTOR = 3.0
 LEAST_S = 5.0
 LEAST_SHARE = 0.25
 LEAST_RECORDS = 100
-"""With fewer, dividing the input of a task is no remedy."""
+"""Dividing a task's input is suggested only if the task has at least this many records."""
 MORE_INPUT = 2.0
 """A task with this many times the typical input is slow because of its size."""
 
@@ -32,8 +33,10 @@ def notes(
     step_seconds: float,
     inputs: Sequence[InputSpec] = (),
 ) -> Iterator[Note]:
-    """The notes on a step that took `step_seconds`. `results` are those of all its tasks: one for
-    each of `splits`, then those of the reduces. `inputs` are the step's."""
+    """Yield a note for each stage of a step that a single slow task has delayed.
+
+    `results` contains a map result for each of the `splits`, followed by the reduce results.
+    """
     maps = results[: len(splits)]
     reduces = results[len(splits) :]
     for kind, tasks in (("map", maps), ("reduce", reduces)):
@@ -50,8 +53,10 @@ def notes(
 
 
 def _straggler(tasks: Sequence[FullResult], step_seconds: float) -> int | None:
-    """The index of the task that has held the step up, if there is one. A stage with reused tasks
-    has none: their times are those of another run."""
+    """Return the index of the task that delayed the step, or None.
+
+    A stage with reused tasks is not judged, because their times come from another run.
+    """
     if not tasks or step_seconds < LEAST_S or any(task.reused_as for task in tasks):
         return None
     times = [task.busy_seconds for task in tasks]
@@ -68,6 +73,7 @@ def _of_map(
     splits: Sequence[Split],
     inputs: Sequence[InputSpec],
 ) -> str:
+    """Explain why the map task at `index` was slow, or return "" if there is no advice."""
     split = splits[index]
     records = maps[index].usage.records
     if not split.slices:
@@ -105,7 +111,7 @@ def _of_map(
 
 
 def _csv_format(part: Slice, inputs: Sequence[InputSpec]) -> str:
-    """The format of a file without its option `split`, if it is CSV that this option divides."""
+    """Return a CSV file's format without its `split` option, or "" if splitting can't help."""
     name = inputs[part.input].format if inputs else ""
     name = ":".join(one for one in name.split(":") if not one.startswith("split="))
     is_csv = (format_of(part.path) if name.startswith("auto") else name).startswith("csv")
@@ -117,6 +123,7 @@ def _csv_format(part: Slice, inputs: Sequence[InputSpec]) -> str:
 
 
 def _of_reduce(reduces: Sequence[FullResult], index: int, took: str) -> str:
+    """Explain why the reduce task at `index` was slow, or return "" if there is no advice."""
     pairs = reduces[index].usage.records
     key = reduces[index].largest_key
     all_pairs = sum(task.usage.records for task in reduces)
@@ -142,8 +149,12 @@ def _of_reduce(reduces: Sequence[FullResult], index: int, took: str) -> str:
 
 
 def _is_hot(reduces: Sequence[FullResult], index: int, has_more: bool) -> bool:
-    """True if the largest key of a task is most of its extra input. Without such, if it is far
-    larger than the keys of all other tasks: the time for a key may grow faster than its values."""
+    """Return whether a reduce task was slow because of its largest key.
+
+    If the task has much more input than usual (`has_more`), the key must account for at least
+    half of the excess. Otherwise the key must be far larger than those of all other tasks,
+    because a key's time may grow faster than its number of values.
+    """
     sizes = [task.largest_key.values if task.largest_key else 1 for task in reduces]
     size = sizes.pop(index)
     if has_more:
@@ -153,20 +164,23 @@ def _is_hot(reduces: Sequence[FullResult], index: int, has_more: bool) -> bool:
 
 
 def _has_more(tasks: Sequence[FullResult], index: int, sizes: Sequence[int] = ()) -> bool:
-    """True if a task has much more input than the typical one, in records or in `sizes`."""
+    """Return whether a task has much more input than the median, in records or in `sizes`."""
     amounts = [task.usage.records for task in tasks], sizes
     return any(each[index] >= MORE_INPUT * _typical(each, index) for each in amounts if each)
 
 
 def _is_alone(tasks: Sequence[FullResult], index: int) -> bool:
-    """True if no other task was nearly as slow, and this is not the first. The first task of each
-    process may load a model or a library, which is no fault of its input."""
+    """Return whether a task was far slower than every other task of its stage.
+
+    Task 0 never qualifies, because the first task of a process may be slow from loading a
+    model or a library, whatever its input.
+    """
     times = [task.busy_seconds for task in tasks]
     return index > 0 and times.pop(index) >= FACTOR * max(times)
 
 
 def _typical(amounts: Sequence[float], index: int) -> float:
-    """The median of the amounts of the other tasks; 0 if there are none."""
+    """Return the median of all amounts except the one at `index`, or 0 if there are none."""
     return statistics.median([*amounts[:index], *amounts[index + 1 :]] or [0])
 
 

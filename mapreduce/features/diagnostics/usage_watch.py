@@ -1,8 +1,8 @@
 """Measures an attempt from outside its process.
 
-An attempt that ends reports its own usage (`mapreduce.features.diagnostics.metering`). One that is
-killed can't, and neither can a thread beside C code that has the GIL. So the parent measures too:
-at intervals, and just before it kills the process.
+An attempt that finishes reports its own usage (`mapreduce.features.diagnostics.metering`). A
+killed attempt can't, and a measuring thread would be blocked while C code holds the GIL. So the
+parent process measures too: at intervals, and just before it kills the process.
 """
 
 import time
@@ -13,11 +13,11 @@ from mapreduce.engine.scheduling.usage import Usage
 from mapreduce.features.outcomes import Outcome
 
 FIRST_S = 0.1
-"""Shorter attempts are not measured, so that they stay cheap."""
+"""The delay before the first measurement, which spares short attempts its cost."""
 EVERY_S = 0.5
-"""The intervals double up to this."""
+"""The interval between measurements doubles until it reaches this value."""
 _MOST_PROCESSES = 100
-"""More are not measured: a fork bomb must not delay its own end."""
+"""At most this many processes are measured, so that a fork bomb can't delay being killed."""
 
 
 class UsageWatch:
@@ -30,28 +30,28 @@ class UsageWatch:
         self.begin()
 
     def begin(self) -> None:
-        """An attempt begins."""
+        """Reset the measurements for a new attempt."""
         self.records = 0
-        """As the process has last reported."""
+        """The number of input records that the process last reported."""
         self._cpu_s = 0.0
         self._peak_bytes = 0
         self._began_at = time.monotonic()
         self.due_at = self._began_at + FIRST_S
 
     def end(self, outcome: Outcome) -> None:
-        """The attempt has ended by itself."""
+        """Record the usage at an attempt's normal end, as the baseline for the next attempt."""
         self._cpu_before_s = outcome.process_cpu_seconds
         own_bytes = outcome.usage.peak_memory_bytes if outcome.usage else 0
         self._earlier_peak_bytes = max(self._earlier_peak_bytes, self._peak_bytes, own_bytes)
 
     def reset_peaks(self) -> None:
-        """For a sandboxed process, which can't do it itself: its /proc is read-only."""
+        """Reset the peak memory on behalf of a sandboxed process, whose /proc is read-only."""
         for pid in self._tree():
             peak_memory.reset(pid)
 
     @property
     def usage(self) -> Usage | None:
-        """None if the process has gone before anything was measured."""
+        """The attempt's usage so far, or None if nothing has been measured."""
         if not self._peak_bytes:
             return None
         cpu_s = round(self._cpu_s, 3)
@@ -66,9 +66,10 @@ class UsageWatch:
         self.due_at = now + min(EVERY_S, now - self._began_at)
 
     def wait(self) -> int:
-        """Wait for the process, which was killed or has crashed. Returns its exit code."""
+        """Wait for a killed or crashed process, record its usage, and return its exit code."""
         ending = self._process.wait()
-        is_new = ending.peak_bytes > self._earlier_peak_bytes  # it covers earlier attempts too
+        # The process's peak covers its earlier attempts too.
+        is_new = ending.peak_bytes > self._earlier_peak_bytes
         self._add(ending.cpu_s, ending.peak_bytes if is_new else 0)
         return ending.code
 

@@ -1,1 +1,4 @@
-"""What users are told about a run. It lies above the features, whose findings it collects."""
+"""The status and summary of a run, which collect the findings of the other features.
+
+Start with `summary` for the data, then `reporter`, which computes it.
+"""

@@ -14,7 +14,7 @@ MANY_KEYS = 100_000
 
 
 def warnings(run: Run, subjob: Subjob, results: Sequence[TaskResult]) -> Iterator[str]:
-    """Those of a step whose tasks are done."""
+    """Yield warnings about the `keys:` and `scan:` inputs of a step whose tasks are done."""
     splits = subjob.layout.splits
     inputs = run.inputs(subjob.step)
     keys = Counter(part.input for split in splits for part in split.slices if _begins_key(part))

@@ -1,7 +1,7 @@
 """The report of a job, which the terminal, notebooks and the dashboard show.
 
-As plain data it is what the store keeps, what `job_status` returns and what `--json` prints.
-Earlier versions have fewer fields, so each new one needs a default.
+The record is also kept in the store, returned by `job_status` and printed by `--json`.
+Records of earlier versions have fewer fields, so each new field needs a default.
 """
 
 import time
@@ -27,8 +27,11 @@ StageRecord = StageStatus
 
 
 class TaskRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """A running attempt: `seconds` since its start, `status` as set by user code, `progress` from 0
-    to 1, or None if not known."""
+    """The status of an attempt.
+
+    `seconds` is how long it has run, and `status` is a message set by user code. `progress`
+    ranges from 0 to 1, or is None if unknown.
+    """
 
     attempt: str
     worker: str
@@ -36,13 +39,13 @@ class TaskRecord(msgspec.Struct, frozen=True, kw_only=True):
     status: str = ""
     progress: float | None = None
     step: str = ""
-    """As in `PastTask`, if it runs in one of the job's `parallel` steps."""
+    """The attempt's step, written as in `PastTask`, if it is one of `JobRecord.parallel`."""
     usage: Usage | None = None
-    """While it runs, what it has used so far."""
+    """The resources that the attempt has used so far."""
 
 
 class StepRecord(msgspec.Struct, frozen=True):
-    """The progress of a step, as in `JobRecord`."""
+    """The progress of one step. The fields have the same meaning as in `JobRecord`."""
 
     step: int
     sampling: bool
@@ -51,9 +54,12 @@ class StepRecord(msgspec.Struct, frozen=True):
 
 
 class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """A job as its users see it. Times are seconds since 1970. Counters are those of winning
-    attempts. `run` is the name of the latest run in keys: its logs begin with
-    `store_keys.run_keys(run)`. `map` and `reduce` belong to the current or last step."""
+    """The status of a job, as shown to users.
+
+    Times are Unix timestamps. Counters include only the winning attempt of each task. `run`
+    identifies the latest run in store keys: its logs are under `store_keys.run_keys(run)`.
+    `map` and `reduce` describe the current or last step.
+    """
 
     name: str
     state: JobState
@@ -64,7 +70,7 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     output_format: str
     created_at: float
     step: int = 1
-    """The current one of the job's `steps`, counted from 1."""
+    """The number of the current step, counted from 1."""
     steps: int = 1
     sampling: bool = False
     """True while the input is sampled for the step's total order."""
@@ -72,11 +78,11 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     ended_at: float | None = None
     committing: bool = False
     commit_waits_for: str = ""
-    """What keeps the commit, or the start of a step, from continuing, and the remedy."""
+    """A message that says what blocks the commit or the start of a step, and the remedy."""
     written_keys: tuple[int, int] = (0, 0)
-    """See `JobStatus.written_keys`."""
+    """The progress of committing a `keys:` output, as (pairs written, total pairs)."""
     verified_bytes: tuple[int, int] = (0, 0)
-    """See `JobStatus.verified_bytes`."""
+    """The progress of checking reused output, as (bytes verified, total bytes)."""
     paused: bool = False
     """True if no further task starts until the job is resumed."""
     map: StageRecord = StageRecord()
@@ -105,8 +111,10 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     output_bytes: int = 0
     output_records: int = 0
     output_parts: tuple[str, ...] = ()
-    """The names of the files of the main output, in order of partition. Empty if there are more
-    than `PARTS_LIMIT`: then they have to be listed."""
+    """The file names of the main output, in partition order.
+
+    It is empty if there are more than `PARTS_LIMIT`; readers then have to list the folder.
+    """
     term: int = 0
     """The term of the master that wrote the record. Of two siblings, the newer term's is valid."""
     takeovers: int = 0
@@ -114,38 +122,44 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     kill_wanted: bool = False
     """True from the user's kill until the run has ended."""
     owner: str = ""
-    """The only one, beside administrators, who may change the job; "": everyone may."""
+    """The user who may change the job, besides administrators. If empty, anyone may."""
     login: str = ""
-    """The name of its creator's account, as the client has told it: see `records.person`."""
+    """The login name of the job's creator, as reported by the client (see `records.person`)."""
     labels: dict[str, str] = {}
     revision: str = ""
-    """In the keys of the specification and code of a job that has replaced another one. So the put
-    of its record replaces all of the old job at once."""
+    """A tag in the store keys of the spec and code, set if this job replaced another.
+
+    The new spec and code don't overwrite the old ones, so a single put of this record
+    replaces the whole job atomically.
+    """
     replaces_output: bool = False
     """True if the folder may have an earlier output, which stays until this job succeeds."""
     updates_table: bool = False
-    """True if files of other jobs may stay in its folder, next to its own."""
+    """True if the job updates a table, so its output folder may keep files of other jobs."""
     reuse_options: tuple[str, ...] = ()
-    """The options of reuse that were added to the job's own for the latest run."""
+    """The reuse options given for the latest run, in addition to those in the job's spec."""
     has_kept_work: bool = False
     """True if the latest run has not succeeded, and a run with reuse can continue it."""
     is_silent: bool = False
-    """True if the latest run has succeeded, and no attempt has ended with anything for its log."""
+    """True if the latest run succeeded and no attempt left output or an error in its log."""
     is_attached: bool = False
     """True if the latest run is killed when no program waits for it any more."""
     has_inline_output: bool = False
-    """True if the latest run has succeeded without a folder: `mapreduce.cluster.inline_output`."""
+    """True if the latest run's output is returned in a reply instead of written to a folder.
+
+    See `mapreduce.cluster.inline_output`.
+    """
     inline_output: bytes | msgspec.UnsetType = msgspec.UNSET
-    """Its parts. Only an answer to `await_job` may have this key: no stored record, no `--json`."""
+    """The encoded output parts. Only `await_job` replies include them, not the store or --json."""
 
 
 def of_reply(reply: Mapping[str, Any]) -> JobRecord:
-    """The record that a master has sent."""
+    """Convert a master's reply to a `JobRecord`."""
     return msgspec.convert(reply, JobRecord)
 
 
 def of_summary(plain: Mapping[str, Any], output: str) -> JobRecord:
-    """The record of a run without a cluster, as far as `RunResult.summary` tells."""
+    """Build a partial `JobRecord` from the `RunResult.summary` of a run without a cluster."""
     summary = msgspec.convert(plain, Summary)
     return JobRecord(
         name=summary.job,
@@ -167,7 +181,7 @@ def of_summary(plain: Mapping[str, Any], output: str) -> JobRecord:
 
 
 def current_steps(record: JobRecord) -> list[StepRecord]:
-    """The first step that has not finished, and the later ones that have started beside it."""
+    """Return the first unfinished step, and the later steps that have started in parallel."""
     return [StepRecord(record.step, record.sampling, record.map, record.reduce), *record.parallel]
 
 
@@ -176,7 +190,7 @@ def shown_state(record: JobRecord) -> str:
 
 
 def seconds(record: JobRecord) -> float | None:
-    """The duration of the latest run, until its end or now."""
+    """Return the duration of the latest run so far, or None if the job has not started."""
     if record.started_at is None:
         return None
     return (time.time() if record.ended_at is None else record.ended_at) - record.started_at

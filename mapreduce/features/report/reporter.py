@@ -35,8 +35,10 @@ SKIPPED_LISTED = 1000
 
 
 class FullSubjobResult(SubjobResult, frozen=True, kw_only=True):
-    """With the subjob's share of the summary. Decode stored results as this class, or these fields
-    are lost."""
+    """A subjob's result together with its contribution to the run's summary.
+
+    Decode stored results as this class, or the additional fields are lost.
+    """
 
     summary: StepSummary = StepSummary()
     skipped: tuple[SkippedRecord, ...] = ()
@@ -55,7 +57,7 @@ class FullReporter(Reporter):
 
 
 def _all_rejected(run: Run, counters: Mapping[str, int]) -> Iterator[Note]:
-    """A warning for a load that was to add or replace rows, and has only rejected some."""
+    """Yield a warning if a job that adds or replaces rows wrote none, but rejected some."""
     rejected = {name: n for name, n in counters.items() if name.startswith(REJECTED_COUNTER)}
     parts = run.output_parts() if rejected else ()
     has_rows = any(part.records for part in parts if is_main(part.name))
@@ -69,7 +71,7 @@ def _all_rejected(run: Run, counters: Mapping[str, int]) -> Iterator[Note]:
 
 
 def summarise(run: Run, seconds: float = 0.0) -> Summary:
-    """The summary of all that has finished, as if the run had succeeded after `seconds`."""
+    """Summarise the finished tasks, as if the run had succeeded after `seconds`."""
     shares = {subjob: _share(run, subjob) for subjob in run.subjobs.values()}
     begun = (one.step for one in shares if not one.sampling and (one.is_scheduled or one.result))
     steps = [_step(StageStatus(), StageStatus(), ())] * (max(begun, default=-1) + 1)
@@ -78,7 +80,7 @@ def summarise(run: Run, seconds: float = 0.0) -> Summary:
             stages = {name: one for name, one in share.summary.stages.items() if one is not ABSENT}
             steps[subjob.step] = replace(steps[subjob.step], **stages)
     said = [*run.driver_notes, *(note for share in shares.values() for note in share.notes)]
-    # When a stage has ended, `stragglers` may know better why its slots were idle.
+    # Drop the note about idle slots if a straggler note explains the same stage more exactly.
     explained = {(idle_slots.TOPIC, one.step, one.subject) for one in said if one.topic == "slow"}
     said = [one for one in said if (one.topic, one.step, one.subject) not in explained]
     return Summary(
@@ -94,7 +96,7 @@ def summarise(run: Run, seconds: float = 0.0) -> Summary:
 
 
 def _share(run: Run, subjob: Subjob) -> FullSubjobResult:
-    """What the winning attempts of a subjob add to the summary so far."""
+    """Return a subjob's contribution to the summary, from its winning attempts so far."""
     if subjob.result:
         assert isinstance(subjob.result, FullSubjobResult)
         return subjob.result
@@ -148,7 +150,7 @@ def _used(results: Sequence[FullResult]) -> usage.Usage:
 def _notes(
     run: Run, subjob: Subjob, status: JobStatus, results: Sequence[FullResult]
 ) -> tuple[Note, ...]:
-    """What the attempts have to say, and what follows from their results together."""
+    """Return a subjob's notes: those of its attempts, and those derived from all results."""
     said = [note for result in results for note in result.notes if not _is_shared(note)]
     writers = results[len(subjob.layout.splits) :] if subjob.reducers else results
     if not all(map(_is_about_output, writers)):
@@ -175,7 +177,7 @@ def _is_shared(note: Note) -> bool:
 
 
 def _shared_notes(subjob: Subjob, results: Sequence[FullResult]) -> list[Note]:
-    """Those that all map tasks with records of one input have."""
+    """Return the `SHARED` notes that every non-empty map task of an input has reported."""
     by_input: dict[int, list[Note]] = {}
     is_complete = not subjob.sampling and len(results) >= len(subjob.layout.splits)
     for split, result in zip(subjob.layout.splits if is_complete else (), results):
@@ -187,7 +189,7 @@ def _shared_notes(subjob: Subjob, results: Sequence[FullResult]) -> list[Note]:
 
 
 def _seconds(status: JobStatus) -> float:
-    """From the start of a subjob to the end of its last task."""
+    """Return the time from the start of a subjob to the end of its last task."""
     assert status.started_at is not None
     ends = (stage.ended_at or status.started_at for stage in (status.map, status.reduce))
     return max(ends) - status.started_at

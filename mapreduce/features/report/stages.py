@@ -1,17 +1,17 @@
-"""The stages of a job by the names that users see, each with its tasks counted."""
+"""Lists a job's stages for progress displays, with their display names and task counts."""
 
 from mapreduce.engine.scheduling.status import JobStatus, StageStatus
 from mapreduce.features.report.record import JobRecord, StepRecord
 from mapreduce.features.report.summary import StageSummary
 
 VERIFY = "verify"
-"""The master's check of reused output. It counts MiB in the place of tasks."""
+"""The pseudo stage in which the master checks reused output. Its unit is MiB, not tasks."""
 KEYS = "keys"
-"""The commit of an output keys:PREFIX. It counts pairs."""
+"""The pseudo stage that commits a `keys:` output. Its unit is pairs, not tasks."""
 
 
 def current(job: JobStatus | JobRecord) -> dict[str, StageStatus]:
-    """The stages with tasks of the current step, and of those beside it."""
+    """Return the non-empty stages of the current step and of parallel steps, by display name."""
     steps: list[JobStatus | JobRecord | StepRecord] = [job, *job.parallel]
     found: dict[str, StageStatus] = {}
     for step in steps:
@@ -21,13 +21,13 @@ def current(job: JobStatus | JobRecord) -> dict[str, StageStatus]:
 
 
 def in_progress(job: JobStatus | JobRecord) -> dict[str, StageStatus]:
-    """The `current` stages, after `VERIFY` and before `KEYS` if the job has those."""
+    """Return the current stages, plus the pseudo stages `VERIFY` and `KEYS` where they apply."""
     done_mib, total_mib = (size_bytes >> 20 for size_bytes in job.verified_bytes)
     return _counted(VERIFY, done_mib, total_mib) | current(job) | _counted(KEYS, *job.written_keys)
 
 
 def so_far(record: JobRecord) -> dict[str, StageStatus]:
-    """The stages that have ended, and those `in_progress`, which replace their summaries."""
+    """Return the finished and current stages. A stage's live status overrides its summary."""
     now = in_progress(record)
     first = {name: one for name, one in now.items() if name == VERIFY}
     past = {name: _ended(one) for name, one in summaries(record, record.step).items()}
@@ -35,7 +35,7 @@ def so_far(record: JobRecord) -> dict[str, StageStatus]:
 
 
 def summaries(record: JobRecord, steps: int | None = None) -> dict[str, StageSummary]:
-    """Those of the stages with tasks, in all steps or in the first `steps`."""
+    """Return the summaries of the non-empty stages of all steps, or of the first `steps`."""
     return {
         _name(name, number, record.steps): stage
         for number, step in enumerate(record.told[:steps], 1)
@@ -60,7 +60,8 @@ def _counted(name: str, done: int, total: int) -> dict[str, StageStatus]:
 
 
 def _name(stage: str, step: int, steps: int) -> str:
-    """
+    """Return a stage's display name, which includes the step if the job has several.
+
     >>> _name("map", 2, 5), _name("map", 1, 1)
     ('2/5 map', 'map')
     """

@@ -1,6 +1,6 @@
-"""The summary of a run. As plain data it is `_SUCCESS` and `RunResult.summary`.
+"""The summary of a run, which is written to `_SUCCESS` and returned as `RunResult.summary`.
 
-A field that has its default is left out there. Earlier versions have stored fewer fields.
+Fields with default values are omitted when encoded. Earlier versions stored fewer fields.
 """
 
 import msgspec
@@ -11,7 +11,7 @@ from mapreduce.features.outcomes import HeavyKey, HotLine
 
 
 class StageSummary(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The map, the reduce or the sampling tasks of a step."""
+    """Statistics of a step's map, reduce or sampling tasks."""
 
     tasks: int
     seconds: float
@@ -19,13 +19,13 @@ class StageSummary(msgspec.Struct, frozen=True, omit_defaults=True):
     lost_attempts: int
     localities: dict[str, int]
     usage: Usage | None = None
-    """That of the winning attempts of this run."""
+    """The total resource usage of the winning attempts, excluding reused tasks."""
     shuffle: dict[str, int] = {}
-    """Of a reduce stage: the step's finished tasks by their shuffle, "compiled" or "python"."""
+    """How many of the step's tasks used the "compiled" or "python" shuffle; reduce stages only."""
     heavy_keys: list[HeavyKey] = []
-    """Of a sampling."""
+    """Keys with too many pairs for one partition. Only a sampling stage sets this field."""
     reused: int | None = None
-    """None in a run without reuse."""
+    """The number of reused tasks, or None in a run without reuse."""
     saved_seconds: float | None = None
     """The time of the reused tasks, added up."""
     reused_despite_changes: int = 0
@@ -38,16 +38,16 @@ class StepSummary(msgspec.Struct, frozen=True, omit_defaults=True):
     map: StageSummary = ABSENT
     reduce: StageSummary = ABSENT
     sample: StageSummary = ABSENT
-    """The sampling for a total order."""
+    """The stage that samples keys to choose the partition boundaries of a total order."""
 
     @property
     def stages(self) -> dict[str, StageSummary]:
-        """By name, in the order in which they run."""
+        """The step's stages by name, in the order in which they run."""
         return {"sample": self.sample, "map": self.map, "reduce": self.reduce}
 
 
 class SkippedRecord(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A `mapreduce.features.outcomes.Skipped`, with its step, which counts from 1."""
+    """A skipped bad record, as listed in the summary. `step` counts from 1."""
 
     step: int
     input: str

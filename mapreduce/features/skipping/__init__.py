@@ -1,5 +1,6 @@
 """Skipping bad records (section 4.6 of the MapReduce paper).
 
-search       finds the records that make a task fail
-selection    lets an attempt process only some of its records
+search         finds the records that make a task fail; start here
+selection      describes a task that processes only some of its records
+some_records   filters the records while such a task runs
 """

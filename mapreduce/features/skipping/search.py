@@ -1,5 +1,4 @@
-"""Skipping bad records: a binary search finds the records that make a task fail, and then the task
-runs without them.
+"""Finds the records that make a task fail by binary search, and runs the task without them.
 
 A probe runs the task on a range of its records and discards the output. A range that fails is
 halved until a single record fails. This takes about two probes for each halving and bad record, and
@@ -22,16 +21,20 @@ from mapreduce.features.skipping.selection import RECORDS, SelectedTask, count_r
 Range = tuple[int, int]
 
 FAILURES = 2
-"""After this many failures a task searches for bad records. Most other causes are gone by then."""
+"""A task searches for bad records after this many failures, which rules out transient causes."""
 MAX_BAD_ITEMS = 1000
-"""The most items that a task skips, unless `skip_bad_records` is higher.
+"""The maximum number of items that a task skips, unless `skip_bad_records` is higher.
 
-The items of one key count once, so a function that always fails would be probed for each item.
+All items of one key count as one bad record. Without this limit, a function that always
+fails would be probed for every item.
 """
 
 
 def is_due(spec: JobSpec, task: TaskSpec) -> bool:
-    """True if an attempt should search: its task has failed twice, or has one attempt left."""
+    """Return whether an attempt should search for bad records.
+
+    The search begins when the task has failed twice or has only one attempt left.
+    """
     needed = min(FAILURES, spec.max_attempts - 1)
     return spec.skip_bad_records > 0 and task.failures >= needed and not is_early(task)
 
@@ -81,13 +84,15 @@ def _search_failed(
 def skip_bad_records(
     task_spec: TaskSpec, limit: int, attempt: Callable[[SelectedTask], Outcome]
 ) -> Outcome:
-    """Find the records that make a task fail, at most `limit`, and run the task without them.
-    `attempt` runs a task once."""
+    """Find up to `limit` records that make a task fail, and run the task without them.
+
+    `attempt` is a function that runs a task once.
+    """
     return _TaskSearch(task_spec, limit, attempt).run()
 
 
 class _TaskSearch:
-    """The search in one task, gate by gate."""
+    """Searches one task for bad records, and then for bad items at each later gate."""
 
     def __init__(
         self, task_spec: TaskSpec, limit: int, attempt: Callable[[SelectedTask], Outcome]

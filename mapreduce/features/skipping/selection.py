@@ -14,17 +14,20 @@ A *gate* is a place where an attempt can leave something out. A `Dataset` adds g
 numbers, for the items that it unpacks from records (`mapreduce.dataset.plan.gates`).
 """
 LIMITS = "limits"
-"""In the `Reads.context` of a task that has skipped records: with other limits it might not."""
+"""The `Reads.context` key for the time and memory limits of a task that skipped records.
+
+Reuse has to compare them, because the records might succeed under other limits.
+"""
 
 
 def limits_of(spec: JobSpec) -> str:
-    """The options that can decide whether a record takes too much time or memory."""
+    """Encode the options that decide whether a record takes too much time or memory."""
     of_steps = [(step.cpus, step.memory, step.concurrency) for step in spec.steps]
     return repr((float(spec.time_limit_s), spec.memory_limit_bytes, spec.memory_bytes, of_steps))
 
 
 def count_records(skipped: Iterable[Skipped]) -> int:
-    """Return the number that `skip_bad_records` limits. The items of one record count once."""
+    """Count the skipped records. Several skipped items of one record count once."""
     return len({entry.number for entry in skipped})
 
 
@@ -33,7 +36,10 @@ class SelectedTask(Task, frozen=True, kw_only=True):
 
     task: TaskSpec
     probe: tuple[int, int] | None = None
-    """Let only this range pass `gate`, let nothing pass later gates, and keep no output."""
+    """For a trial run, the range of indexes to let through `gate`.
+
+    A trial run lets nothing through later gates, and discards its output.
+    """
     gate: int = RECORDS
     without: tuple[int, ...] = ()
     """The indexes of the records to skip, in reading order."""

@@ -23,13 +23,13 @@ _item_repr.maxdict = _item_repr.maxtuple = 20
 
 
 class _BeforeSearch(Selection):
-    """All records, in a job that skips bad ones."""
+    """Selects all records, in a job with `skip_bad_records` whose search has not begun."""
 
     may_leave_out = True
 
 
 def all_records(spec: JobSpec) -> Selection:
-    """The selection of an ordinary attempt, which knows of no bad record."""
+    """Return the selection for an ordinary attempt, which processes every record."""
     return _BeforeSearch() if spec.skip_bad_records else ALL_RECORDS
 
 
@@ -42,7 +42,7 @@ class SomeRecords(Selection):
     def __init__(self, task: SelectedTask) -> None:
         self.keeps_output = task.probe is None
         self.records = 0
-        """How many have been read, skipped ones included."""
+        """The number of records or groups read so far, including skipped ones."""
         self.skipped: list[Skipped] = []
         self._task = task
         self._probe = task.probe if task.gate == RECORDS else None
@@ -69,7 +69,7 @@ class SomeRecords(Selection):
 
     @property
     def is_done(self) -> bool:
-        """True for a probe that has read its range. If that is empty, it counts all records."""
+        """Whether a probe has read its whole range. The probe (0, 0) reads on, to count records."""
         return self._probe is not None and 0 < self._probe[1] <= self.records
 
     def select_records(self, batch: Batch, input: str) -> Iterator[Batch]:
@@ -129,7 +129,7 @@ def _describe_current(batch: Batch, first_number: int, input: str) -> Skipped:
 def chosen(
     start: int, stop: int, probe: tuple[int, int] | None, without: tuple[int, ...]
 ) -> Iterator[tuple[int, int]]:
-    """The selected ranges of the records from `start` up to `stop`.
+    """Yield the ranges from `start` to `stop` that lie within `probe` and avoid `without`.
 
     >>> list(chosen(10, 20, None, (3, 12, 19))), list(chosen(10, 20, (15, 30), ()))
     ([(10, 12), (13, 19)], [(15, 20)])
