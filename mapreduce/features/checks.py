@@ -51,10 +51,10 @@ def check_spec(spec: JobSpec) -> None:
 
 def check_scans(spec: JobSpec) -> None:
     """Raise `JobError` if a cluster job combines a `scan:` input with `skip_bad_records`."""
-    for given in spec.inputs:
-        if spec.skip_bad_records and source_for("store", given) == "scan":
+    for input_spec in spec.inputs:
+        if spec.skip_bad_records and source_for("store", input_spec) == "scan":
             raise JobError(
-                f"skip_bad_records finds records by their position, which changes in {given.path}: "
+                f"skip_bad_records finds records by their position, which changes in {input_spec.path}: "
                 "leave it out, and catch the error in the mapper"
             )
 
@@ -70,7 +70,7 @@ def check_requests(spec: JobSpec, capacities: Mapping[str, Capacity], remedy: st
     mapreduce.errors.JobError: each task of step 1 asks for 8 CPUs, but w1 has 2 CPUs, no GPU: ask for less, or wait
     """  # noqa: E501
     for index, step in enumerate(spec.steps):
-        if not any(one.meets(step.request, one.cpus or 1) for one in capacities.values()):
+        if not any(worker.meets(step.request, worker.cpus or 1) for worker in capacities.values()):
             raise JobError(
                 f"each task of {step.label(index)} asks for {step.request}, but "
                 f"{what_they_have(capacities)}: ask for less, or {remedy}"
@@ -80,9 +80,12 @@ def check_requests(spec: JobSpec, capacities: Mapping[str, Capacity], remedy: st
 def request_warnings(spec: JobSpec, capacities: Mapping[str, Capacity]) -> Iterator[str]:
     """Yield a warning for each step whose tasks need more than Slurm gave to some workers."""
     for index, step in enumerate(spec.steps):
-        if small := {
-            who: one for who, one in capacities.items() if one.is_stretched_by(step.request)
-        }:
+        small = {
+            name: capacity
+            for name, capacity in capacities.items()
+            if capacity.is_stretched_by(step.request)
+        }
+        if small:
             yield (
                 f"each task of {step.label(index)} asks for {step.request}, but from Slurm "
                 f"{what_they_have(small)}; such a task runs alone there: ask Slurm for more"
@@ -120,8 +123,8 @@ def _check_numbers(spec: JobSpec) -> None:
                 raise JobError(f"{name} must be a whole number, not {count!r}")
     options.check(options.JobOptions, spec)
     options.check(options.LineOptions, spec.code.lines)
-    most_bytes = spec.split_bytes or MOST_BYTES
-    options.check_range("least_split_bytes", spec.least_split_bytes, 0, most_bytes)
+    max_bytes = spec.split_bytes or MOST_BYTES
+    options.check_range("least_split_bytes", spec.least_split_bytes, 0, max_bytes)
     if 0 < spec.memory_limit_bytes < spec.memory_bytes:
         raise JobError(
             f"memory_limit_bytes is {spec.memory_limit_bytes:,}, but a task buffers "
@@ -130,9 +133,9 @@ def _check_numbers(spec: JobSpec) -> None:
 
 
 def _check_keys(spec: JobSpec) -> None:
-    plain = options.JobOptions()
+    defaults = options.JobOptions()
     for name in _ONLY_FOR_FILES:
-        if getattr(spec, name) != getattr(plain, name):
+        if getattr(spec, name) != getattr(defaults, name):
             raise JobError(f"{name} is for files, but the output is {spec.output}: leave it out")
     if spec.overwrite and spec.output[-1].isalnum():
         raise JobError(

@@ -68,8 +68,8 @@ class IdleWatch:
         before = self._narrow_since
         self._narrow_since = {}
         watched = [run for run in runs if run.running() and not advice_in(run.driver_notes)]
-        workers = {one.name: one for one in self._scheduler.workers()} if watched else {}
-        reports = {one.attempt: one for one in progress}
+        workers = {worker.name: worker for worker in self._scheduler.workers()} if watched else {}
+        reports = {report.attempt: report for report in progress}
         for run in watched:
             for stage, used, possible in self._narrow_stages(run, workers):
                 key = stage.subjob.name, stage.kind
@@ -83,10 +83,10 @@ class IdleWatch:
         self, run: Run, workers: Mapping[str, WorkerStatus]
     ) -> Iterator[tuple[_Stage, int, int]]:
         """Yield `(stage, used slots, possible slots)` if more tasks could double the slots used."""
-        running = {one: self._scheduler.running(one.name) for one in run.running()}
+        running = {subjob: self._scheduler.running(subjob.name) for subjob in run.running()}
         if not all(running.values()):
             return
-        stages = [_current_stage(run, *one) for one in running.items()]
+        stages = [_current_stage(run, *item) for item in running.items()]
         if any(stage.waiting for stage in stages):
             return
         used, free = self._used_and_free(stages, workers)
@@ -98,7 +98,7 @@ class IdleWatch:
                 for slots in _fitting(self._claim(worker, stage), free[name])
             ]
             if limit := run.spec.max_running:
-                del more[max(0, limit - sum(len(one.busy) for one in stages)) :]
+                del more[max(0, limit - sum(len(other.busy) for other in stages)) :]
             if 0 < used <= sum(more):
                 yield stage, used, used + sum(more)
 
@@ -108,18 +108,18 @@ class IdleWatch:
         """Return the number of slots that busy tasks use, and each worker's free resources."""
         used = 0
         free = {
-            name: one.capacity.whole(self._slots or one.slots).minus(Claim(**one.claimed))
-            for name, one in workers.items()
+            name: status.capacity.whole(self._slots or status.slots).minus(Claim(**status.claimed))
+            for name, status in workers.items()
         }
         for stage in stages:
-            for one in (*stage.busy, *stage.spare):
-                worker = workers[one.worker]
+            for attempt in (*stage.busy, *stage.spare):
+                worker = workers[attempt.worker]
                 claimed = worker.capacity.claim(stage.request, worker.slots)
-                free[one.worker] = free[one.worker].plus(claimed)
-            for one in stage.busy:
-                claim = self._claim(workers[one.worker], stage)
+                free[attempt.worker] = free[attempt.worker].plus(claimed)
+            for attempt in stage.busy:
+                claim = self._claim(workers[attempt.worker], stage)
                 used = used + claim.slots
-                free[one.worker] = free[one.worker].minus(claim)
+                free[attempt.worker] = free[attempt.worker].minus(claim)
         return used, free
 
     def _claim(self, worker: WorkerStatus, stage: _Stage) -> Claim:
@@ -145,7 +145,9 @@ def _current_stage(run: Run, subjob: Subjob, attempts: Sequence[RunningAttempt])
         kind = "reduce"
         tasks = status.reduce
         began_at = status.map.ended_at
-    busy = {one.attempt.task: one for one in reversed(attempts) if one.attempt.task.kind == kind}
+    busy = {
+        entry.attempt.task: entry for entry in reversed(attempts) if entry.attempt.task.kind == kind
+    }
     return _Stage(
         subjob,
         kind,
@@ -154,7 +156,7 @@ def _current_stage(run: Run, subjob: Subjob, attempts: Sequence[RunningAttempt])
         tasks.waiting,
         run.spec.steps[subjob.step].request,
         list(busy.values()),
-        [one for one in attempts if busy.get(one.attempt.task) is not one],
+        [entry for entry in attempts if busy.get(entry.attempt.task) is not entry],
     )
 
 
@@ -179,12 +181,12 @@ def _remedy(
     """
     step = run.spec.steps[stage.subjob.step]
     hints = step.map_hints if stage.kind == "map" else step.reduce_hints
-    known = (reports[one.attempt] for one in stage.busy if one.attempt in reports)
-    begun = [one for one in known if one.usage and one.usage.records]
+    known = (reports[task.attempt] for task in stage.busy if task.attempt in reports)
+    begun = [task for task in known if task.usage and task.usage.records]
     if not begun or hints.is_chosen or _is_chosen_by_options(run, stage):
         return ""
-    divisible = [one for one in begun if _has_several_items(stage, hints, one)]
-    formats = {given.format for given in run.plan.files(stage.subjob.step)}
+    divisible = [task for task in begun if _has_several_items(stage, hints, task)]
+    formats = {source.format for source in run.plan.files(stage.subjob.step)}
     if divisible and stage.kind == "map" and FILES in formats:  # per_task refuses their paths
         return "Each file gets a task of its own with task_per_file=True (--task-per-file)"
     if calls := hints.calls if divisible else hints.calls_on_many:
@@ -197,7 +199,7 @@ def _remedy(
         return ""
     if stage.kind == "map":
         return _smaller_splits(stage, divisible, slots)
-    has_keys = not all(one.has_one_key for one in divisible)
+    has_keys = not all(task.has_one_key for task in divisible)
     if has_keys and 2 * stage.total <= slots:
         return f"More tasks can share its keys with reducers={slots} (--reducers {slots})"
     return ""
@@ -225,7 +227,7 @@ def _has_several_items(stage: _Stage, hints: StageHints, task: AttemptProgress) 
 
 
 def _smaller_splits(stage: _Stage, tasks: Iterable[AttemptProgress], slots: int) -> str:
-    splits = (stage.subjob.layout.splits[one.attempt.task.index] for one in tasks)
+    splits = (stage.subjob.layout.splits[task.attempt.task.index] for task in tasks)
     size_bytes = sum(
         part.size_bytes
         for split in splits

@@ -89,7 +89,7 @@ def _line_of(frame: str) -> HotLine | None:
     function, file, first_line = identifier.split("\0")
     if frames.awaits_user(file, function):
         return _AWAITED
-    numbers = (one[1:] for one in attributes if one[0] == ATTRIBUTE_MARKER_LINE_NUMBER)
+    numbers = (field[1:] for field in attributes if field[0] == ATTRIBUTE_MARKER_LINE_NUMBER)
     return _line_at(file, int(next(numbers, first_line)), function)
 
 
@@ -131,8 +131,8 @@ class _AsyncLines:
 
     def _lines(self, stacks: Sequence[Stack]) -> list[HotLine]:
         """Return the innermost line of each stack that time can be charged to, if any."""
-        found = (next(filter(None, map(self._line_of, stack)), None) for stack in stacks)
-        return list(filter(None, found))
+        innermost = (next(filter(None, map(self._line_of, stack)), None) for stack in stacks)
+        return list(filter(None, innermost))
 
     def _line_of(self, frame: FrameType) -> HotLine | None:
         code = frame.f_code

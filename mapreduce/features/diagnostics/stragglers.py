@@ -84,7 +84,7 @@ def _of_map(
         held_up = f"partition {largest.start} of {path} held the job up with {records:,} keys"
         return f"{held_up}: {took}; {_PROFILE}" if _is_alone(maps, index) else ""
     is_one_file = 2 * (largest.stop - largest.start) > split.size_bytes
-    sizes = [one.size_bytes for one in splits]
+    sizes = [other.size_bytes for other in splits]
     if records >= LEAST_RECORDS and is_one_file and _has_more(maps, index, sizes):
         csv = _csv_format(largest, inputs)
         if csv and not largest.file_bytes:
@@ -113,7 +113,7 @@ def _of_map(
 def _csv_format(part: Slice, inputs: Sequence[InputSpec]) -> str:
     """Return a CSV file's format without its `split` option, or "" if splitting can't help."""
     name = inputs[part.input].format if inputs else ""
-    name = ":".join(one for one in name.split(":") if not one.startswith("split="))
+    name = ":".join(option for option in name.split(":") if not option.startswith("split="))
     is_csv = (format_of(part.path) if name.startswith("auto") else name).startswith("csv")
     is_plain = part.in_ranges and not (codec_of(part.path) or archive_of(part.path))
     if not (is_csv and is_plain):

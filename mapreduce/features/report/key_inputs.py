@@ -63,7 +63,8 @@ def _of_scan(run: Run, path: str, counters: Counter[str]) -> Iterator[str]:
             "cluster's own, such as job:NAME:status"
         )
     steps = range(len(run.spec.steps))
-    if (count := sum(one.path == path for step in steps for one in {*run.plan.files(step)})) > 1:
+    count = sum(source.path == path for step in steps for source in {*run.plan.files(step)})
+    if count > 1:
         yield (
             f"the job reads {path} {count} times, and may get other keys and values each time: "
             "read it in one step, and give that step to the others"

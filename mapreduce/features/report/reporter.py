@@ -52,8 +52,8 @@ class FullReporter(Reporter):
 
     def summary(self, run: Run, seconds: float) -> Any:
         summary = summarise(run, seconds)
-        said = [*_all_rejected(run, summary.counters), *summary.notes]
-        return msgspec.to_builtins(replace(summary, notes=said))
+        all_notes = [*_all_rejected(run, summary.counters), *summary.notes]
+        return msgspec.to_builtins(replace(summary, notes=all_notes))
 
 
 def _all_rejected(run: Run, counters: Mapping[str, int]) -> Iterator[Note]:
@@ -73,24 +73,30 @@ def _all_rejected(run: Run, counters: Mapping[str, int]) -> Iterator[Note]:
 def summarise(run: Run, seconds: float = 0.0) -> Summary:
     """Summarise the finished tasks, as if the run had succeeded after `seconds`."""
     shares = {subjob: _share(run, subjob) for subjob in run.subjobs.values()}
-    begun = (one.step for one in shares if not one.sampling and (one.is_scheduled or one.result))
+    begun = (sub.step for sub in shares if not sub.sampling and (sub.is_scheduled or sub.result))
     steps = [_step(StageStatus(), StageStatus(), ())] * (max(begun, default=-1) + 1)
     for subjob, share in shares.items():
         if subjob.step < len(steps):
-            stages = {name: one for name, one in share.summary.stages.items() if one is not ABSENT}
+            stages = {
+                name: stage for name, stage in share.summary.stages.items() if stage is not ABSENT
+            }
             steps[subjob.step] = replace(steps[subjob.step], **stages)
-    said = [*run.driver_notes, *(note for share in shares.values() for note in share.notes)]
+    all_notes = [*run.driver_notes, *(note for share in shares.values() for note in share.notes)]
     # Drop the note about idle slots if a straggler note explains the same stage more exactly.
-    explained = {(idle_slots.TOPIC, one.step, one.subject) for one in said if one.topic == "slow"}
-    said = [one for one in said if (one.topic, one.step, one.subject) not in explained]
+    explained = {
+        (idle_slots.TOPIC, note.step, note.subject) for note in all_notes if note.topic == "slow"
+    }
+    all_notes = [
+        note for note in all_notes if (note.topic, note.step, note.subject) not in explained
+    ]
     return Summary(
         job=run.spec.name,
         state="succeeded",
         seconds=round(seconds, 3),
         steps=steps,
         counters=run.counters(),
-        skipped=[one for share in shares.values() for one in share.skipped][:SKIPPED_LISTED],
-        notes=list(notes.distinct(sorted(said, key=lambda note: note.step))),
+        skipped=[entry for share in shares.values() for entry in share.skipped][:SKIPPED_LISTED],
+        notes=list(notes.distinct(sorted(all_notes, key=lambda note: note.step))),
         profile=list(profiles.merged(line for share in shares.values() for line in share.profile)),
     )
 
@@ -109,9 +115,9 @@ def _share(run: Run, subjob: Subjob) -> FullSubjobResult:
         heavy = [key for result in results for key in result.heavy_keys]
         summary = StepSummary(sample=replace(summary.map, usage=_used(results), heavy_keys=heavy))
     skipped = (
-        SkippedRecord(subjob.step + 1, one.input, one.position, one.error, one.item)
+        SkippedRecord(subjob.step + 1, entry.input, entry.position, entry.error, entry.item)
         for result in (() if subjob.sampling else results)
-        for one in result.skipped
+        for entry in result.skipped
     )
     return FullSubjobResult(
         summary=summary,
@@ -124,7 +130,7 @@ def _share(run: Run, subjob: Subjob) -> FullSubjobResult:
 def _step(
     maps: StageStatus, reduces: StageStatus, results: Sequence[FullResult], reuses: bool = False
 ) -> StepSummary:
-    cores = Counter(one.shuffle_core for one in results if one.shuffle_core and reduces.total)
+    cores = Counter(task.shuffle_core for task in results if task.shuffle_core and reduces.total)
     return StepSummary(
         _stage(maps, results[: maps.done], reuses),
         replace(_stage(reduces, results[maps.done :], reuses), shuffle=dict(cores)),
@@ -151,21 +157,21 @@ def _notes(
     run: Run, subjob: Subjob, status: JobStatus, results: Sequence[FullResult]
 ) -> tuple[Note, ...]:
     """Return a subjob's notes: those of its attempts, and those derived from all results."""
-    said = [note for result in results for note in result.notes if not _is_shared(note)]
+    all_notes = [note for result in results for note in result.notes if not _is_shared(note)]
     writers = results[len(subjob.layout.splits) :] if subjob.reducers else results
     if not all(map(_is_about_output, writers)):
-        said = [note for note in said if note.subject != notes.OF_ALL_WRITERS]
-    said += _shared_notes(subjob, results)
-    said += isolation_cost.notes(results)
-    said += reloads.notes(results)
-    said += library_versions.notes([result for result in results if not result.reused_as])
+        all_notes = [note for note in all_notes if note.subject != notes.OF_ALL_WRITERS]
+    all_notes += _shared_notes(subjob, results)
+    all_notes += isolation_cost.notes(results)
+    all_notes += reloads.notes(results)
+    all_notes += library_versions.notes([result for result in results if not result.reused_as])
     if not subjob.sampling and len(results) == len(subjob.layout.splits) + subjob.reducers:
         inputs = run.inputs(subjob.step)
-        said += stragglers.notes(subjob.layout.splits, results, _seconds(status), inputs)
+        all_notes += stragglers.notes(subjob.layout.splits, results, _seconds(status), inputs)
         of_keys = key_inputs.warnings(run, subjob, results)
-        said += (Note(topic="warning", text=text) for text in of_keys)
-    said += subjob.hook_notes(subjob)
-    return tuple(replace(note, step=subjob.step + 1) for note in notes.distinct(said))
+        all_notes += (Note(topic="warning", text=text) for text in of_keys)
+    all_notes += subjob.hook_notes(subjob)
+    return tuple(replace(note, step=subjob.step + 1) for note in notes.distinct(all_notes))
 
 
 def _is_about_output(result: FullResult) -> bool:

@@ -13,11 +13,13 @@ KEYS = "keys"
 def current(job: JobStatus | JobRecord) -> dict[str, StageStatus]:
     """Return the non-empty stages of the current step and of parallel steps, by display name."""
     steps: list[JobStatus | JobRecord | StepRecord] = [job, *job.parallel]
-    found: dict[str, StageStatus] = {}
+    stages: dict[str, StageStatus] = {}
     for step in steps:
         own = {"sample": step.map} if step.sampling else {"map": step.map, "reduce": step.reduce}
-        found |= {_name(name, step.step, job.steps): one for name, one in own.items() if one.total}
-    return found
+        stages |= {
+            _name(name, step.step, job.steps): stage for name, stage in own.items() if stage.total
+        }
+    return stages
 
 
 def in_progress(job: JobStatus | JobRecord) -> dict[str, StageStatus]:
@@ -29,8 +31,8 @@ def in_progress(job: JobStatus | JobRecord) -> dict[str, StageStatus]:
 def so_far(record: JobRecord) -> dict[str, StageStatus]:
     """Return the finished and current stages. A stage's live status overrides its summary."""
     now = in_progress(record)
-    first = {name: one for name, one in now.items() if name == VERIFY}
-    past = {name: _ended(one) for name, one in summaries(record, record.step).items()}
+    first = {name: stage for name, stage in now.items() if name == VERIFY}
+    past = {name: _ended(stage) for name, stage in summaries(record, record.step).items()}
     return first | past | now
 
 
