@@ -1,1 +1,1 @@
-"""Runs and watches jobs on a cluster from a Python program."""
+"""Runs and watches jobs on a cluster from a Python program. Start with `client`."""

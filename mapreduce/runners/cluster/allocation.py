@@ -39,7 +39,10 @@ _FILE = "file://"
 
 
 def can_run(spec: JobSpec) -> bool:
-    """False, with a warning, for a job that names another store: our servers know only theirs."""
+    """Return whether the allocation's cluster can run the job, and warn if it can't.
+
+    Its servers know only their own store, so they can't run a job that names another store.
+    """
     for path in (spec.output, *(given.path for given in spec.inputs)):
         if "dynamo://" in path or path.startswith(KEYS):
             warn_once(f"jobs that use {path} run on this host alone")
@@ -49,7 +52,7 @@ def can_run(spec: JobSpec) -> bool:
 
 @OneLineInterrupt()
 def run(folder: str, spec: JobSpec, code: bytes, progress: Progress | None) -> RunResult:
-    """Like `mapreduce.runners.local.runner.run`. `folder` is that of the meeting."""
+    """Run a job over local files on the cluster whose rendezvous folder is `folder`."""
     meeting = Meeting(Path(folder))
     if (start := meeting.read("stages", "command")) is None:
         raise JobError(f"the cluster of {folder} has ended: unset {inheritance.ALLOCATION}")
@@ -82,13 +85,14 @@ def run(folder: str, spec: JobSpec, code: bytes, progress: Progress | None) -> R
 
 @functools.cache
 def _cluster(folder: str, pid: int) -> Cluster:
-    """A fork needs connections of its own."""
+    """Return a cached client. `pid` is in the cache key, as a fork needs its own connections."""
     meeting = Meeting(Path(folder))
     return Cluster(meeting.config, key=meeting.key)
 
 
 def _caller(meeting: Meeting, at_start: Mapping[str, str], is_kept: bool) -> Caller:
-    # Jobs with the same file share the workers' templates.
+    """Describe the calling program, so that tasks can inherit its folder and environment."""
+    # The file is named by a hash, so jobs with equal environments share template processes.
     name = hashlib.sha256(ascii(launching.here()).encode()).hexdigest()
     if not (file := meeting.folder / "inheritances" / name).exists():
         meeting.post("inheritances", name, inheritance.for_other_hosts(at_start))
@@ -116,7 +120,10 @@ def _for_cluster(spec: JobSpec, caller: Caller) -> JobSpec:
 
 
 def _checked_output(spec: JobSpec, name: str) -> outputs.Output:
-    """Raises the errors of a local run, which a script may catch."""
+    """Check the inputs and the output, and return the opened output.
+
+    Checking here raises the same errors as a local run, which a script may rely on catching.
+    """
     store = MemoryStore()
     update = name if spec.updates_table else ""
     output = outputs.open_output("local", spec.output, store, update=update, writer=name)
@@ -129,7 +136,10 @@ def _checked_output(spec: JobSpec, name: str) -> outputs.Output:
 
 @contextlib.contextmanager
 def _waiting_for(meeting: Meeting, spec: JobSpec) -> Iterator[None]:
-    """If this program dies in the block, the first member ends its job and cleans up."""
+    """Register this program as waiting for a job, for the duration of the block.
+
+    If the program dies, the allocation's first member kills the job and cleans up.
+    """
     meeting.post("programs", spec.name, (os.getpid(), start_time(os.getpid())))
     try:
         if spec.output.startswith(_FILE):

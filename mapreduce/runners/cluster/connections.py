@@ -23,19 +23,19 @@ LocalPath = str | os.PathLike[str]
 
 DEFAULT_FILE = "cluster.ini"
 KEPT_S = 600.0
-"""A program keeps its connections for so long after the start of its last job."""
+"""How long a program keeps its cached connections after the start of its last job."""
 CHECK_S = 1.0
 """Connections that don't answer in this time are replaced."""
 
 _kept: dict[tuple[int, Path], tuple["Connections", threading.Timer]] = {}
-"""By process and configuration file, each with the timer that drops it."""
+"""The cached connections and their expiry timers, by process id and configuration file."""
 
 
 def kept(path: LocalPath | None) -> "Connections":
-    """Connections that the program's jobs and threads share. Nobody may close them.
+    """Return cached connections that the program's jobs and threads share. Don't close them.
 
-    They do what new ones would: they are replaced after a fork, when the file or the key has
-    changed, and when they get no answer, as from another cluster at the same addresses.
+    The connections are replaced after a fork, when the configuration or key has changed, and
+    when they receive no answer, for example because another cluster now has the addresses.
     """
     config = configuration(path)
     user = os.getpid(), config.path.absolute()
@@ -52,7 +52,7 @@ def kept(path: LocalPath | None) -> "Connections":
 
 
 def configuration(path: LocalPath | None, key: LocalPath | None = None) -> ClusterConfig:
-    """The configuration for a client. Raises `ConfigError` if the file is not valid."""
+    """Load a client's configuration. Raises `ConfigError` if the file is not valid."""
     if path is None:
         return _default_configuration(key)
     is_path = isinstance(path, str | os.PathLike)
@@ -62,8 +62,10 @@ def configuration(path: LocalPath | None, key: LocalPath | None = None) -> Clust
 
 
 def _default_configuration(key: LocalPath | None) -> ClusterConfig:
-    """That of cluster.ini or of the key file, else the one that DYNAMO_CONFIG names. Commands
-    prefer the variable, but a program that has run on the first must not move to another cluster.
+    """Load the configuration from ./cluster.ini or the key file, or else from DYNAMO_CONFIG.
+
+    Commands prefer the variable. Programs don't, because an existing program that relies on
+    cluster.ini must not move to another cluster.
     """
     named = os.environ.get(ENVIRONMENT)
     try:
@@ -90,7 +92,10 @@ def _loaded(path: LocalPath, key: LocalPath | None) -> ClusterConfig:
 
 @functools.lru_cache(4)
 def _parsed(file: Path, folder: Path, text: bytes) -> ClusterConfig:
-    """To parse is slow beside a short action: it is repeated only for another text or folder."""
+    """Parse a configuration file, with a cache because parsing would slow down short actions.
+
+    `folder` and `text` serve only as part of the cache key.
+    """
     return load_for_client(file)
 
 
@@ -100,9 +105,11 @@ def _warn_once(line: str) -> None:
 
 
 class Connections:
-    """Connections to a cluster, with a key as for `Cluster`. They are closed when this object is
-    garbage-collected; `store` only when nobody else has it. Raises `ConfigError` if the cluster has
-    no master."""
+    """The connections to a cluster's masters and store. `key` is as for `Cluster`.
+
+    They are closed when this object is garbage-collected, except that `store` remains open
+    while it is referenced elsewhere. Raises `ConfigError` if the cluster has no master.
+    """
 
     def __init__(self, config: ClusterConfig, key: LocalPath | None = None) -> None:
         if not config.masters:
@@ -123,7 +130,7 @@ class Connections:
         return self._close.alive
 
     def can_serve(self, config: ClusterConfig) -> bool:
-        """True if they work, and new ones for `config` would be the same. One round trip."""
+        """Return whether these connections match `config` and still answer a test request."""
         if (self.config, self._key) != (config, keyfiles.chosen(config.client_key)):
             return False
         try:
@@ -133,8 +140,12 @@ class Connections:
         return True
 
     def in_background(self, work: Callable[[], object]) -> None:
-        """Begin `work`, from any thread or finalizer. `close` and the program's end wait for it."""
-        if not threading.main_thread().is_alive():  # Python waits for no further thread
+        """Start `work` in a thread that `close` and interpreter exit wait for.
+
+        This method is safe to call from any thread or finalizer.
+        """
+        # Once the interpreter is shutting down, it doesn't wait for new threads.
+        if not threading.main_thread().is_alive():
             in_a_thread(work)
             return
         thread = threading.Thread(target=work, daemon=False)

@@ -1,4 +1,4 @@
-"""Excerpts of local inputs, for jobs that read only a beginning.
+"""Partial copies of local inputs, uploaded for jobs that read only the first records.
 
 The excerpt of a step's inputs has their first files, the beginning and the end of the next one, and
 nothing of the others. It needs the end because Parquet files and zip archives have an index there.
@@ -12,14 +12,15 @@ from typing import Any, BinaryIO
 from mapreduce.data.slices import COMPLETE, Missing
 
 FILE_BYTES = 16 << 10
-"""A smaller file counts as so large, as each one costs a request."""
+"""The minimum size that a file is counted as, because each file costs a request."""
 END_SHARE = 8
-"""The end of a file has one byte for so many of `first_bytes`."""
+"""An excerpt includes the last `first_bytes // END_SHARE` bytes of the file that it cuts."""
 
 
 def missing_ranges(sizes: Iterable[int], first_bytes: int) -> Iterator[Missing]:
-    """What an excerpt of about `first_bytes` lacks of each file, by their sizes. With 0 it lacks
-    nothing.
+    """Yield the byte range to omit from each file, so that about `first_bytes` remain in total.
+
+    If `first_bytes` is 0, nothing is omitted.
 
     >>> list(missing_ranges([30_000, 500_000, 10], first_bytes=80_000))
     [(0, 0), (50000, 490000), (0, 10)]
@@ -32,7 +33,7 @@ def missing_ranges(sizes: Iterable[int], first_bytes: int) -> Iterator[Missing]:
 
 
 def opened(path: Path, missing: Missing) -> BinaryIO:
-    """A file without a range of its bytes."""
+    """Open a file for reading, skipping the byte range `missing`."""
     file = path.open("rb")
     return file if missing == COMPLETE else io.BufferedReader(_Excerpt(file, missing))
 

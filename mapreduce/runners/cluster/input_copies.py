@@ -37,7 +37,7 @@ from mapreduce.errors import InputMissing
 from mapreduce.runners.cluster import excerpts, local_inputs, transfers
 
 Version = tuple[int, int, int]
-"""The size of a local file, and the times of its last changes."""
+"""A local file's size, mtime and ctime, which are compared to detect changes."""
 
 
 class Copy(transfers.Upload, frozen=True):
@@ -56,11 +56,11 @@ class Inputs(NamedTuple):
     paths: tuple[str, ...]
     copies: tuple[Copy, ...]
     lists: dict[str, bytes]
-    """The contents, by path."""
+    """The encoded file lists that stand for folders, globs and excerpts, by store path."""
 
 
 class Reading(NamedTuple):
-    """Inputs that are read one after the other, up to about `first_bytes` of all; 0: to the end."""
+    """Inputs that a step reads in order, up to about `first_bytes` in total (0 for no limit)."""
 
     inputs: Sequence[str]
     first_bytes: int = 0
@@ -69,8 +69,11 @@ class Reading(NamedTuple):
 def of_job(
     store: Store, spec: JobSpec, local: Collection[str], shown: bool = True, first_bytes: int = 0
 ) -> tuple[JobSpec, Inputs]:
-    """The job over copies of its inputs whose paths are `local`, and those copies. With
-    `first_bytes`, inputs that only steps with `max_splits` read are excerpts. Uploads nothing."""
+    """Return a spec that reads copies of the `local` inputs, and the copies to upload.
+
+    Nothing is uploaded yet. With `first_bytes`, an input is copied only in part if all steps
+    that read it have `max_splits`.
+    """
     given = list(dict.fromkeys(one.path for one in spec.inputs if one.path in local))
     readings = [
         Reading([one.path for one in Plan(spec).files(index)], step.max_splits and first_bytes)
@@ -85,9 +88,11 @@ def of_job(
 def find(
     store: Store, given: Sequence[str], shown: bool = True, readings: Sequence[Reading] = ()
 ) -> Inputs:
-    """Find the inputs, and read the local ones to name their copies, with a progress bar if
-    `shown`. There is one path for each input. The copies have what the `readings` need, by
-    default everything."""
+    """Resolve each input to a path for the cluster, and plan the copies of local files.
+
+    Local files are hashed to name their copies, with a progress bar if `shown`. The copies
+    contain the bytes that `readings` need, by default all.
+    """
     groups = local_inputs.groups(local_inputs.among(store, given))
     unnamed = _unnamed_copies(groups, readings or [Reading(given)])
     digests = _digests([one for one in unnamed.values() if uploads.is_stored(one.missing)], shown)
@@ -119,8 +124,10 @@ def find(
 def _unnamed_copies(
     groups: Mapping[str, local_inputs.Group], readings: Iterable[Reading]
 ) -> dict[str, Copy]:
-    """The copy of each file, by its real path. If the file is read several times, it is the
-    largest that is needed."""
+    """Plan a copy of each file, keyed by its real path, without choosing store paths yet.
+
+    A file that is read several times receives the largest excerpt that any reading needs.
+    """
     copies: dict[str, Copy] = {}
     for inputs, first_bytes in readings:
         local = (groups[text] for text in inputs if text in groups)
@@ -134,9 +141,11 @@ def _unnamed_copies(
 
 
 def upload(store: Store, inputs: Inputs, shown: bool = True) -> list[Copy]:
-    """Upload the files that are not in the store yet, and return them. Their paths name their
-    contents, so a file that is there is the same, unless another person has replaced it, or it
-    is damaged."""
+    """Upload the files that are not in the store yet, and return them.
+
+    A copy's path contains a hash of its contents. So an existing copy is uploaded again only
+    if it is damaged or another user has replaced it.
+    """
     stored = _stored(store, [*(copy.path for copy in inputs.copies), *inputs.lists])
     stored = _undamaged(store, stored)
     present = [copy for copy in inputs.copies if _has_size(copy, stored)]
@@ -158,13 +167,13 @@ def upload(store: Store, inputs: Inputs, shown: bool = True) -> list[Copy]:
 
 
 def are_stored(store: Store, inputs: Inputs) -> bool:
-    """True if the store has all copies of local files."""
+    """Return whether all copies of local files are in the store."""
     stored = _stored(store, (copy.path for copy in inputs.copies))
     return all(_has_size(copy, stored) for copy in inputs.copies)
 
 
 def _stored(store: Store, paths: Iterable[str]) -> dict[str, Manifest]:
-    """The manifests of those files that exist."""
+    """Return the manifests of the `paths` that exist in the store."""
     readings = store.multi_get(paths)
     return {path: files.newest(path, one) for path, one in readings.items() if one.values}
 
@@ -184,7 +193,7 @@ def _has_size(copy: Copy, stored: Mapping[str, Manifest]) -> bool:
 def _unchanged(
     store: Store, copies: Sequence[Copy], stored: Mapping[str, Manifest], shown: bool
 ) -> list[Copy]:
-    """Those whose manifests have the digests of the local files. Downloads nothing."""
+    """Return the copies whose stored digests match the local files, without downloading them."""
     unchanged = []
 
     def compare(copy: Copy, report: files.Progress) -> None:
@@ -200,7 +209,7 @@ def _unchanged(
 def _describes(
     store: Store, manifest: Manifest, file: BinaryIO, report: files.Progress = lambda _: None
 ) -> bool:
-    """True if the manifest has the digests of the file's contents."""
+    """Return whether the manifest's chunk digests match the file's contents."""
     for _, (_, chunk, digest) in chunks_between(store, manifest, 0, manifest.size_bytes):
         if digest_of(file.read(chunk.size_bytes)) != digest:
             return False
@@ -227,7 +236,8 @@ def delete_unused(store: Store, inputs: Iterable[str]) -> int:
 
 
 def _digest_folder(path: str) -> str:
-    """
+    """Return the folder, named by a hash, that contains an uploaded copy.
+
     >>> _digest_folder("/uploads/5f2d/books/emma.txt")
     '/uploads/5f2d'
     """
@@ -243,8 +253,11 @@ def _version(file: Path) -> Version:
 
 
 def _path_of_copy(folder: str, name: str, digest: str, equals: Counter[str]) -> str:
-    """`equals` counts the files of the same name and contents so far. Each gets a path of its own,
-    as a job would read a shared copy once."""
+    """Return the store path for a copy, derived from its name and content digest.
+
+    `equals` counts the earlier files with the same name and contents. Each duplicate receives
+    its own path, because a job would read a shared copy only once.
+    """
     identity = f"{folder}\0{digest} {name}"
     unique = identity + "\0" * equals[identity]
     equals[identity] += 1

@@ -14,8 +14,11 @@ STATES = tuple(state.value for state in JobState)
 def matcher(
     pattern: str, states: Collection[str], labels: Collection[tuple[str, str | None]]
 ) -> Callable[[JobRecord], bool]:
-    """A test for jobs whose name matches, in one of the `states` if any are given, and with all
-    `labels`; None is any value. Raises `JobError` for a state or a label that no job can have."""
+    """Return a predicate that selects jobs by name pattern, state and labels.
+
+    Empty `states` match any state. A job must have all `labels`, where the value None matches
+    any value. Raises `JobError` for an invalid state or label.
+    """
     if unknown := [state for state in states if state not in STATES]:
         raise JobError(f"{unknown[0]!r:.80} is not a state of jobs: use one of {', '.join(STATES)}")
     for key, value in labels:

@@ -12,6 +12,7 @@ from mapreduce.runners.cluster.client import Cluster
 
 class LocalCluster(Cluster):
     """A `Cluster` on this machine, whose servers start with this object and stop when it is closed.
+
     It needs no cluster.ini.
 
     ```python
@@ -57,17 +58,16 @@ class LocalCluster(Cluster):
             raise
 
     def close(self) -> None:
-        """Close the connections and stop the servers. Read the results of jobs before you call
-        it."""
+        """Close the connections and stop the servers. Read any job results first."""
         super().close()
         self._stop()
 
     def __fspath__(self) -> str:
-        """The path of its cluster.ini, so that it can be the `cluster` of `Job.run`."""
+        """Return the path of the cluster.ini, so that this object can be passed as `cluster=`."""
         return str(self.config.path)
 
     def _line(self) -> str:
-        """The next line of what the program of the servers prints when all of them answer."""
+        """Read a line that the launcher prints once all servers are up, or raise its error."""
         assert self._servers.stdout
         if line := self._servers.stdout.readline():
             return line.removesuffix("\n")

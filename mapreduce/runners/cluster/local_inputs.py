@@ -1,4 +1,4 @@
-"""Tells the local inputs of a job for a cluster from the others, and finds their files."""
+"""Decides which inputs of a cluster job are on this machine, and lists their files."""
 
 import functools
 import glob
@@ -30,11 +30,14 @@ class Group(NamedTuple):
     files: dict[str, Path]
     """The files by their names in the folder, in the order in which a job reads them."""
     listed: dict[str, InputFile]
-    """By the same names."""
+    """The metadata of each file, under the same names as in `files`."""
 
 
 def among(store: Store, given: Iterable[str]) -> list[str]:
-    """The inputs that are local. Raises `RequestError` if one is missing, or in both places."""
+    """Return the inputs that are on this machine rather than in the store.
+
+    Raises `InputMissing` if an input is in neither place, and `RequestError` if it is in both.
+    """
     has_files = functools.cache(lambda prefix: any(store.list(prefix, limit=1)))
 
     def is_in_store(text: str) -> bool:
@@ -44,7 +47,7 @@ def among(store: Store, given: Iterable[str]) -> list[str]:
 
 
 def _is_local(given: str, is_in_store: Callable[[str], bool]) -> bool:
-    """True for local files; False for a path or keys in the store, and for a URL."""
+    """Return True for local files, and False for store paths, keys, ranges and URLs."""
     if is_url(given) or is_scan(given) or given.startswith((KEYS, RANGE)):
         return False
     if is_open_file(given):
@@ -66,7 +69,8 @@ def _is_local(given: str, is_in_store: Callable[[str], bool]) -> bool:
 
 
 def _literal_folder(path: str) -> str:
-    """
+    """Return the deepest folder of a path that contains no wildcard.
+
     >>> _literal_folder("/books/emma.txt"), _literal_folder("/logs/*/may.txt")
     ('/books/', '/logs/')
     """
@@ -81,7 +85,7 @@ def _is_in(store: Store, path: str) -> bool:
 
 
 def groups(given: Iterable[str]) -> dict[str, Group]:
-    """The `group` of each input. Warns of hidden files, which the cluster will never see."""
+    """Return the files of each input, and warn about hidden files, which are not uploaded."""
     with overlooked.collected() as hidden:
         found = {text: group(text) for text in given}
     for text in hidden.warnings(str(file) for one in found.values() for file in one.files.values()):
@@ -90,9 +94,10 @@ def groups(given: Iterable[str]) -> dict[str, Group]:
 
 
 def group(given: str) -> Group:
-    """The files that a job reads if its input is this file, folder or glob."""
+    """Return the files that a job reads if its input is this file, folder or glob."""
     found = lake_tables.find(LocalSource(), "local", given, 1, is_parquet=True)
-    if found and found[0].table_format:  # the tasks can't tell, as only these files are uploaded
+    # Warn here: tasks can't recognize a table format, because only its data files are uploaded.
+    if found and found[0].table_format:
         log.warning("%s: %s", given, lake_tables.warning(found[0].table_format))
     listed = {file.name or Path(given).name: file for file in found}
     files = {name: Path(file.path) for name, file in listed.items()}

@@ -16,19 +16,18 @@ from mapreduce.runners.printed import Printed, news
 READ_AT_ONCE = 50
 POLL_S = 0.5
 READ_AGAIN_S = 1.0
-"""Workers store new output once in this time."""
+"""The minimum interval between reads of the logs. Workers store new output this often."""
 PAUSE_FACTOR = 10
 """The next read waits this many times as long as the last one took: a slow store is asked less."""
 LAST_LOG_S = 0.1
-"""The log of the last task is stored at about the time when the job ends."""
+"""How long to wait after a job ends, because the last task's log may still be on its way."""
 
 
 TRACEBACK = "Traceback (most recent call last):\n"
 
 
 class Log(NamedTuple):
-    """The output that an attempt printed. `step` is such as "2", `attempt` such as
-    "map-00003.1"."""
+    """The output that an attempt printed, such as attempt "map-00003.1" of step "2"."""
 
     step: str
     attempt: str
@@ -36,14 +35,16 @@ class Log(NamedTuple):
 
 
 def read(store: Store, run: str, task: str | None = None) -> Iterator[Log]:
-    """The logs of a run, in order of step, kind and task. `task` selects a kind, a task or one
-    attempt: "map", "map-00003" or "map-00003.1"; after "2/" only in the second step."""
+    """Iterate over the logs of a run, in order of step, kind and task.
+
+    `task` selects a kind, a task or an attempt: "map", "map-00003" or "map-00003.1". A prefix
+    such as "2/" restricts the selection to that step.
+    """
     return read_keys(store, run, _keys(store, run, task))
 
 
 def follow(store: Store, ask: Callable[[], JobRecord], task: str | None = None) -> Iterator[Log]:
-    """The logs of the current run, first the existing text and then new text, until the job has
-    ended.
+    """Yield the existing logs of the current run, and then new output until the job ends.
 
     Each `Log` has only the new text of an attempt. `ask` returns the job's record.
     """
@@ -63,7 +64,7 @@ def follow(store: Store, ask: Callable[[], JobRecord], task: str | None = None) 
 
 
 class _ChangingLogs:
-    """Reads the logs of a run repeatedly, those of ended attempts only until they are complete."""
+    """Reads a run's logs repeatedly, skipping the logs that are known to be complete."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -72,7 +73,7 @@ class _ChangingLogs:
         self._running: set[str] = set()
 
     def read(self, record: JobRecord, run: str, keys: Iterable[str]) -> Iterator[tuple[Log, str]]:
-        """The logs under `keys`, each with its text at the last call."""
+        """Yield each log that may have changed, together with its text at the previous call."""
         now_running = {task.attempt for task in record.tasks}
         running = now_running | self._running
         self._running = now_running
@@ -80,7 +81,9 @@ class _ChangingLogs:
         for key, log in zip(keys, read_keys(self._store, run, keys), strict=True):
             before = self._texts.get(key, "")
             if log.attempt not in running and before == log.text:
-                self._complete.add(key)  # the log is stored shortly after the end of its attempt
+                # A log is stored shortly after its attempt ends, so it is considered complete
+                # only once it has stopped changing.
+                self._complete.add(key)
                 self._texts.pop(key, None)
             else:
                 self._texts[key] = log.text
@@ -99,7 +102,7 @@ class ShownLogs:
         self._printed: Printed | None = None
         self._next_read = 0.0
         self._own_characters: Counter[tuple[str, str]] = Counter()
-        """How much of the log of each attempt was there while it ran."""
+        """Each log's length while its attempt was running. A failure's traceback comes later."""
         self._has_cut = False
 
     def __call__(self, record: JobRecord) -> None:
@@ -135,8 +138,7 @@ class ShownLogs:
             printed.show(log.step, log.attempt, output, has_ended=has_ended)
 
     def _without_error(self, log: Log) -> str:
-        """The log of an attempt without the traceback that ends it if the attempt has failed. The
-        summary of the job shows that."""
+        """Return a log without a failed attempt's traceback, which the job's summary shows."""
         error_at = log.text.find(TRACEBACK, self._own_characters[log[:2]])
         if error_at < 0:
             return log.text
@@ -145,8 +147,10 @@ class ShownLogs:
 
 
 def current_keys(store: Store, record: JobRecord, task: str = "") -> Iterator[str]:
-    """The keys of the logs in the current steps, or in the step that `task` names. No others are
-    listed, as a running job may have very many."""
+    """Yield the log keys of the current steps, or of the step that `task` names.
+
+    Other steps are not listed, because a running job may have very many keys.
+    """
     run = record.run
     (step, _, start) = task.rpartition("/")
     current = (store_keys.subjob(run, one.step - 1, one.sampling) for one in current_steps(record))
@@ -168,7 +172,7 @@ def _is_of(key: str, run: str, task: str) -> bool:
 
 
 def read_keys(store: Store, run: str, keys: Iterable[str]) -> Iterator[Log]:
-    """The logs of a run at `keys` (`mapreduce.engine.plan.store_keys.log`); "" for missing ones."""
+    """Yield the logs stored at `keys`. A missing log has empty text."""
     remaining = iter(keys)
     while batch := list(itertools.islice(remaining, READ_AT_ONCE)):
         readings = store.multi_get(batch)

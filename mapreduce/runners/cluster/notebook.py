@@ -34,8 +34,7 @@ def live(record: JobRecord) -> Iterator[Callable[[JobRecord], object]]:
 
 
 def job(record: JobRecord, state: str = "") -> str:
-    """The HTML of a job: its state, a bar and a table row for each stage, its counters, and its
-    error, if any."""
+    """Render a job's state, stages, counters, notes and error as HTML."""
     taken = "" if (taken_s := seconds(record)) is None else f" ({taken_s:.1f} s)"
     title = f"<b>{escape(record.name)}</b> {state or shown_state(record)}{taken}"
     bars = "".join(_bar(name, stage) for name, stage in stages.in_progress(record).items())
@@ -55,7 +54,8 @@ def jobs(records: Iterable[JobRecord]) -> str:
 
 
 def table(columns: Sequence[str], rows: Iterable[Iterable[object]]) -> str:
-    """
+    """Render rows as an HTML table.
+
     >>> table(("key", "value"), [("a<b", 1200)])
     '<table><tr><th>key</th><th>value</th></tr><tr><td>a&lt;b</td><td>1,200</td></tr></table>'
     """
@@ -74,7 +74,8 @@ def _cell(cell: object) -> str:
 
 
 def _bar(name: str, stage: StageStatus) -> str:
-    """
+    """Render a stage's progress bar as HTML.
+
     >>> _bar("map", StageStatus(done=3, total=4, underway=0.5))
     '<div>map <progress value="3.5" max="4"></progress> 3 of 4</div>'
     """

@@ -12,11 +12,11 @@ from mapreduce.cluster.connection import PATIENCE_S
 
 ASK_AGAIN_S = 0.1
 BRIEF_S = 10.0
-"""A shorter silence is not mentioned: the election of a new leader takes a few seconds."""
+"""Outages shorter than this are not reported, because electing a leader takes a few seconds."""
 
 Answer = TypeVar("Answer")
 GivesUp = Callable[[float], bool]
-"""Gets the seconds for which an outage has lasted. True ends the wait before `PATIENCE_S`."""
+"""A callback that receives an outage's duration in seconds, and returns True to stop waiting."""
 
 
 def never(lost_s: float) -> bool:
@@ -24,8 +24,11 @@ def never(lost_s: float) -> bool:
 
 
 def outlasted(ask: Callable[[], Answer], meanwhile: str, gives_up: GivesUp = never) -> Answer:
-    """The first answer of `ask`, which must be safe to repeat. `meanwhile` tells the user what the
-    outage means for the job. Raises the last error after `PATIENCE_S`."""
+    """Call `ask` until the cluster answers, and return the answer.
+
+    `ask` must be safe to repeat. `meanwhile` tells the user what the outage means for the
+    job. The last error is raised after `PATIENCE_S`, or when `gives_up` returns True.
+    """
     began_at = time.monotonic()
     has_told = False
     for earlier_tries in itertools.count():
@@ -36,7 +39,7 @@ def outlasted(ask: Callable[[], Answer], meanwhile: str, gives_up: GivesUp = nev
             if not _is_outage(error):
                 raise
             lost_s = time.monotonic() - began_at
-            # The first try is long also if this process was stopped during it.
+            # Retry at least once: the first try may seem long because this process was suspended.
             if gives_up(lost_s) or (earlier_tries and lost_s > PATIENCE_S):
                 raise
         if lost_s > BRIEF_S and not has_told:
@@ -49,7 +52,7 @@ def outlasted(ask: Callable[[], Answer], meanwhile: str, gives_up: GivesUp = nev
 
 
 def about_job(name: str, ask: Callable[[], Answer], gives_up: GivesUp = never) -> Answer:
-    """`outlasted` for a question about a job that has started. The error says how to come back."""
+    """Retry a request about a started job. If the outage lasts, the error says how to reattach."""
     try:
         return outlasted(ask, f"job {name} goes on", gives_up)
     except DynamoError as error:
@@ -73,5 +76,5 @@ def _is_outage(error: DynamoError) -> bool:
 
 
 def _tell(line: str) -> None:
-    with contextlib.suppress(OSError):  # the terminal may have gone with the link
+    with contextlib.suppress(OSError):  # A network outage may have closed the terminal too.
         print(line, file=sys.stderr, flush=True)

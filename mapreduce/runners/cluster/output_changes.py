@@ -13,7 +13,7 @@ from mapreduce.features.report.record import JobRecord
 
 
 def later_writer(record: JobRecord, folder: Output) -> str:
-    """A message if another job has written to the folder; else ""."""
+    """Return a message if another job has written to the output folder, and otherwise ""."""
     writer = (folder.summary() or {}).get("job", record.name)
     if writer == record.name:
         return ""
@@ -37,7 +37,7 @@ def missing_files(record: JobRecord, sizes: Mapping[str, int]) -> str:
         if not missing or left_bytes == record.output_bytes:
             return ""
         loss = f"{len(missing)} of {len(record.output_parts)} files, the first being {missing[0]}"
-    else:  # there are too many for the record to name
+    else:  # The record doesn't list the parts if there are many, so compare only the total size.
         missing_bytes = record.output_bytes - left_bytes
         # The record's size includes named outputs, which the reader may have deleted on purpose.
         if missing_bytes <= 0 or (left_bytes and has_named_outputs):

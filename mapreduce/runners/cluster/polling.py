@@ -67,7 +67,7 @@ def records(
 def _shown(
     to: Connections, name: str, progress: Progress | bool | None
 ) -> Iterator[Callable[[JobRecord], object]]:
-    """Yields the function that shows the progress of the job."""
+    """Yield a function that displays the job's progress, given its latest record."""
     if notebook_bar.is_here() and not callable(progress) and progress is not False:
         with notebook.live(of_reply(to.master.job_status(name))) as show:
             yield show

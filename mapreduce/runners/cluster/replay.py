@@ -46,15 +46,18 @@ from mapreduce.values.snapshots import snapshot
 
 
 def replay(store: Store, record: JobRecord, task: TaskName) -> Generator[Pair, None, None]:
-    """The output of a task of the job's latest run. Errors of user code are raised while the pairs
-    are read. An item of a dataset that is no pair has the key None.
+    """Run a task of the job's latest run again, and yield its output pairs.
+
+    Errors of user code are raised during iteration. A dataset item that is not a pair is
+    yielded with the key None.
 
     `record` is the job's record from the master. Raises `JobError` if the task does not exist, or
     if its input was deleted: the store keeps the input of the latest run, and of the data between
     steps only what the unfinished steps of a failed run read.
     """
     spec, code = records.read_spec(store, record.name)
-    spec = replace(spec, env={name: os.environ.get(name, "") for name in spec.env})  # for the code
+    # Only workers receive the values of the job's variables, so use this process's values.
+    spec = replace(spec, env={name: os.environ.get(name, "") for name in spec.env})
     splits = _plan(store, record, spec, task)
     with contextlib.ExitStack() as resources:
         scratch = Path(resources.enter_context(tempfile.TemporaryDirectory(prefix="mapreduce-")))
@@ -78,8 +81,10 @@ def replay(store: Store, record: JobRecord, task: TaskName) -> Generator[Pair, N
 
 
 def variables_here(spec: JobSpec) -> dict[str, str]:
-    """The values that the job's variables have in this process. Raises `JobError` if one has
-    none."""
+    """Return this process's values of the job's environment variables.
+
+    Raises `JobError` if a variable is not set.
+    """
     if missing := [name for name in spec.env if name not in os.environ]:
         raise JobError(
             f"job {spec.name!r} has the environment variable {missing[0]}, whose value only its "
@@ -139,7 +144,7 @@ class _Replay(NamedTuple):
 
     @contextlib.contextmanager
     def _opened(self, task_spec: TaskSpec) -> Iterator[AttemptContext]:
-        """The context of a task. Its named outputs are written to the scratch folder."""
+        """Yield the context for a task, whose named outputs go to the scratch folder."""
         folder = FolderOutput(self.environment.scratch / "named")
         output = AttemptOutput(self.subjob, task_spec.attempt, folder, folder)
         with output, self.code.task(self.subjob, task_spec) as program:
@@ -162,7 +167,7 @@ def _reducers(spec: JobSpec, step: int, splits: list[Split]) -> int:
 
 
 def _plan(store: Store, record: JobRecord, spec: JobSpec, task: TaskName) -> list[Split]:
-    """The splits of the task's step. Raises `JobError` if the task does not exist."""
+    """Return the splits of the task's step. Raises `JobError` if the task can't be replayed."""
     if not record.run:
         raise JobError(f"job {record.name!r} has not run yet; `mapreduce run_job` starts it")
     if task.step >= len(spec.steps):

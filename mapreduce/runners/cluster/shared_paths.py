@@ -19,12 +19,15 @@ _shared: set[Path] = set()
 """Inputs and folders that all hosts are known to see."""
 
 _View = dict[Path, str | None]
-"""The `version_of` some paths on one host."""
+"""The version of each path as one host sees it, or None if the path is missing there."""
 
 
 def check(meeting: Meeting, spec: JobSpec) -> list[str]:
-    """Raise `JobError` unless all hosts see the job's folders. Returns warnings of inputs of which
-    hosts have their own copies; the first file of an input stands for all."""
+    """Raise `JobError` unless all hosts see the job's folders.
+
+    Return warnings about inputs that differ between hosts. Only the first file of each input
+    is compared.
+    """
     if len(meeting.names("hosts")) == 1:
         return []
 
@@ -50,7 +53,7 @@ def check(meeting: Meeting, spec: JobSpec) -> list[str]:
 
 
 def _copy_warnings(files: Sequence[Path], views: Sequence[tuple[str, _View]]) -> list[str]:
-    """At most one: a job may name thousands of files."""
+    """Return a warning for only the first file that differs between hosts; thousands may."""
     for file in files:
         own = version_of(file)
         if hosts := dict.fromkeys(host for host, view in views if view[file] != own):
@@ -75,8 +78,11 @@ def _first_file(path: str) -> Path | None:
 
 @contextlib.contextmanager
 def _marked(output: str) -> Iterator[dict[Path, str]]:
-    """All hosts have a /tmp, so for a local output they look for a new file. Gives that file with
-    its description."""
+    """Create a marker file at a local output, and yield `{marker path: description}`.
+
+    Hosts look for the marker because a folder such as /tmp exists everywhere without being
+    shared.
+    """
     if not output.startswith(_FILE):
         yield {}
         return
@@ -87,7 +93,7 @@ def _marked(output: str) -> Iterator[dict[Path, str]]:
 
 
 def _ask(meeting: Meeting, paths: Sequence[Path]) -> list[tuple[str, _View]]:
-    """The host and the view of each member."""
+    """Ask every member for the versions of `paths`, and return `(host, versions)` pairs."""
     question = secrets.token_hex(8)
     answers = [f"{question}-{rank}" for rank in range(len(meeting.names("hosts")))]
     meeting.post("questions", question, list(map(str, paths)))

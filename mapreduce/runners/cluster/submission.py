@@ -1,5 +1,4 @@
-"""Submits a job to a cluster, for `Cluster.submit` and the commands: first its local inputs, then
-its side files, then the job itself.
+"""Submits a job to a cluster: first its local inputs, then its side files, then the job itself.
 
 A lost reply does no harm. The job carries a random `JobSpec.submission`. A master that gets it
 again answers as it did the first time, so the call can be repeated until there is an answer.
@@ -25,7 +24,7 @@ from mapreduce.runners.cluster.connections import Connections
 
 
 class Submission:
-    """A job that is not on the master yet. Its inputs with the paths `local` are on this machine.
+    """A job that is about to be submitted. `local` lists its input paths on this machine.
 
     With `replace` it may replace a job of the same name that is not running. `shown` shows progress
     bars; `first_bytes` is as for `Cluster.submit`.
@@ -50,7 +49,7 @@ class Submission:
         self.spec, self.local = input_copies.of_job(to.store, spec, local, self._shown, first_bytes)
 
     def check(self) -> None:
-        """What the master will check, as far as it is possible before the upload."""
+        """Run those of the master's checks that are possible before the inputs are uploaded."""
         spec = records.complete(self.spec, self._code)
         old = None
         with contextlib.suppress(JobError):  # there is no job of that name
@@ -62,15 +61,14 @@ class Submission:
             records.check_output(self._store, spec, old)
 
     def upload(self) -> list[input_copies.Copy]:
-        """Upload the local inputs, unless the master would refuse the job. Returns the files that
-        were not in the store yet."""
+        """Check the job, upload its local inputs, and return the files that had to be sent."""
         if not self.local.paths:
             return []
         self.check()
         return input_copies.upload(self._store, self.local, self._shown)
 
     def preview(self) -> list[str]:
-        """Lines on what the job would reuse. Its side files are in the store only meanwhile."""
+        """Describe what the job would reuse. Its side files are uploaded only for this call."""
         sent = self._with_side_files()
         try:
             return self._master.preview_job(sent, self._code)
@@ -90,7 +88,7 @@ class Submission:
         if self._replace:
             self.create(gives_up)
             self._master.run_job(name, reuse_options)
-        else:  # one call does both or neither
+        else:  # A single call creates and starts the job atomically.
             self._send(lambda sent: self._master.submit_job(sent, self._code), gives_up)
         if not outages.about_job(
             name, lambda: input_copies.are_stored(self._store, self.local), gives_up
@@ -103,14 +101,17 @@ class Submission:
             )
 
     def _send(self, create: Callable[[JobSpec], object], gives_up: outages.GivesUp) -> None:
-        """The side files are deleted again only if it is certain that the job was not created."""
+        """Upload the side files and call `create`, repeating the call if it is not answered.
+
+        The side files are deleted only if it is certain that the job was not created.
+        """
         sent = msgspec.structs.replace(self._with_side_files(), submission=secrets.token_hex(16))
         try:
             create(sent)
         except Unanswered:
             _repeat(sent, create, gives_up)
         except DynamoError:
-            with contextlib.suppress(DynamoError):  # it would hide the first error
+            with contextlib.suppress(DynamoError):  # A failed cleanup must not hide the error.
                 sidefiles.remove(self._store, sent)
             raise
 
@@ -124,7 +125,10 @@ class Submission:
 
 
 def _repeat(spec: JobSpec, create: Callable[[JobSpec], object], gives_up: outages.GivesUp) -> None:
-    """The side files stay whatever the answer is: the first call may still be on its way."""
+    """Repeat an unanswered submission until the master answers.
+
+    The side files are kept even after an error, because the first call may still arrive.
+    """
     doubt = f"job {spec.name} may have been accepted"
     try:
         outages.outlasted(lambda: create(spec), doubt, gives_up)

@@ -26,7 +26,7 @@ from mapreduce.runners.cluster import excerpts, outages
 AT_ONCE = 32
 """Default parallelism of `for_each`, for actions that mostly wait for round trips."""
 BATCHES_AT_ONCE = 4
-"""Batches of small files, and large files, in flight; each takes some MiB of memory."""
+"""How many large files or batches of small files move in parallel. Each needs a few MiB."""
 
 Item = TypeVar("Item")
 
@@ -52,10 +52,10 @@ def for_each(
     on_interrupt: Callable[[], object] = lambda: None,
     at_once: int = AT_ONCE,
 ) -> None:
-    """Call `action` for all items, `at_once` in parallel. After the first error no more are
-    started.
+    """Call `action` for all items, `at_once` in parallel, and stop at the first error.
 
-    Waits for running actions, also after Ctrl-C; `on_interrupt` can make them stop."""
+    Running actions are awaited, even after Ctrl-C; `on_interrupt` can make them stop.
+    """
     with ThreadPoolExecutor(at_once) as pool:
         futures = [pool.submit(action, item) for item in items]
         try:
@@ -76,9 +76,11 @@ def transfer(
     items: Iterable[Item],
     shown: bool = True,
 ) -> None:
-    """Call `action` for all items, a few in parallel, with a progress bar if `shown`. Each call
-    gets the function that reports how many bytes it has moved. After Ctrl-C that raises
-    InterruptedError."""
+    """Call `action` for all items, a few in parallel, with a progress bar if `shown`.
+
+    Each call receives a callback for reporting the bytes that it has moved. After Ctrl-C, the
+    callback raises `InterruptedError`.
+    """
     interrupted = Event()
     with copy_bar(title, total_bytes, shown=shown) as progress:
 
@@ -141,8 +143,11 @@ def upload(store: Store, uploads: Sequence[Upload], shown: bool = True) -> None:
 
 
 def outlasting(move: Callable[[], Item], report: Progress = lambda moved: None) -> Item:
-    """Repeat a step of a transfer during an outage; also a `files.Resume`. `report` may raise, to
-    end the wait."""
+    """Call `move`, retrying while the cluster is unreachable.
+
+    `report` is called before each try, and may raise to end the wait. This function can be
+    used as a `files.Resume`.
+    """
 
     def again() -> Item:
         report(0)
@@ -154,7 +159,7 @@ def outlasting(move: Callable[[], Item], report: Progress = lambda moved: None) 
 def blocks_of(
     store: Store, manifest: Manifest, report: Progress = lambda moved: None
 ) -> Iterator[bytes]:
-    """The contents of a file. After an outage they go on where they were."""
+    """Iterate over a file's contents, resuming at the same position after an outage."""
     return read_blocks(store, manifest, report, partial(outlasting, report=report))
 
 
@@ -178,7 +183,7 @@ def _store_small(store: Store, batch: Sequence[Upload], report: Progress) -> Ite
 
 
 def _store(store: Store, batch: Sequence[Upload], report: Progress) -> Iterable[str]:
-    """Returns the stored paths; raises `BatchFailed` with those that failed."""
+    """Upload a batch and return its paths. Raises `BatchFailed` with the paths that failed."""
     if len(batch) > 1:
         return _store_small(store, batch, report)
     (one,) = batch

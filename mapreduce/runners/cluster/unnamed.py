@@ -14,12 +14,14 @@ def new_name(series: str) -> str:
 
 
 def folder_of(name: str) -> str:
-    """The folder in the store for the output of a job that names none."""
+    """Return the default output folder in the store for a job that names no output."""
     return f"/tmp/mapreduce/{name}"
 
 
 def is_hidden(record: JobRecord) -> bool:
-    """True for an action of a `Dataset` that has succeeded, and has neither a name nor an output of
-    its own. A notebook makes hundreds, so lists for people leave them out."""
+    """Return whether a job is a successful `Dataset` action without its own name or output.
+
+    A notebook creates hundreds of these, so job lists for users omit them.
+    """
     is_action = bool(_ACTION.fullmatch(record.name)) and record.output == folder_of(record.name)
     return is_action and record.state is JobState.SUCCEEDED

@@ -1,1 +1,4 @@
-"""Runs a job on this machine: in child processes (`runner`) or in this one (`inline`)."""
+"""Runs a job on this machine.
+
+Start with `runner`, which uses child processes. `inline` runs tasks in the calling process.
+"""

@@ -1,5 +1,7 @@
-"""Runs tasks that belong to no step in processes on this machine: the one that takes the
-fingerprints of a job's code, and those that write parts of its output again."""
+"""Runs auxiliary tasks, which belong to no step, in processes on this machine.
+
+Such tasks fingerprint a job's code or rewrite parts of its output.
+"""
 
 from collections import deque
 from collections.abc import Sequence
@@ -16,7 +18,10 @@ from mapreduce.features.outcomes import FullResult, Outcome
 
 
 def in_a_process(subjob: SubjobSpec, task_spec: Task) -> FullResult:
-    """`subjob` has the job's code. Raises `JobError` if that can't be loaded."""
+    """Run an auxiliary task in a new process, with the code of `subjob`.
+
+    Raises `JobError` if the task fails, for example because the code can't be loaded.
+    """
     done: SimpleQueue[Outcome] = SimpleQueue()
     with Executor(1, MemoryStore, done.put, files="local") as executor:
         return alone(executor, done, subjob, task_spec)
@@ -25,7 +30,10 @@ def in_a_process(subjob: SubjobSpec, task_spec: Task) -> FullResult:
 def alone(
     executor: Executor, done: "SimpleQueue[Outcome]", subjob: SubjobSpec, task_spec: Task
 ) -> FullResult:
-    """The same in an idle executor, which reports to `done`. The code stays loaded for tasks."""
+    """Run an auxiliary task in an idle executor that reports its outcomes to `done`.
+
+    The job's code remains loaded for later tasks.
+    """
     return together(executor, done, subjob, [task_spec], slots=1, max_attempts=1)[0]
 
 
@@ -38,7 +46,7 @@ def together(
     slots: int,
     max_attempts: int,
 ) -> list[FullResult]:
-    """The results of several tasks, of which `slots` run at a time."""
+    """Run auxiliary tasks with retries, `slots` at a time, and return their results in order."""
     waiting = deque(tasks)
     running: dict[AttemptId, Task] = {}
     results: dict[int, FullResult] = {}
@@ -48,7 +56,7 @@ def together(
             running[task.attempt] = task
             executor.start(subjob, task)
         if (outcome := done.get()).attempt not in running:
-            continue  # an attempt of a step has ended just before it was killed
+            continue  # This is a step's attempt, which ended just before it was to be killed.
         task = running.pop(outcome.attempt)
         attempt = outcome.attempt
         if outcome.result is not None:

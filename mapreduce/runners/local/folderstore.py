@@ -15,7 +15,10 @@ from dynamo.options import PutOptions, ReadOptions
 from dynamo.store import Reading, Store, Written, check_key
 
 _NAME_CHARACTERS = 200
-"""File systems allow 255. A longer key is divided into folders and a file name."""
+"""The maximum length of a path component. Longer keys are divided into nested folders.
+
+File systems allow 255 bytes.
+"""
 
 
 class FolderStore(Store):
@@ -105,7 +108,7 @@ class FolderStore(Store):
             atomic.write(path, data)
 
     def _path(self, key: str) -> Path:
-        """The path of a key, percent-encoded. File names begin with =, folder names with +."""
+        """Return a key's percent-encoded path. File names begin with =, folder names with +."""
         name = quote(key, safe=" {}:,@")
         starts = range(0, len(name), _NAME_CHARACTERS)
         *folders, last = [name[start : start + _NAME_CHARACTERS] for start in starts]

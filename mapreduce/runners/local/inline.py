@@ -34,7 +34,7 @@ from mapreduce.runners.local.one_worker import WORKER, scheduler
 from mapreduce.runners.result import Progress, RunResult
 
 _ENOUGH = Capacity(cpus=1 << 30, memory_bytes=1 << 60, gpus=1 << 30)
-"""A job for a large machine can be debugged on a small one."""
+"""A capacity that meets any request, so a job for a large machine can be debugged anywhere."""
 
 
 def run(
@@ -45,12 +45,14 @@ def run(
     limit: int | None = None,
     progress: Progress | None = None,
 ) -> RunResult:
-    """Run a job over local files. Errors of user code are raised unchanged, unless they show
-    the value of one of its variables: then `JobFailed` is.
+    """Run a job over local files in this process.
 
-    `limit` is the most input records to map, for a first test. `program` is the program in `code`
-    if this process already has it. Tasks run that, unless it uses modules that are sent as files:
-    then they import the user's modules anew, as with the runner "local", if these have no mocks.
+    Errors of user code are raised unchanged, except that `JobFailed` replaces an error that
+    would reveal the value of one of the job's environment variables.
+
+    `limit` is the maximum number of input records to map. `program` is the loaded form of
+    `code`, if the caller has it. Tasks run `program` directly, unless it uses modules that are
+    sent as files and contain no mocks: those are imported anew, as with the local runner.
     """
     used = spec.code.compared
     imports_anew = program is not None and bool(used.locations) and not has_mock(used)
@@ -91,8 +93,11 @@ def run(
 
 @contextlib.contextmanager
 def _mask_errors(spec: JobSpec) -> Iterator[None]:
-    """Replace an error that shows a variable's value by one with the same frames, for a debugger.
-    It can't be masked in place: an error may make its message of any attribute."""
+    """Replace an error that reveals a value in `spec.env` with a masked `JobFailed`.
+
+    The traceback is kept for debuggers. The original error can't be masked in place, because
+    it may build its message from any attribute.
+    """
     try:
         yield
     except Exception as error:

@@ -8,5 +8,5 @@ WORKER = "local"
 
 
 def scheduler() -> Scheduler:
-    """It has no timeouts, because messages to this process's own children can't get lost."""
+    """Create a scheduler without timeouts, because messages to child processes can't be lost."""
     return Scheduler(Policy(worker_timeout_s=math.inf, order_timeout_s=math.inf))

@@ -34,28 +34,28 @@ _COUNT = struct.Struct("<I")
 _HERE = ("folder",)
 
 _Places = dict[tuple[int, int], tuple[int, int]]
-"""Of one partition in a pack: (run, block) -> the size and the offset of its value."""
+"""The index of one partition in a pack file, which maps (run, block) to (size, offset)."""
 
 
 class _Chain(NamedTuple):
     pack: tuple[int, ...]
-    """The inode, size and time of the file when the chain was read."""
+    """The pack file's inode, size and modification time when its index was read."""
     partition: int
     places: _Places
 
 
 class PackStore(FolderStore):
-    """A store for pieces. Other keys than those of blocks get a file each.
+    """A store for shuffle data that packs all blocks of a map attempt into one file.
 
-    One process writes the blocks of an attempt, and then any can read them. They are not listed.
-    To delete one of them deletes all. What is cut off or can't be found in a damaged pack is
-    missing.
+    One process writes an attempt's blocks, after which any process can read them. Listings
+    omit blocks, and deleting one block deletes its whole pack. Blocks that are truncated or
+    unreachable in a damaged pack are reported as missing. Other keys get one file each.
     """
 
     def __init__(self, folder: str | Path) -> None:
         super().__init__(folder)
         self._chain = _Chain((), 0, {})
-        """The one that was read last: a large piece is read with many calls."""
+        """The last partition index read, cached because a large piece is read in many calls."""
 
     def _read(self, key: str, options: ReadOptions) -> Reading:
         return self._read_many([key], options)[key]
@@ -90,7 +90,7 @@ class PackStore(FolderStore):
         return dict.fromkeys(items, Written(_HERE))
 
     def _by_pack(self, keys: Iterable[str]) -> tuple[list[str], dict[Path, dict[str, BlockName]]]:
-        """The keys that are not those of blocks, and the blocks in each pack by their keys."""
+        """Return the keys that name no block, and the block keys grouped by pack file."""
         others = []
         attempts = dict[str, dict[str, BlockName]]()
         for key in keys:
@@ -117,7 +117,7 @@ class PackStore(FolderStore):
 
 
 def _append(pack: Path, blocks: Mapping[BlockName, bytes]) -> None:
-    """Write records in the place of the pack's table, and the new table after them."""
+    """Append blocks to a pack, overwriting its trailing table and then writing a new table."""
     pack.parent.mkdir(parents=True, exist_ok=True)
     with os.fdopen(os.open(pack, os.O_RDWR | os.O_CREAT, 0o666), "r+b") as file:
         start, count = _table(file, os.fstat(file.fileno()).st_size)
@@ -134,7 +134,7 @@ def _append(pack: Path, blocks: Mapping[BlockName, bytes]) -> None:
 
 
 def _table(file: BinaryIO, size_bytes: int) -> tuple[int, int]:
-    """The offset of the pack's table, and its number of partitions: 0 if it has no table."""
+    """Return the offset of the pack's table and its partition count, which is 0 if absent."""
     if size_bytes >= _COUNT.size:
         [count] = _COUNT.unpack(os.pread(file.fileno(), _COUNT.size, size_bytes - _COUNT.size))
         if (start := size_bytes - _COUNT.size - count * _POSITION.size) >= 0:
@@ -145,7 +145,10 @@ def _table(file: BinaryIO, size_bytes: int) -> tuple[int, int]:
 def _records(
     file: BinaryIO, size_bytes: int, partition: int
 ) -> Iterator[tuple[tuple[int, int], tuple[int, int]]]:
-    """The items of a partition's `_Places`, the newest first, up to a damaged record."""
+    """Yield `((run, block), (size, offset))` for a partition's blocks, newest first.
+
+    Stop at the first damaged record.
+    """
     end, count = _table(file, size_bytes)
     if partition >= count:
         return

@@ -29,15 +29,14 @@ _BLOCK_BYTES = 1 << 20
 
 @contextlib.contextmanager
 def copied(spec: JobSpec, *, progress: bool) -> Iterator[JobSpec]:
-    """Yields the job with temporary files instead of pipes. They are deleted at the end of the
-    block."""
+    """Copy the job's pipe inputs to temporary files, and yield a spec that reads the copies."""
     pipes = [path for path in dict.fromkeys(item.path for item in spec.inputs) if _is_pipe(path)]
     if not pipes:
         yield spec
         return
     update = uuid.uuid4().hex if spec.updates_table else ""
     output = outputs.open_output("local", spec.output, MemoryStore(), update=update)
-    output.check_free(spec.changes_output)  # before a long copy
+    output.check_free(spec.changes_output)  # Fail now rather than after a long copy.
     with tempfile.TemporaryDirectory(prefix="mapreduce-input-", dir=allocation()) as folder:
         files = {}
         for number, path in enumerate(pipes):
@@ -59,8 +58,10 @@ def _is_pipe(path: str) -> bool:
 
 
 def _copy(path: str, folder: Path, moved: Callable[[int], None]) -> Path:
-    """Copy everything from a pipe to a file. For compressed data and archives, the name of the file
-    gets the right suffix."""
+    """Copy a pipe to a file in `folder`, and return the file's path.
+
+    If the data is compressed or an archive, the file name receives the matching suffix.
+    """
     folder.mkdir()
     name = "stdin" if path == STDIN else Path(path).name
     try:

@@ -61,8 +61,10 @@ def run(
     for text in request_warnings(spec, {"this machine": here.capacity}):
         print(f"warning: {text}", file=sys.stderr)  # now, as Slurm may kill the run for it
     max_processes = processes or process_count.default(spec, here.cpus, here.memory_bytes)
-    is_in_task = killing.MARK in os.environ  # whose children are killed when it ends
-    # Libraries can't be unloaded, so the next run would find this one's requirements.
+    # A job may be run from inside another job's task, whose children are killed when it ends.
+    is_in_task = killing.MARK in os.environ
+    # Processes are not kept after a job with requirements: libraries can't be unloaded, so
+    # the next run would still see them.
     spares = Spares(program) if program and not (spec.requirements or is_in_task) else None
     with (
         OneLineInterrupt(),
@@ -113,8 +115,11 @@ def _templates_ended() -> Iterator[None]:
 
 
 def preview(spec: JobSpec, code: bytes, *, can_skip_tasks: bool = True) -> list[str]:
-    """For each step what a run would reuse, and why the rest would run. Changes nothing, but loads
-    the job's code in another process. `can_skip_tasks` is False for a run on Spark."""
+    """Describe for each step what a run would reuse, and why the rest would run.
+
+    Nothing is changed, but the job's code is loaded in another process. `can_skip_tasks`
+    is False for a run on Spark.
+    """
     with tempfile.TemporaryDirectory(prefix="mapreduce-") as folder:
         driver = Driver(spec, code, MemoryStore(), Path(folder), scheduler())
         driver.run.can_skip_tasks = can_skip_tasks
@@ -122,8 +127,10 @@ def preview(spec: JobSpec, code: bytes, *, can_skip_tasks: bool = True) -> list[
 
 
 def _useful(processes: int, run: Run) -> int:
-    """The number of processes that a job can use, at most `processes`. A job with several subjobs
-    may use all, because the inputs of later ones are not known yet."""
+    """Return the number of processes that a job can keep busy, at most `processes`.
+
+    A job with several subjobs receives all, because the later inputs are not known yet.
+    """
     if len(run.subjobs) > 1:
         return processes
     return min(processes, max(len(run.last.layout.splits), run.last.reducers, 1))
@@ -146,7 +153,9 @@ def _run_tasks(
     driver.run_errand = functools.partial(
         errands.together, executor, done, slots=worker.slots, max_attempts=driver.spec.max_attempts
     )
-    if driver.spec.reuses:  # other runs need fingerprints only when this executor is not idle
+    # A run without reuse needs fingerprints only at times when this executor is not idle,
+    # so it keeps the driver's default of a separate process.
+    if driver.spec.reuses:
         driver.fingerprint = functools.partial(errands.alone, executor, done)
     driver.handle(worker)
     driver.begin()

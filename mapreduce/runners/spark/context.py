@@ -33,18 +33,18 @@ _ONLY_OURS = {
     "priority": "use a pool of Spark's fair scheduler",
     "slow_start": "Spark starts reduce tasks when all map tasks are done",
 }
-"""Fields of a job that only our own scheduler obeys -> what to do instead."""
+"""The job options that Spark does not support, each with advice for the error message."""
 _ONLY_OURS_OF_STEPS = {
     "memory": "Spark gives memory to executors, not to tasks: set spark.executor.pyspark.memory",
     "gpus": "run the job with the runner local or cluster",
 }
 _LOGGING = f"-Dlog4j2.configurationFile={Path(__file__).with_name('log4j2.properties')}"
 _QUICK_COMPILER = "-XX:TieredStopAtLevel=1"
-"""Java's optimizing compiler takes more processor time than it saves: tasks run in Python."""
+"""Turns off Java's optimizing compiler, which costs more than it saves as tasks run in Python."""
 _OWN_PROCESSES = "MAPREDUCE_SPARK_TASKS"
 DEFAULTS = JobSpec(name="", inputs=(), output="")
 _LOCAL = re.compile(r"local(\[([^],]+)(, *(\d+))?\])?")
-"""Spark's masters in this process: local, local[4], local[*], and local[4,3] for three attempts."""
+"""Matches Spark's local master URLs: local, local[4], local[*] and local[4,3] (3 attempts)."""
 
 
 def check(spec: JobSpec) -> None:
@@ -61,7 +61,7 @@ def check(spec: JobSpec) -> None:
 
 @contextlib.contextmanager
 def opened(spec: JobSpec, master: str | None, settings: Settings) -> "Iterator[SparkContext]":
-    """The program's `SparkContext`, or a new one that is stopped at the end of the block.
+    """Yield the program's `SparkContext`, or a new context that is stopped after the block.
 
     `master` is a URL as for spark-submit; by default that of Spark's own configuration, else all
     cores of this machine. Raises `JobError` if the context contradicts the job.
@@ -114,9 +114,12 @@ def _check_not_connect(master: str | None, settings: Settings) -> None:
 
 @contextlib.contextmanager
 def own_processes(spark: "SparkContext", spec: JobSpec) -> Iterator[None]:
-    """Run the RDDs of the block in other Python processes than those of the program, which must not
-    see a job's modules. Spark reuses a process only for tasks with the same environment,
-    so the job's variables and libraries reach no other job either."""
+    """Run the block's RDDs in Python processes that the program's own RDDs don't use.
+
+    The program's RDDs must not see a job's modules. Spark reuses a process only for tasks with
+    the same environment variables, so setting a variable separates them. It also keeps the
+    job's variables and libraries from other jobs.
+    """
     before = dict(spark.environment)
     threads = int(spark.getConf().get("spark.task.cpus") or 1)
     users = {**before, **spec.env}
@@ -132,7 +135,7 @@ def own_processes(spark: "SparkContext", spec: JobSpec) -> Iterator[None]:
 
 @contextlib.contextmanager
 def _java_options() -> Iterator[None]:
-    """Give options to the Java that starts in the block, unless the user has configured it."""
+    """Set options for a JVM that starts in the block, unless the user has configured Spark."""
     if os.environ.keys() & {"SPARK_HOME", "SPARK_CONF_DIR", "SPARK_SUBMIT_OPTS"}:
         yield
         return
@@ -150,7 +153,7 @@ def _started(spec: JobSpec, master: str | None, settings: Settings) -> "SparkCon
     given = SparkConf().setAppName(spec.name).setAll(list(settings.items()))
     if master:
         given.setMaster(master)
-    # Workers need this package, which is more likely here than in the first python3 of the PATH.
+    # Workers need this package, which the first python3 on the PATH may not have.
     os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
     try:
         SparkContext._ensure_initialized(conf=given)  # starts Java, which reads Spark's own files
@@ -162,15 +165,14 @@ def _started(spec: JobSpec, master: str | None, settings: Settings) -> "SparkCon
         conf.setIfMissing(name, value)
     if "spark.ui.showConsoleProgress" not in settings:
         conf.set("spark.ui.showConsoleProgress", "false")  # the job has its own bars
-    if local and not local[4]:  # Spark would try each task once
+    if local and not local[4]:  # Without an attempt count in the URL, Spark never retries.
         conf.setMaster(f"local[{local[2] or 1},{conf.get('spark.task.maxFailures')}]")
     _check_cores(conf)
     return SparkContext(conf=conf)
 
 
 def _stop(context: "SparkContext") -> None:
-    """Stop Spark. PySpark's server for accumulators notices that only after up to a second, so it
-    ends in a thread."""
+    """Stop Spark without waiting for its accumulator server, which takes up to a second."""
     server = vars(context).pop("_accumulatorServer", None)
     context.stop()
     if server is not None:
@@ -178,8 +180,9 @@ def _stop(context: "SparkContext") -> None:
 
 
 def _defaults(spec: JobSpec, *, is_local: bool) -> dict[str, str]:
-    """Settings that apply unless the user or Spark's configuration has others."""
-    has_backups = all(map(spec.has_backups, spec.steps)) and not is_local  # they need other hosts
+    """Return the settings that apply unless the user or Spark's configuration overrides them."""
+    # Spark runs a backup attempt only on another host.
+    has_backups = all(map(spec.has_backups, spec.steps)) and not is_local
     defaults = {
         "spark.task.maxFailures": str(spec.max_attempts),
         "spark.speculation": str(has_backups).lower(),
@@ -189,14 +192,14 @@ def _defaults(spec: JobSpec, *, is_local: bool) -> dict[str, str]:
         "spark.executor.defaultJavaOptions": _QUICK_COMPILER,
     }
     if is_local:
-        # Nothing that listens on other interfaces.
+        # A local run must listen only on the loopback interface.
         defaults |= {"spark.ui.enabled": "false", "spark.driver.bindAddress": "127.0.0.1",
                      "spark.driver.host": "127.0.0.1"}  # fmt: skip
     return defaults
 
 
 def _cpus(spec: JobSpec) -> int:
-    """Spark has one number for all tasks."""
+    """Return the largest CPU request of any step, because Spark has one setting for all tasks."""
     return max(1, *(step.cpus for step in spec.steps))
 
 
@@ -218,12 +221,12 @@ def _check_cores(conf: "SparkConf") -> None:
 
 
 def speculates(conf: "SparkConf") -> bool:
-    """True if Spark starts backups of slow tasks."""
+    """Return whether Spark starts backup attempts of slow tasks."""
     return (conf.get("spark.speculation") or "").strip().lower() == "true"
 
 
 def check_agrees(spec: JobSpec, conf: "SparkConf") -> None:
-    """Raise `JobError` if Spark is set to something else than the job asks for."""
+    """Raise `JobError` if Spark's configuration contradicts the job's options."""
     is_local = _LOCAL.fullmatch(conf.get("spark.master") or "")
     failures = conf.get("spark.task.maxFailures", "4")
     attempts = is_local[4] or "1" if is_local else failures
@@ -259,7 +262,7 @@ def _no_java() -> str:
 
 @contextlib.contextmanager
 def _interrupts_kept() -> Iterator[None]:
-    """Keep the handler of Ctrl-C, which a new `SparkContext` replaces."""
+    """Restore the SIGINT handler after the block, because a new `SparkContext` replaces it."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return

@@ -1,6 +1,6 @@
 """Starts Spark's Python processes in place of `pyspark.daemon`, which it wraps.
 
-Each process is a fork of this one, so it has the modules of tasks at once.
+Each worker process is forked from this daemon, so the task modules are already imported.
 """
 
 import sys
@@ -10,8 +10,9 @@ import mapreduce.runners.spark.tasks  # noqa: F401 - for the forks
 
 
 def compiled_first(paths: list[str]) -> list[str]:
-    """The module search path `paths` with an installed PySpark before the zip file of its sources.
-    Spark puts that first, and Python compiles it at every start.
+    """Reorder a module search path so that an installed PySpark precedes its source zip file.
+
+    Spark puts the zip file first, which makes Python compile the sources at every start.
 
     >>> compiled_first(["/env/pyspark/python/lib/pyspark.zip", "/env"])
     ['/env', '/env/pyspark/python/lib/pyspark.zip']

@@ -1,8 +1,8 @@
 """Runs a job on Apache Spark, and writes the same files as the other runners.
 
-Spark places, retries and copies tasks, and shuffles (`scheduler`). Tasks are those of
-`mapreduce.engine.tasks`; steps and commits are those of every run
-(`mapreduce.engine.runs.lifecycle`).
+Spark schedules and retries tasks, starts backups, and shuffles (see `scheduler`). The task code
+(`mapreduce.engine.tasks`) and the handling of steps and commits
+(`mapreduce.engine.runs.lifecycle`) are shared with the other runners.
 """
 
 import contextlib
@@ -71,10 +71,11 @@ def run(
 def _opened(
     driver: "SparkDriver", master: str | None, settings: Mapping[str, str]
 ) -> "Iterator[SparkContext]":
-    """A context that suits the job, also if a function returns an async mapper.
+    """Yield a `SparkContext` for the job, without speculation if a mapper turns out to be async.
 
-    Our own scheduler learns of such a mapper from its first task, and forbids backups then. A
-    context can't stop speculating, so here that is found out first.
+    A factory function may return an async mapper, whose calls backups must not repeat. Our
+    own scheduler learns that from the first task and then stops starting backups. A running
+    `SparkContext` can't turn speculation off, so the mappers are checked first.
     """
     spec = driver.spec
     with spark_context.opened(spec, master, settings) as spark, own_processes(spark, spec):
@@ -82,7 +83,8 @@ def _opened(
         if not (may_repeat_calls and driver.has_async_mapper(spark)):
             yield spark
             return
-    # As for any async job: a new context does not speculate, and one that is set to is refused.
+    # Reopen as for a job known to be async: speculation is then off by default, and an error
+    # is raised if the user has turned it on.
     steps = tuple(msgspec.structs.replace(step, concurrency=CONCURRENCY) for step in spec.steps)
     as_async = msgspec.structs.replace(spec, steps=steps)
     with spark_context.opened(as_async, master, settings) as spark, own_processes(spark, spec):
@@ -90,7 +92,7 @@ def _opened(
 
 
 class SparkDriver(Driver):
-    """One run of a job on Spark. Its folder in the output has the data between steps."""
+    """Drives one run on Spark. Data between steps is kept in a temporary folder in the output."""
 
     def __init__(
         self, spec: JobSpec, code: bytes, scratch: Path, progress: Progress | None
@@ -112,7 +114,10 @@ class SparkDriver(Driver):
         self.run.can_skip_tasks = False
 
     def has_async_mapper(self, spark: "SparkContext") -> bool:
-        """Ask an executor: it has the job's requirements, which this machine may lack."""
+        """Return whether any of the job's mappers is async.
+
+        The check runs on an executor, because this machine may lack the job's requirements.
+        """
         name = f"{self._id}.mappers"
         subjob = SubjobSpec(name=name, run=self._id, spec=self._sent(spark), code=self._code)
         ask = partial(spark_tasks.has_async_mapper, Common(subjob, {}, str(Path.cwd())))
@@ -138,7 +143,8 @@ class SparkDriver(Driver):
     def _run_errand(
         self, spark: "SparkContext", output: str, subjob: SubjobSpec, tasks: Sequence[Task]
     ) -> list[FullResult]:
-        spec = msgspec.structs.replace(subjob.spec, files=(), modules=())  # it loads no code
+        # Auxiliary tasks on Spark load no user code, so they need no side files or modules.
+        spec = msgspec.structs.replace(subjob.spec, files=(), modules=())
         common = Common(msgspec.structs.replace(subjob, spec=spec), {}, str(Path.cwd()), output)
         stages = SparkStages(spark, f"{self._id}.{subjob.name}", len(tasks), 0)
         results = spark.parallelize(tasks, len(tasks)).map(partial(spark_tasks.run_alone, common))
@@ -157,15 +163,17 @@ class SparkDriver(Driver):
             job.settle()
 
     def _local_folder(self) -> str:
-        """Create the run's folder if the output is local, so that tasks can check that they see it.
-        Returns "" for an output at a URL."""
+        """Create and return the run's temporary folder, or return "" if the output is a URL.
+
+        Tasks look for this folder to check that they share the driver's file system.
+        """
         if is_url(self._folder):
             return ""
         Path(self._folder).mkdir(parents=True)
         return self._folder
 
     def _sent(self, spark: "SparkContext") -> JobSpec:
-        """Send the side files and modules to all machines. Returns the job with their new names."""
+        """Send side files and modules to all executors, and return a spec with their new names."""
 
         def sent(side: SideFile) -> SideFile:
             return msgspec.structs.replace(side, path=_add_file(spark, Path(side.path)))
@@ -247,8 +255,10 @@ def _add_file(spark: "SparkContext", path: Path) -> str:
 
 
 def _shuffled(mapped: "RDD[tuple[int, Record]]", partitions: int) -> "RDD[Record]":
-    """Bring all records of a partition together. `RDD.partitionBy` does the same, but holds up to a
-    thousand blocks of a map task in memory."""
+    """Shuffle the records to their partitions.
+
+    `RDD.partitionBy` does the same, but holds up to a thousand blocks of a map task in memory.
+    """
     from pyspark import RDD
     from pyspark.serializers import BatchedSerializer, CPickleSerializer
 

@@ -1,4 +1,4 @@
-"""Spark in the place of our scheduler: it places, retries and copies the tasks of each subjob."""
+"""Adapts Spark to our scheduler interface, so that Spark assigns and retries a subjob's tasks."""
 
 import contextlib
 import re
@@ -18,14 +18,17 @@ if TYPE_CHECKING:
     from pyspark import SparkContext
 
 _LOOK_S = 0.2
-"""How often the progress is read."""
+"""The interval at which Spark is polled for progress."""
 _SETTLE_S = 10.0
 """How long to wait for attempts that Spark has killed."""
 
 
 class SparkJob:
-    """A subjob on Spark. `compute` runs its tasks in another thread, so that this one can report
-    the progress and be interrupted."""
+    """A subjob that runs on Spark.
+
+    `compute` runs the tasks in a background thread, so that the calling thread can report
+    progress and be interrupted.
+    """
 
     def __init__(
         self,
@@ -39,11 +42,13 @@ class SparkJob:
         self.future: Future[list[Ended]] = thread.submit(compute)
         thread.shutdown(wait=False)
         self.ended: list[Ended] = []
-        """All its tasks in order, once they have succeeded."""
+        """The results of all tasks in order. The list is empty until all have succeeded."""
 
     def settle(self) -> None:
-        """Cancel the tasks unless they are done. Wait until no attempt is running, as one that
-        Spark has killed could still write to the output."""
+        """Cancel unfinished tasks, and wait up to `_SETTLE_S` until no attempt is running.
+
+        An attempt that Spark has killed could otherwise still write to the output.
+        """
         from py4j.protocol import Py4JError
 
         with contextlib.suppress(OSError, Py4JError):  # Java has ended
@@ -56,10 +61,10 @@ class SparkJob:
 
 
 class SparkScheduler:
-    """A `mapreduce.engine.runs.tracker.TaskScheduler`. Set `launch` before use."""
+    """A `TaskScheduler` that runs each subjob as a Spark job. Set `launch` before use."""
 
     launch: Callable[[str, Sequence[events.AttemptWon]], SparkJob]
-    """Starts the subjob of this name. Either all its tasks are done, or none."""
+    """Starts a subjob, given its name and its reused tasks, which must be all tasks or none."""
 
     def __init__(self) -> None:
         self._jobs: dict[str, SparkJob] = {}
@@ -107,7 +112,7 @@ class SparkScheduler:
         return self._jobs[job].stages.status(self._jobs[job].ended)
 
     def tasks(self, job: str) -> list[TaskStatus]:
-        """None: Spark has its own history of attempts."""
+        """Return an empty list, because Spark keeps its own history of attempts."""
         return []
 
     def map_results(self, job: str) -> list[Any]:
@@ -123,7 +128,7 @@ def _won(ended: Ended) -> events.AttemptWon:
 
 
 def explained(error: BaseException) -> str:
-    """The error of a task, without the frames of Spark; or Spark's own message."""
+    """Extract a task's error message from a Spark exception, or else Spark's own message."""
     text = str(error)
     if text.count(MARK) >= 2:
         return text.split(MARK)[1].rstrip()

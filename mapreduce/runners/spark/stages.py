@@ -1,4 +1,4 @@
-"""The progress of a subjob on Spark, in the form in which the scheduler tells it elsewhere."""
+"""Converts Spark's progress information to the `JobStatus` that our own scheduler reports."""
 
 import time
 from collections.abc import Sequence
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 class SparkStages:
-    """The map and the reduce tasks of a subjob, which are Spark's job group `group`."""
+    """Tracks the map and reduce stages of a subjob, which runs as the Spark job group `group`."""
 
     def __init__(self, spark: "SparkContext", group: str, maps: int, reduces: int) -> None:
         self._tracker = spark.statusTracker()
@@ -23,7 +23,7 @@ class SparkStages:
         self._started_at = time.time()
 
     def status(self, ended: Sequence[Ended] = ()) -> JobStatus:
-        """The present counts. Once the tasks have `ended`, also the times of the stages."""
+        """Return the current task counts, and the stages' end times if `ended` is given."""
         maps, reduces = [*self._stages(), None, None][:2]
         times = {"map": self._started_at, "reduce": self._started_at}
         for task in ended:
@@ -43,7 +43,7 @@ class SparkStages:
         )
 
     def is_quiet(self) -> bool:
-        """True if no attempt is running, not even one that Spark has killed."""
+        """Return True if no attempt is still running, including attempts that Spark has killed."""
         return not any(stage.numActiveTasks for stage in self._stages())
 
     def _stages(self) -> "list[SparkStageInfo]":

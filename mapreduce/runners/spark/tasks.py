@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from pyspark import Broadcast
 
 MARK = "\x1e"
-"""Surrounds the text of an error, to find it between the traces of Spark."""
+"""A delimiter around a task's error message, so the driver can find it in Spark's tracebacks."""
 _BATCH_BYTES = 1 << 20
 """Blocks are shuffled and stored in batches of about this size."""
 
@@ -52,7 +52,7 @@ class Common(NamedTuple):
 
     subjob: SubjobSpec
     split_points: dict[str, bytes]
-    """Store key -> the split points of a total order."""
+    """The encoded partition boundaries of a total order, by store key."""
     folder: str
     """The driver's working directory, for relative paths."""
     output: str = ""
@@ -67,7 +67,7 @@ class Blocks(NamedTuple):
 
 
 class Ended(NamedTuple):
-    """A task has succeeded, at the Unix time `at`."""
+    """The result of a successful task, which ended at the Unix time `at`."""
 
     attempt: AttemptId
     result: FullResult
@@ -79,13 +79,17 @@ Record = Blocks | Ended
 
 
 def run_map(common: "Broadcast[Common]", task_spec: TaskSpec) -> Iterator[tuple[int, Record]]:
-    """Run a map task. Yields its blocks, each with its partition, and its result with any."""
+    """Run a map task, and yield `(partition, record)` for its blocks and then for its result.
+
+    The result travels to the driver through an arbitrary partition.
+    """
     with _opened(common.value, task_spec.attempt.task) as attempt:
         ended = attempt.run(task_spec)
         for piece in ended.result.pieces:
             for blocks in attempt.blocks(piece):
                 yield piece.partition, blocks
-    result = msgspec.structs.replace(ended.result, pieces=())  # only Spark has them
+    # Spark holds the shuffle data, so the driver has no use for the list of pieces.
+    result = msgspec.structs.replace(ended.result, pieces=())
     yield task_spec.attempt.task.index, ended._replace(result=result)
 
 
@@ -96,7 +100,7 @@ def run_alone(common: Common, task_spec: Task) -> Ended:
 
 
 def pickled(partitions: int, records: Iterable[tuple[int, Record]]) -> Iterator[bytes]:
-    """Records for Spark's shuffle: alternately a partition and a pickled list."""
+    """Encode records for Spark's shuffle, as alternating partition numbers and pickled lists."""
     from pyspark.serializers import pack_long
 
     for partition, record in records:
@@ -107,8 +111,10 @@ def pickled(partitions: int, records: Iterable[tuple[int, Record]]) -> Iterator[
 def run_reduce(
     common: "Broadcast[Common]", partition: int, records: Iterable[Record]
 ) -> Iterator[Ended]:
-    """Run a reduce task with the blocks among `records`. Yields its result, and the results of map
-    tasks that came with them."""
+    """Run a reduce task on the blocks in `records`, and yield its result.
+
+    The map task results in `records` are passed through first.
+    """
     task = TaskId(common.value.subjob.name, "reduce", partition)
     pieces: set[Piece] = set()
     with _opened(common.value, task) as attempt:
@@ -125,7 +131,7 @@ def run_reduce(
 
 @contextlib.contextmanager
 def _opened(common: Common, task: TaskId) -> Iterator["_Attempt"]:
-    """An attempt with a folder of its own."""
+    """Yield a new attempt with its own temporary folder."""
     with tempfile.TemporaryDirectory(dir=_process_folder(), ignore_cleanup_errors=True) as folder:
         yield _Attempt(common, task, Path(folder))
 
@@ -160,7 +166,7 @@ class _Attempt:
         self._waiting_bytes = 0
 
     def blocks(self, piece: Piece) -> Iterator[Blocks]:
-        """The blocks of a piece that `run` has stored, in batches."""
+        """Yield the blocks of a piece that `run` has stored, in batches."""
         keys = store_keys.block_keys(self.id.task.job, piece)
         size = max(1, _BATCH_BYTES * len(keys) // max(1, piece.size_bytes))
         for start in range(0, len(keys), size):
@@ -168,10 +174,10 @@ class _Attempt:
             yield Blocks(piece, {key: reading.value or b"" for key, reading in found.items()})
 
     def run(self, task_spec: Task) -> Ended:
-        """Run the task. Its error has the text that users see, between `MARK`s."""
+        """Run the task. On failure, raise `RuntimeError` with the message between two `MARK`s."""
         self._flush()
         try:
-            # First, because Spark's paths are relative to the folder where it starts processes.
+            # Resolve side files before changing directory, because Spark's paths are relative.
             subjob = _with_local_files(self._common.subjob)
             with working_in(self._common.folder), masked_output(subjob.spec.env):
                 check_paths(self._common.output, task_spec)
@@ -195,7 +201,7 @@ class _Attempt:
         return handlers.dispatch(host, subjob, task_spec)
 
     def _new_split_points(self) -> dict[str, bytes]:
-        """The split points that this task has computed, if it is the one that does."""
+        """Return the split points that a sampling's reduce task computed; {} for other tasks."""
         if not self._common.subjob.sampling or self.id.task.kind == "map":
             return {}
         key = store_keys.split_points(self._common.subjob.run, self._common.subjob.step)
@@ -213,8 +219,11 @@ def check_paths(output: str, task_spec: Task) -> None:
 
 
 def has_async_mapper(common: Common, task_spec: Task) -> bool:
-    """True if a mapper of the job is async. Calls the functions that return mappers, but maps
-    nothing. If the job's code raises, its tasks will tell of that."""
+    """Return whether any of the job's mappers is async.
+
+    Mapper factories are called, but no record is mapped. Errors of the job's code are
+    ignored here, because its tasks will report them.
+    """
     subjob = _with_local_files(common.subjob)
     with (
         contextlib.suppress(Exception, SystemExit),
@@ -232,7 +241,7 @@ def has_async_mapper(common: Common, task_spec: Task) -> bool:
 
 @functools.cache
 def _process_folder() -> Path:
-    """A folder of this process. Spark deletes it with its own, also if the process was killed."""
+    """Return this process's scratch folder, which Spark deletes even if the process is killed."""
     spark_folder = os.environ["SPARK_LOCAL_DIRS"].partition(",")[0]
     return Path(tempfile.mkdtemp(prefix="mapreduce-", dir=spark_folder))
 
@@ -244,7 +253,7 @@ def _code_loader() -> CodeLoader:
 
 
 def _with_local_files(subjob: SubjobSpec) -> SubjobSpec:
-    """The subjob with the paths of its side files on this machine."""
+    """Return the subjob with the paths that its side files and modules have on this machine."""
     spec = msgspec.structs.replace(
         subjob.spec, files=_fetched(subjob.spec.files), modules=_fetched(subjob.spec.modules)
     )
