@@ -43,7 +43,7 @@ def can_run(spec: JobSpec) -> bool:
 
     Its servers know only their own store, so they can't run a job that names another store.
     """
-    for path in (spec.output, *(given.path for given in spec.inputs)):
+    for path in (spec.output, *(source.path for source in spec.inputs)):
         if "dynamo://" in path or path.startswith(KEYS):
             warn_once(f"jobs that use {path} run on this host alone")
             return False
@@ -100,11 +100,11 @@ def _caller(meeting: Meeting, at_start: Mapping[str, str], is_kept: bool) -> Cal
 
 
 def _for_cluster(spec: JobSpec, caller: Caller) -> JobSpec:
-    def located(given: inputs.InputSpec) -> inputs.InputSpec:
-        if source_of("local", given.path) == "local":  # the path stays, as tasks can see it
-            return replace(given, folder=caller.folder)
-        path = anchored(given.path, caller.folder) if is_url(given.path) else given.path
-        return replace(given, path=path)
+    def located(source: inputs.InputSpec) -> inputs.InputSpec:
+        if source_of("local", source.path) == "local":  # the path stays, as tasks can see it
+            return replace(source, folder=caller.folder)
+        path = anchored(source.path, caller.folder) if is_url(source.path) else source.path
+        return replace(source, path=path)
 
     output = anchored(spec.output, caller.folder)
     return replace(

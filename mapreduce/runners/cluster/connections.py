@@ -38,17 +38,17 @@ def kept(path: LocalPath | None) -> "Connections":
     when they receive no answer, for example because another cluster now has the addresses.
     """
     config = configuration(path)
-    user = os.getpid(), config.path.absolute()
-    found, timer = _kept.get(user, (None, None))
-    if not (found and found.can_serve(config)):
-        found = Connections(config)  # the old ones close when their last result is gone
+    cache_key = os.getpid(), config.path.absolute()
+    connections, timer = _kept.get(cache_key, (None, None))
+    if not (connections and connections.can_serve(config)):
+        connections = Connections(config)  # the old ones close when their last result is gone
     if timer:
         timer.cancel()
-    timer = threading.Timer(KEPT_S, _kept.pop, (user, None))
+    timer = threading.Timer(KEPT_S, _kept.pop, (cache_key, None))
     timer.daemon = True
-    _kept[user] = found, timer
+    _kept[cache_key] = connections, timer
     timer.start()
-    return found
+    return connections
 
 
 def configuration(path: LocalPath | None, key: LocalPath | None = None) -> ClusterConfig:
@@ -151,7 +151,7 @@ class Connections:
         thread = threading.Thread(target=work, daemon=False)
         thread.start()
         self._busy.add(thread)
-        self._busy.difference_update([one for one in list(self._busy) if not one.is_alive()])
+        self._busy.difference_update([other for other in list(self._busy) if not other.is_alive()])
 
     def close(self) -> None:
         if in_a_hub():

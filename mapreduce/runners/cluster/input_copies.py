@@ -74,15 +74,15 @@ def of_job(
     Nothing is uploaded yet. With `first_bytes`, an input is copied only in part if all steps
     that read it have `max_splits`.
     """
-    given = list(dict.fromkeys(one.path for one in spec.inputs if one.path in local))
+    local_paths = list(dict.fromkeys(item.path for item in spec.inputs if item.path in local))
     readings = [
-        Reading([one.path for one in Plan(spec).files(index)], step.max_splits and first_bytes)
+        Reading([item.path for item in Plan(spec).files(index)], step.max_splits and first_bytes)
         for index, step in enumerate(spec.steps)
     ]
-    found = find(store, given, shown, readings)
-    paths = dict(zip(given, found.paths, strict=True))
-    inputs = tuple(replace(one, path=paths.get(one.path, one.path)) for one in spec.inputs)
-    return replace(spec, inputs=inputs), found
+    planned = find(store, local_paths, shown, readings)
+    paths = dict(zip(local_paths, planned.paths, strict=True))
+    inputs = tuple(replace(item, path=paths.get(item.path, item.path)) for item in spec.inputs)
+    return replace(spec, inputs=inputs), planned
 
 
 def find(
@@ -95,7 +95,9 @@ def find(
     """
     groups = local_inputs.groups(local_inputs.among(store, given))
     unnamed = _unnamed_copies(groups, readings or [Reading(given)])
-    digests = _digests([one for one in unnamed.values() if uploads.is_stored(one.missing)], shown)
+    digests = _digests(
+        [copy for copy in unnamed.values() if uploads.is_stored(copy.missing)], shown
+    )
     paths: dict[str, str] = {}
     copies: dict[str, Copy] = {}
     lists: dict[str, bytes] = {}
@@ -117,7 +119,7 @@ def find(
             listing = uploads.as_list(entries)
             paths[text] = f"{uploads.LISTS}/{uploads.digest(listing)}/{folder or ''}".rstrip("/")
             lists[paths[text]] = listing
-    stored = tuple(one for one in copies.values() if uploads.is_stored(one.missing))
+    stored = tuple(copy for copy in copies.values() if uploads.is_stored(copy.missing))
     return Inputs(tuple(paths.get(text, text) for text in given), stored, lists)
 
 
@@ -136,7 +138,7 @@ def _unnamed_copies(
         for (file, version), (start, stop) in zip(versions.items(), ranges, strict=True):
             copy = Copy(file, "", version[0] - (stop - start), version, (start, stop))
             real = real_path(file)
-            copies[real] = max(copies.get(real, copy), copy, key=lambda one: one.size_bytes)
+            copies[real] = max(copies.get(real, copy), copy, key=lambda c: c.size_bytes)
     return copies
 
 
@@ -155,9 +157,9 @@ def upload(store: Store, inputs: Inputs, shown: bool = True) -> list[Copy]:
     uploaded = [copy for copy in inputs.copies if copy.path not in kept]
     if uploaded:
         transfers.upload(store, uploaded, shown)
-    changed = [one for one in uploaded if _version(one.source) != one.version]
-    for one in changed:
-        files.remove(store, one.path, purge=True)
+    changed = [copy for copy in uploaded if _version(copy.source) != copy.version]
+    for copy in changed:
+        files.remove(store, copy.path, purge=True)
     if changed:
         raise RequestError(f"{changed[0].source} changed while it was uploaded; submit it again")
     for path, listing in inputs.lists.items():
@@ -175,7 +177,9 @@ def are_stored(store: Store, inputs: Inputs) -> bool:
 def _stored(store: Store, paths: Iterable[str]) -> dict[str, Manifest]:
     """Return the manifests of the `paths` that exist in the store."""
     readings = store.multi_get(paths)
-    return {path: files.newest(path, one) for path, one in readings.items() if one.values}
+    return {
+        path: files.newest(path, reading) for path, reading in readings.items() if reading.values
+    }
 
 
 def _undamaged(store: Store, stored: Mapping[str, Manifest]) -> dict[str, Manifest]:
@@ -224,12 +228,12 @@ def delete_unused(store: Store, inputs: Iterable[str]) -> int:
     used = set(lists)
     for path in lists:
         with contextlib.suppress(FileMissing, InputMissing):
-            used.update(one.path for one in uploads.read_list(store, path).values())
+            used.update(entry.path for entry in uploads.read_list(store, path).values())
     others = set(inputs) - lists
     unused = [
         path
         for path in files.paths_under(store, uploads.FOLDER)
-        if path not in used and not any(may_read(one, _digest_folder(path)) for one in others)
+        if path not in used and not any(may_read(other, _digest_folder(path)) for other in others)
     ]
     transfers.for_each(lambda path: files.remove(store, path, purge=True), unused)
     return sum(not uploads.is_list(path) for path in unused)

@@ -33,38 +33,38 @@ class Group(NamedTuple):
     """The metadata of each file, under the same names as in `files`."""
 
 
-def among(store: Store, given: Iterable[str]) -> list[str]:
+def among(store: Store, paths: Iterable[str]) -> list[str]:
     """Return the inputs that are on this machine rather than in the store.
 
     Raises `InputMissing` if an input is in neither place, and `RequestError` if it is in both.
     """
     has_files = functools.cache(lambda prefix: any(store.list(prefix, limit=1)))
 
-    def is_in_store(text: str) -> bool:
-        return has_files(_literal_folder(text)) and _is_in(store, text)
+    def is_in_store(path: str) -> bool:
+        return has_files(_literal_folder(path)) and _is_in(store, path)
 
-    return [text for text in given if _is_local(text, is_in_store)]
+    return [path for path in paths if _is_local(path, is_in_store)]
 
 
-def _is_local(given: str, is_in_store: Callable[[str], bool]) -> bool:
+def _is_local(path: str, is_in_store: Callable[[str], bool]) -> bool:
     """Return True for local files, and False for store paths, keys, ranges and URLs."""
-    if is_url(given) or is_scan(given) or given.startswith((KEYS, RANGE)):
+    if is_url(path) or is_scan(path) or path.startswith((KEYS, RANGE)):
         return False
-    if is_open_file(given):
+    if is_open_file(path):
         raise RequestError(
-            f"{given!r} can be read only once: store it first, as in `dynamo put - /input.txt`"
+            f"{path!r} can be read only once: store it first, as in `dynamo put - /input.txt`"
         )
-    is_here = os.path.lexists(given) or any(glob.iglob(given, recursive=True))  # noqa: PTH207
-    is_there = given.startswith("/") and is_in_store(given)
+    is_here = os.path.lexists(path) or any(glob.iglob(path, recursive=True))  # noqa: PTH207
+    is_there = path.startswith("/") and is_in_store(path)
     if is_here and is_there:
         raise RequestError(
-            f"{given!r} is on this machine and in the store: name the local one "
-            f"{os.path.relpath(given)!r}, or the one in the store --input {given}"
+            f"{path!r} is on this machine and in the store: name the local one "
+            f"{os.path.relpath(path)!r}, or the one in the store --input {path}"
         )
     if not is_here and not is_there:
         places = "there is no such local file or folder"
-        rest = "none in the store" if given.startswith("/") else "paths in the store begin with /"
-        raise InputMissing(given, f"{places}, and {rest}")
+        rest = "none in the store" if path.startswith("/") else "paths in the store begin with /"
+        raise InputMissing(path, f"{places}, and {rest}")
     return is_here
 
 
@@ -84,25 +84,27 @@ def _is_in(store: Store, path: str) -> bool:
         return lake_tables.empty_table(StoreSource(store), "store", path) is not None
 
 
-def groups(given: Iterable[str]) -> dict[str, Group]:
+def groups(paths: Iterable[str]) -> dict[str, Group]:
     """Return the files of each input, and warn about hidden files, which are not uploaded."""
     with overlooked.collected() as hidden:
-        found = {text: group(text) for text in given}
-    for text in hidden.warnings(str(file) for one in found.values() for file in one.files.values()):
+        by_input = {text: group(text) for text in paths}
+    for text in hidden.warnings(
+        str(file) for entry in by_input.values() for file in entry.files.values()
+    ):
         log.warning("%s", text)
-    return found
+    return by_input
 
 
-def group(given: str) -> Group:
+def group(path: str) -> Group:
     """Return the files that a job reads if its input is this file, folder or glob."""
-    found = lake_tables.find(LocalSource(), "local", given, 1, is_parquet=True)
+    inputs = lake_tables.find(LocalSource(), "local", path, 1, is_parquet=True)
     # Warn here: tasks can't recognize a table format, because only its data files are uploaded.
-    if found and found[0].table_format:
-        log.warning("%s: %s", given, lake_tables.warning(found[0].table_format))
-    listed = {file.name or Path(given).name: file for file in found}
+    if inputs and inputs[0].table_format:
+        log.warning("%s: %s", path, lake_tables.warning(inputs[0].table_format))
+    listed = {file.name or Path(path).name: file for file in inputs}
     files = {name: Path(file.path) for name, file in listed.items()}
-    if Path(given).is_file():
+    if Path(path).is_file():
         return Group(None, files, listed)
-    folder, _ = split_glob(given, os.path.lexists)
+    folder, _ = split_glob(path, os.path.lexists)
     name = Path(os.path.abspath(folder)).name  # noqa: PTH100  # a link keeps its name
     return Group(name, files, listed)

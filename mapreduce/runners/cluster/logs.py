@@ -153,7 +153,7 @@ def current_keys(store: Store, record: JobRecord, task: str = "") -> Iterator[st
     """
     run = record.run
     (step, _, start) = task.rpartition("/")
-    current = (store_keys.subjob(run, one.step - 1, one.sampling) for one in current_steps(record))
+    current = (store_keys.subjob(run, s.step - 1, s.sampling) for s in current_steps(record))
     for subjob in [f"{run}.{step}"] if step else current:
         keys = store.list(store_keys.logs(subjob) + start)
         yield from (key for key in keys if _is_of(key, run, task))

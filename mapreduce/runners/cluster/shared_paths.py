@@ -34,7 +34,7 @@ def check(meeting: Meeting, spec: JobSpec) -> list[str]:
     def is_unknown(path: Path) -> bool:
         return path not in _shared and meeting.folder not in path.parents
 
-    roots = {_root(one.path): one.path for one in spec.inputs if one.folder}
+    roots = {_root(source.path): source.path for source in spec.inputs if source.folder}
     inputs = {root: path for root, path in roots.items() if is_unknown(root)}
     files = list(filter(None, map(_first_file, inputs.values())))
     needed = {Path.cwd(): f"the current folder {Path.cwd()}"}

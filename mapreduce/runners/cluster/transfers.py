@@ -111,15 +111,15 @@ def upload(store: Store, uploads: Sequence[Upload], shown: bool = True) -> None:
     error. A `_SUCCESS` is stored last, and only if all other files are; the one that it replaces is
     deleted first.
     """
-    folders.check(store, [one.path for one in uploads])
-    check_writable(store, [one.path for one in uploads])
-    outlasting(partial(outputs.remove_outdated, store, [one.path for one in uploads]))
-    others, successes = successes_last(uploads, lambda one: one.path)
+    folders.check(store, [file.path for file in uploads])
+    check_writable(store, [file.path for file in uploads])
+    outlasting(partial(outputs.remove_outdated, store, [file.path for file in uploads]))
+    others, successes = successes_last(uploads, lambda file: file.path)
     done: set[str] = set()
     failed: dict[str, DynamoError] = {}
     fatal: list[DynamoError] = []
 
-    def one(batch: Sequence[Upload], report: Progress) -> None:
+    def store_batch(batch: Sequence[Upload], report: Progress) -> None:
         if fatal:
             failed.update({upload.path: fatal[0] for upload in batch})
             return
@@ -133,8 +133,9 @@ def upload(store: Store, uploads: Sequence[Upload], shown: bool = True) -> None:
 
     title = "1 file up" if len(uploads) == 1 else f"{len(uploads):,} files up"
     for group, is_shown in ((others, shown), (successes, False)):
-        total = sum(one.size_bytes for one in group)
-        transfer(title, total, one, in_batches(group, lambda one: one.size_bytes), is_shown)
+        total = sum(file.size_bytes for file in group)
+        batches = in_batches(group, lambda file: file.size_bytes)
+        transfer(title, total, store_batch, batches, is_shown)
         fatal.extend(failed.values())
     if len(uploads) == len(failed) == 1:
         raise next(iter(failed.values()))
@@ -164,7 +165,7 @@ def blocks_of(
 
 
 def _store_small(store: Store, batch: Sequence[Upload], report: Progress) -> Iterable[str]:
-    contents = {one.path: one.read() for one in batch}
+    contents = {file.path: file.read() for file in batch}
     done: dict[str, object] = {}
 
     def store_the_rest() -> None:
@@ -178,7 +179,7 @@ def _store_small(store: Store, batch: Sequence[Upload], report: Progress) -> Ite
             raise BatchFailed("put", done, dict.fromkeys(rest, error), "files") from error
 
     outlasting(store_the_rest, report)
-    report(sum(one.size_bytes for one in batch))
+    report(sum(file.size_bytes for file in batch))
     return contents.keys()
 
 
@@ -186,16 +187,16 @@ def _store(store: Store, batch: Sequence[Upload], report: Progress) -> Iterable[
     """Upload a batch and return its paths. Raises `BatchFailed` with the paths that failed."""
     if len(batch) > 1:
         return _store_small(store, batch, report)
-    (one,) = batch
-    with one.open() as source:
+    (file,) = batch
+    with file.open() as source:
         try:
             files.write(
                 store,
-                one.path,
+                file.path,
                 source,
                 progress=report,
                 resume=partial(outlasting, report=report),
             )
         except DynamoError as error:
-            raise BatchFailed("put", {}, {one.path: error}, "files") from error
-    return [one.path]
+            raise BatchFailed("put", {}, {file.path: error}, "files") from error
+    return [file.path]

@@ -61,8 +61,8 @@ class FolderStore(Store):
 
     def _swap(self, key: str, version: str, value: bytes | None, options: PutOptions) -> str:
         with self._locked():
-            values, found = self._current(key)
-            if found != version:
+            values, current_version = self._current(key)
+            if current_version != version:
                 raise Conflict(key, {}, len(values))
             self._write(key, value, options)
             if value is None:

@@ -105,9 +105,9 @@ def _check_not_connect(master: str | None, settings: Settings) -> None:
         "this program uses it": "SPARK_CONNECT_MODE_ENABLED" in os.environ,
         "only its client is installed": not hasattr(pyspark, "SparkContext"),
     }
-    if not has_context and (found := [sign for sign, holds in signs.items() if holds]):
+    if not has_context and (reasons := [sign for sign, holds in signs.items() if holds]):
         raise JobError(
-            f"the runner spark does not support Spark Connect ({found[0]}), which has no RDDs: use "
+            f"the runner spark does not support Spark Connect ({reasons[0]}), which has no RDDs: use "
             "a master such as spark://host:7077 or yarn, or start the program with spark-submit"
         )
 
@@ -150,16 +150,18 @@ def _started(spec: JobSpec, master: str | None, settings: Settings) -> "SparkCon
     from pyspark import SparkConf, SparkContext
     from pyspark.errors import PySparkRuntimeError
 
-    given = SparkConf().setAppName(spec.name).setAll(list(settings.items()))
+    requested = SparkConf().setAppName(spec.name).setAll(list(settings.items()))
     if master:
-        given.setMaster(master)
+        requested.setMaster(master)
     # Workers need this package, which the first python3 on the PATH may not have.
     os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
     try:
-        SparkContext._ensure_initialized(conf=given)  # starts Java, which reads Spark's own files
+        SparkContext._ensure_initialized(
+            conf=requested
+        )  # starts Java, which reads Spark's own files
     except PySparkRuntimeError as error:
         raise JobError(_no_java()) from error
-    conf = SparkConf().setAll(given.getAll())
+    conf = SparkConf().setAll(requested.getAll())
     local = _LOCAL.fullmatch(conf.get("spark.master", ""))
     for name, value in _defaults(spec, is_local=bool(local)).items():
         conf.setIfMissing(name, value)
@@ -253,9 +255,9 @@ def check_agrees(spec: JobSpec, conf: "SparkConf") -> None:
 
 def _no_java() -> str:
     java = os.environ.get("JAVA_HOME") or shutil.which("java")
-    found = f"the Java in {java} did not start it" if java else "there is none on this machine"
+    problem = f"the Java in {java} did not start it" if java else "there is none on this machine"
     return (
-        f"Spark needs Java 17 or newer, and {found}: install it, for example with `apt-get install "
+        f"Spark needs Java 17 or newer, and {problem}: install it, for example with `apt-get install "
         "default-jre-headless`, or set JAVA_HOME"
     )
 

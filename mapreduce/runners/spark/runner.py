@@ -202,7 +202,7 @@ class SparkDriver(Driver):
             return SparkJob(spark, stages, lambda: done)
         points_key = store_keys.split_points(self.run.id, subjob.step)
         points = self._store.get(points_key).values
-        for_tasks = {store_keys.split_points(self._id, subjob.step): one for one in points}
+        for_tasks = {store_keys.split_points(self._id, subjob.step): data for data in points}
         subjob_spec = msgspec.structs.replace(
             self.run.subjob_spec(subjob),
             run=self._id,
@@ -228,7 +228,7 @@ class SparkDriver(Driver):
                 ended: list[Ended] = results.collect()
             finally:
                 shared.unpersist()
-            for computed in (one for task in ended for one in task.split_points.values()):
+            for computed in (data for task in ended for data in task.split_points.values()):
                 self._store.put(points_key, computed)
             return ended
 

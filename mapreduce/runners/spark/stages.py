@@ -55,7 +55,8 @@ class SparkStages:
 def _stage(
     total: int, info: "SparkStageInfo | None", started_at: float | None, ended_at: float | None
 ) -> StageStatus:
-    done = total if ended_at else min(total, info.numCompletedTasks) if info else 0
+    completed = min(total, info.numCompletedTasks) if info else 0
+    done = total if ended_at else completed
     running = min(total - done, info.numActiveTasks) if info else 0
     return StageStatus(
         total=total,

@@ -170,8 +170,8 @@ class _Attempt:
         keys = store_keys.block_keys(self.id.task.job, piece)
         size = max(1, _BATCH_BYTES * len(keys) // max(1, piece.size_bytes))
         for start in range(0, len(keys), size):
-            found = self._pieces.multi_get(keys[start : start + size])
-            yield Blocks(piece, {key: reading.value or b"" for key, reading in found.items()})
+            readings = self._pieces.multi_get(keys[start : start + size])
+            yield Blocks(piece, {key: reading.value or b"" for key, reading in readings.items()})
 
     def run(self, task_spec: Task) -> Ended:
         """Run the task. On failure, raise `RuntimeError` with the message between two `MARK`s."""
@@ -186,10 +186,10 @@ class _Attempt:
             tries = self.id.number
             times = "its only attempt" if tries == 1 else f"all {tries} attempts"
             described = describe(error, self._common.subjob.spec.env)
-            told = f"{self.id.task} failed in {times}; the last error:\n{described}"
+            message = f"{self.id.task} failed in {times}; the last error:\n{described}"
             if used := self._meter.usage:
-                told = f"{told.rstrip()}\n{in_words(used)}"
-            raise RuntimeError(MARK.join(["", told.replace(MARK, " "), ""])) from None
+                message = f"{message.rstrip()}\n{in_words(used)}"
+            raise RuntimeError(MARK.join(["", message.replace(MARK, " "), ""])) from None
         return Ended(self.id, result, time.time(), self._new_split_points())
 
     def _run(self, subjob: SubjobSpec, task_spec: Task) -> FullResult:
