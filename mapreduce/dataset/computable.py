@@ -1,15 +1,18 @@
 """The actions of a `Dataset`: the methods that run its job."""
 
+from __future__ import annotations
+
 import functools
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Any, Generic, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, Unpack
 
 from dynamo.store import Store
 from mapreduce.data.formats.contract import Batch, check_pyarrow
 from mapreduce.dataset.base import batch_formats, operations
 from mapreduce.dataset.base.arguments import check_count, check_shard
 from mapreduce.dataset.base.fields import function_of
+from mapreduce.dataset.options import ActionOptions, ToJobOptions, WriteOptions
 from mapreduce.dataset.plan import explanation, inference, sizes, sources
 from mapreduce.dataset.plan.nodes import Apply, Node, Shuffle, Source, Union
 from mapreduce.dataset.running import actions, frames, iteration, taking
@@ -19,10 +22,23 @@ from mapreduce.errors import JobError
 from mapreduce.job import Job, Runner
 from mapreduce.runners.result import RunResult, import_pandas, report, warn
 
+if TYPE_CHECKING:
+    import pandas  # type: ignore[import-untyped]
+    import pyarrow
+
+    from mapreduce.runners.cluster.client import Cluster
+
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 On = Callable[[T], Any] | str | Sequence[str] | None
 """A function of an item, the name of a field, a list of names, or None for the item itself."""
+
+
+def merge_options(
+    runner: object, cluster: object, processes: object, reuse: bool, options: actions.Options
+) -> dict[str, Any]:
+    """Return an action's explicit keyword arguments and its `**options` as one dict."""
+    return {"runner": runner, "cluster": cluster, "processes": processes, "reuse": reuse, **options}
 
 
 class Computable(Generic[T_co]):
@@ -34,7 +50,7 @@ class Computable(Generic[T_co]):
             raise JobError("make a dataset with Dataset.read(path) or Dataset.from_items(items)")
         self._node = node
 
-    def _then(self, *chain: operations.Operation) -> "Computable[Any]":
+    def _then(self, *chain: operations.Operation) -> Computable[Any]:
         return Computable(Apply((self._node,), chain))
 
     def _result(self, options: actions.Options) -> Iterable[Any]:
@@ -46,11 +62,19 @@ class Computable(Generic[T_co]):
     def _persisted(self) -> Any:
         """The result that has exactly these items; None if they need a job."""
         match self._node:
-            case Source(origins=[RunResult() as persisted], runs_with=how) if how:
+            case Source(origins=[RunResult() as persisted], runs_with=run_options) if run_options:
                 return persisted
         return None
 
-    def collect(self, *, runner: Runner | None = None, **options: Any) -> list[T_co]:
+    def collect(
+        self,
+        *,
+        runner: Runner | None = None,
+        cluster: str | os.PathLike[str] | Cluster | None = None,
+        processes: int | None = None,
+        reuse: bool = False,
+        **options: Unpack[ActionOptions],
+    ) -> list[T_co]:
         """Run the job, and return a list of all items.
 
         `runner` is "local", "inline", "cluster" or "spark", as for `Job.run`. The default is
@@ -70,9 +94,19 @@ class Computable(Generic[T_co]):
         or notebook shows its progress, unless `progress=False`. A notebook's bar goes away if the
         action succeeds within five seconds; otherwise a line says how it ended.
         """
-        return list(self._result({"runner": runner, **options}))
+        settings = merge_options(runner, cluster, processes, reuse, options)
+        return list(self._result(settings))
 
-    def take(self, count: int, *, runner: Runner | None = None, **options: Any) -> list[T_co]:
+    def take(
+        self,
+        count: int,
+        *,
+        runner: Runner | None = None,
+        cluster: str | os.PathLike[str] | Cluster | None = None,
+        processes: int | None = None,
+        reuse: bool = False,
+        **options: Unpack[ActionOptions],
+    ) -> list[T_co]:
         """The first `count` items: the same as `collect()[:count]`, with less work. `options` are
         those of `collect`.
 
@@ -96,65 +130,145 @@ class Computable(Generic[T_co]):
         - Of a large local file, only the beginning and the end, which may have its index, are
           uploaded at first. If a task needs bytes in between, `take` uploads more and starts again.
         """
+        settings = merge_options(runner, cluster, processes, reuse, options)
         check_count("count", count, 0)
-        return taking.taken(self._node, count, {"runner": runner, **options})[0]
+        return taking.taken(self._node, count, settings)[0]
 
-    def count(self, *, runner: Runner | None = None, **options: Any) -> int:
+    def count(
+        self,
+        *,
+        runner: Runner | None = None,
+        cluster: str | os.PathLike[str] | Cluster | None = None,
+        processes: int | None = None,
+        reuse: bool = False,
+        **options: Unpack[ActionOptions],
+    ) -> int:
         """The number of items. A persisted dataset knows it without a job. `options` are those of
         `collect`."""
+        settings = merge_options(runner, cluster, processes, reuse, options)
         if (persisted := self._persisted) is not None:
             return len(persisted)
-        return sum(self._then(summaries.CountItems())._result({"runner": runner, **options}))
+        return sum(self._then(summaries.CountItems())._result(settings))
 
-    def sum(self, on: On[T_co] = None, **options: Any) -> Any:
+    def sum(
+        self,
+        on: On[T_co] = None,
+        *,
+        runner: Runner | None = None,
+        cluster: str | os.PathLike[str] | Cluster | None = None,
+        processes: int | None = None,
+        reuse: bool = False,
+        **options: Unpack[ActionOptions],
+    ) -> Any:
         """The sum of the items, of the field `on`, or of the results of the function `on`.
 
         As in `aggregate`, None is left out. The result is None if no value is left. `options` are
         those of `collect`.
         """
-        return self._folded("sum", on, options)
+        settings = merge_options(runner, cluster, processes, reuse, options)
+        return self._folded("sum", on, settings)
 
-    def mean(self, on: On[T_co] = None, **options: Any) -> Any:
+    def mean(
+        self,
+        on: On[T_co] = None,
+        *,
+        runner: Runner | None = None,
+        cluster: str | os.PathLike[str] | Cluster | None = None,
+        processes: int | None = None,
+        reuse: bool = False,
+        **options: Unpack[ActionOptions],
+    ) -> Any:
         """The arithmetic mean, or None if there is no value. `on` and `options` are as for
         `sum`."""
-        return self._folded("mean", on, options)
+        settings = merge_options(runner, cluster, processes, reuse, options)
+        return self._folded("mean", on, settings)
 
-    def min(self, on: On[T_co] = None, **options: Any) -> Any:
+    def min(
+        self,
+        on: On[T_co] = None,
+        *,
+        runner: Runner | None = None,
+        cluster: str | os.PathLike[str] | Cluster | None = None,
+        processes: int | None = None,
+        reuse: bool = False,
+        **options: Unpack[ActionOptions],
+    ) -> Any:
         """The least value, or None if there is none. `on` and `options` are as for `sum`."""
-        return self._folded("min", on, options)
+        settings = merge_options(runner, cluster, processes, reuse, options)
+        return self._folded("min", on, settings)
 
-    def max(self, on: On[T_co] = None, **options: Any) -> Any:
+    def max(
+        self,
+        on: On[T_co] = None,
+        *,
+        runner: Runner | None = None,
+        cluster: str | os.PathLike[str] | Cluster | None = None,
+        processes: int | None = None,
+        reuse: bool = False,
+        **options: Unpack[ActionOptions],
+    ) -> Any:
         """The greatest value, or None if there is none; `top` returns whole items. `on` and
         `options` are as for `sum`."""
-        return self._folded("max", on, options)
+        settings = merge_options(runner, cluster, processes, reuse, options)
+        return self._folded("max", on, settings)
 
     def _folded(self, fold: str, on: On[T_co], options: actions.Options) -> Any:
         before, after = aggregation.operations_for(None, {fold: (function_of(on), fold)})
         last = Shuffle((self._node,), before, after, {"reducers": 1})
         return next((row[fold] for row in Computable(last)._result(options)), None)
 
-    def reduce(self, function: Callable[[T_co, T_co], T_co], **options: Any) -> T_co:
+    def reduce(
+        self,
+        function: Callable[[T_co, T_co], T_co],
+        *,
+        runner: Runner | None = None,
+        cluster: str | os.PathLike[str] | Cluster | None = None,
+        processes: int | None = None,
+        reuse: bool = False,
+        **options: Unpack[ActionOptions],
+    ) -> T_co:
         """The items, reduced to one in their order by an associative function of two. Raises
         `JobError` if there are no items. `options` are those of `collect`."""
-        of_tasks: list[T_co] = self._then(summaries.FoldItems(function)).collect(**options)
-        if not of_tasks:
+        settings = merge_options(runner, cluster, processes, reuse, options)
+        task_results: list[T_co] = self._then(summaries.FoldItems(function)).collect(**settings)
+        if not task_results:
             raise JobError("reduce has no result, because the dataset has no items")
-        return functools.reduce(function, of_tasks)
+        return functools.reduce(function, task_results)
 
-    def show(self, count: int = 20, **options: Any) -> None:
+    def show(
+        self,
+        count: int = 20,
+        *,
+        runner: Runner | None = None,
+        cluster: str | os.PathLike[str] | Cluster | None = None,
+        processes: int | None = None,
+        reuse: bool = False,
+        **options: Unpack[ActionOptions],
+    ) -> None:
         """Print the first `count` items as a table. `options` are those of `collect`."""
-        print(frames.text_of(self.take(count, **options)) or "no items")
+        settings = merge_options(runner, cluster, processes, reuse, options)
+        print(frames.text_of(self.take(count, **settings)) or "no items")
 
-    def schema(self, **options: Any) -> Any:
+    def schema(
+        self,
+        *,
+        runner: Runner | None = None,
+        cluster: str | os.PathLike[str] | Cluster | None = None,
+        processes: int | None = None,
+        reuse: bool = False,
+        **options: Unpack[ActionOptions],
+    ) -> pyarrow.Schema | None:
         """The `pyarrow.Schema` of the first 1,024 rows, or of the first 16 MiB if that is less.
         Without rows it has the known columns, or is None. `options` are those of `collect`."""
+        settings = merge_options(runner, cluster, processes, reuse, options)
         check_pyarrow("schema()")
         schemas = self._then(batches.ToTables(*batches.limits(None)), batches.Schemas())
-        found, result = taking.taken(schemas._node, 1, options)
-        if found:
-            return found[0]
-        if isinstance(self._node, Source | Union):  # files that are read as batches tell nothing
-            _, result = taking.taken(self._node, 1, options)
+        first_schemas, result = taking.taken(schemas._node, 1, settings)
+        if first_schemas:
+            return first_schemas[0]
+        # Empty files report their columns only when they are read as rows, so read them again.
+        if isinstance(self._node, Source | Union):
+            _, result = taking.taken(self._node, 1, settings)
         return frames.table_of_batches(list(result._frames())).schema or None
 
     def __iter__(self) -> Iterator[T_co]:
@@ -169,7 +283,11 @@ class Computable(Generic[T_co]):
         shuffle_seed: int | None = None,
         shard: tuple[int, int] = (0, 1),
         drop_last: bool = False,
-        **options: Any,
+        runner: Runner | None = None,
+        cluster: str | os.PathLike[str] | Cluster | None = None,
+        processes: int | None = None,
+        reuse: bool = False,
+        **options: Unpack[ActionOptions],
     ) -> Iterator[Any]:
         """Run the job, and iterate over its items in batches of `size`; only the last may be
         smaller. A thread prepares the next batches meanwhile.
@@ -181,29 +299,49 @@ class Computable(Generic[T_co]):
         - `drop_last` leaves out the smaller batch, and gives all shards the same number of batches.
         - `options` are those of `collect`.
         """
+        settings = merge_options(runner, cluster, processes, reuse, options)
         check_count("size", size, 1)
         check_shard(shard)
         batch_formats.check("iter_batches", format)
         batching = iteration.Batching(size, shuffle_seed, *shard, drop_last)
         if format == "list":
-            return iteration.prefetched(batching.of_items(self._persisted or self._result(options)))
-        tables = self._then(batches.ToTables(*batches.limits(None)))._result(options)
-        in_pandas = options.get("times") == "pandas"
+            return iteration.prefetched(
+                batching.of_items(self._persisted or self._result(settings))
+            )
+        tables = self._then(batches.ToTables(*batches.limits(None)))._result(settings)
+        in_pandas = settings.get("times") == "pandas"
         return iteration.prefetched(batching.of_tables(tables, format, in_pandas=in_pandas))
 
     def to_pandas(
-        self, columns: Iterable[str] | None = None, *, runner: Runner | None = None, **options: Any
-    ) -> Any:
+        self,
+        columns: Iterable[str] | None = None,
+        *,
+        runner: Runner | None = None,
+        cluster: str | os.PathLike[str] | Cluster | None = None,
+        processes: int | None = None,
+        reuse: bool = False,
+        **options: Unpack[ActionOptions],
+    ) -> pandas.DataFrame:
         """The items as the rows of a DataFrame. `columns` names the fields of tuples, or selects
         those of dicts. `options` are those of `collect`."""
+        settings = merge_options(runner, cluster, processes, reuse, options)
         import_pandas()
-        return frames.frame_of_batches(self._batches({"runner": runner, **options}), columns)
+        return frames.frame_of_batches(self._batches(settings), columns)
 
-    def to_arrow(self, *, runner: Runner | None = None, **options: Any) -> Any:
+    def to_arrow(
+        self,
+        *,
+        runner: Runner | None = None,
+        cluster: str | os.PathLike[str] | Cluster | None = None,
+        processes: int | None = None,
+        reuse: bool = False,
+        **options: Unpack[ActionOptions],
+    ) -> pyarrow.Table:
         """The items as the rows of a `pyarrow.Table`, whose columns keep their types. `options` are
         those of `collect`."""
+        settings = merge_options(runner, cluster, processes, reuse, options)
         check_pyarrow("to_arrow()")
-        return frames.table_of_batches(self._batches({"runner": runner, **options}))
+        return frames.table_of_batches(self._batches(settings))
 
     def _batches(self, options: actions.Options) -> list[Batch]:
         result = actions.compute(self._node, options, None, actions.WITH_TABLES)
@@ -222,7 +360,10 @@ class Computable(Generic[T_co]):
         append: bool = False,
         rejects: bool = False,
         runner: Runner | None = None,
-        **options: Any,
+        cluster: str | os.PathLike[str] | Cluster | None = None,
+        processes: int | None = None,
+        reuse: bool = False,
+        **options: Unpack[WriteOptions],
     ) -> RunResult:
         """Write the items into the folder `output`, or pairs as keys of the store to "keys:PREFIX".
         Returns the job's result, which reads the items back from the files.
@@ -247,21 +388,31 @@ class Computable(Generic[T_co]):
           earlier jobs stay.
         - `options` are those of `collect`, and `merged` as for `Job`.
         """
-        options |= {"files": files, "file_size": file_size}
-        options |= {"overwrite": overwrite, "append": append, "rejects": rejects}
+        settings = merge_options(runner, cluster, processes, reuse, options)
+        settings |= {"files": files, "file_size": file_size}
+        settings |= {"overwrite": overwrite, "append": append, "rejects": rejects}
         if partition_by:
-            options["partition_by"] = partition_by
+            settings["partition_by"] = partition_by
         if not (path := os.fspath(output)):
             raise JobError("write needs the name of a folder")
-        result = actions.compute(self._node, {"runner": runner, **options}, path, format)
+        result = actions.compute(self._node, settings, path, format)
         warn(result)
         return result
 
-    def explain(self, *, runner: Runner | None = None, **options: Any) -> None:
+    def explain(
+        self,
+        *,
+        runner: Runner | None = None,
+        cluster: str | os.PathLike[str] | Cluster | None = None,
+        processes: int | None = None,
+        reuse: bool = False,
+        **options: Unpack[ActionOptions],
+    ) -> None:
         """Print the steps that an action would run with these `options`, which are those of
         `collect`. [tables] and [rows] mark where items begin to travel as such, for an action
         that takes tables, such as `to_pandas` or a `write` of Parquet."""
-        print(actions.explained(self._node, {"runner": runner, **options}))
+        settings = merge_options(runner, cluster, processes, reuse, options)
+        print(actions.explained(self._node, settings))
 
     def to_job(
         self,
@@ -270,7 +421,7 @@ class Computable(Generic[T_co]):
         output: str = "",
         format: str | None = None,
         small_sides: sizes.SmallSides | None = None,
-        **options: Any,
+        **options: Unpack[ToJobOptions],
     ) -> Job:
         """The `Job` that `write` would run, for a job file or for `Cluster.submit`. `options` are
         those of `write`, except `runner`, `processes`, `cluster` and `progress`.
@@ -303,5 +454,6 @@ class Computable(Generic[T_co]):
         return {inference.OPTION: types} if types else {}
 
     def __repr__(self) -> str:
-        job = self.to_job(format=actions.WITH_TABLES, _inferred_types=inference.NO_TYPES)
+        no_inference: dict[str, Any] = {inference.OPTION: inference.NO_TYPES}
+        job = self.to_job(format=actions.WITH_TABLES, **no_inference)
         return f"<Dataset>\n{explanation.explain(job)}"

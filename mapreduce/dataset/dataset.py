@@ -15,7 +15,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from typing import Any, Literal, Never, TypeVar, get_args, overload
+from typing import TYPE_CHECKING, Any, Literal, Never, TypeVar, Unpack, get_args, overload
 
 from mapreduce.api import JOB_INPUTS, Items, Result
 from mapreduce.data import formats
@@ -34,7 +34,8 @@ from mapreduce.dataset.base.arguments import (
 from mapreduce.dataset.base.fields import function_of, names_in
 from mapreduce.dataset.base.operations import Operation, label_of
 from mapreduce.dataset.base.retries import ErrorPolicy, OnError, error_policy
-from mapreduce.dataset.computable import Computable, On, T_co
+from mapreduce.dataset.computable import Computable, On, T_co, merge_options
+from mapreduce.dataset.options import ActionOptions, AsyncNeeds, ResourceNeeds
 from mapreduce.dataset.plan import layout, row_joins, sources
 from mapreduce.dataset.plan.nodes import Apply, Join, Node, Placed, Shuffle, Source, Union
 from mapreduce.dataset.running import actions, frames
@@ -60,6 +61,11 @@ from mapreduce.engine.plan.options import CONCURRENCY, check_range
 from mapreduce.engine.usercode.awaiting import is_async
 from mapreduce.errors import JobError
 from mapreduce.job import Runner
+
+if TYPE_CHECKING:
+    import pandas  # type: ignore[import-untyped]
+
+    from mapreduce.runners.cluster.client import Cluster
 
 K = TypeVar("K")
 U = TypeVar("U")
@@ -155,9 +161,10 @@ class Dataset(Computable[T_co]):
         check_read_options(paths, format, infer_types, unknown)
         if format is not None:
             formats.reading(sources.with_header(format))
-        if wrong := [one for one in paths if not isinstance(one, str | os.PathLike | Result)]:
+        wrong = [path for path in paths if not isinstance(path, str | os.PathLike | Result)]
+        if wrong:
             raise JobError(f"read takes paths, not {wrong[0]!r:.80}: for a list write read(*paths)")
-        origins = tuple(one if isinstance(one, Result) else os.fspath(one) for one in paths)
+        origins = tuple(path if isinstance(path, Result) else os.fspath(path) for path in paths)
         unique = tuple(dict.fromkeys(origins)) or (JOB_INPUTS,)
         check_choice("on_error", on_error, ("fail", "reject"))
         rejects = on_error == "reject"
@@ -192,7 +199,9 @@ class Dataset(Computable[T_co]):
         return Dataset(Source((), (Items(items, per_task=per_task),)))
 
     @staticmethod
-    def from_pandas(frame: Any, *, per_task: int | None = None) -> Dataset[dict[str, Any]]:
+    def from_pandas(
+        frame: pandas.DataFrame, *, per_task: int | None = None
+    ) -> Dataset[dict[str, Any]]:
         """The rows of a DataFrame as dicts, with the named levels of its index. Missing values are
         None. For `per_task` see `from_items`."""
         items = Items(frames.rows_of(frame), per_task=per_task)
@@ -234,7 +243,10 @@ class Dataset(Computable[T_co]):
         per_task: int | None = ...,
         retries: int = ...,
         on_error: OnError = ...,
-        **needs: Any,
+        cpus: int | None = ...,
+        memory: int | str | None = ...,
+        gpus: int | None = ...,
+        **needs: Unpack[AsyncNeeds],
     ) -> Dataset[U]: ...
 
     @overload
@@ -245,7 +257,10 @@ class Dataset(Computable[T_co]):
         per_task: int | None = ...,
         retries: int = ...,
         on_error: OnError = ...,
-        **needs: Any,
+        cpus: int | None = ...,
+        memory: int | str | None = ...,
+        gpus: int | None = ...,
+        **needs: Unpack[AsyncNeeds],
     ) -> Dataset[U]: ...
 
     def map(
@@ -255,15 +270,19 @@ class Dataset(Computable[T_co]):
         per_task: int | None = None,
         retries: int = 0,
         on_error: OnError = "fail",
-        **needs: Any,
+        cpus: int | None = None,
+        memory: int | str | None = None,
+        gpus: int | None = None,
+        **needs: Unpack[AsyncNeeds],
     ) -> Dataset[Any]:
         """The result of `function` for each item.
 
         For `per_task`, `retries`, `on_error`, and the `needs` `cpus`, `memory`, `gpus` and
         `concurrency`, see `Dataset`.
         """
+        resources = {"cpus": cpus, "memory": memory, "gpus": gpus, **needs}
         policy = error_policy(retries, on_error)
-        return self._call(functions.Map, function, policy, per_task, needs)
+        return self._call(functions.Map, function, policy, per_task, resources)
 
     def flat_map(
         self,
@@ -272,15 +291,19 @@ class Dataset(Computable[T_co]):
         per_task: int | None = None,
         retries: int = 0,
         on_error: OnError = "fail",
-        **needs: Any,
+        cpus: int | None = None,
+        memory: int | str | None = None,
+        gpus: int | None = None,
+        **needs: Unpack[AsyncNeeds],
     ) -> Dataset[U]:
         """All items that `function` returns or yields for each item.
 
         For `per_task`, `retries`, `on_error`, and the `needs` `cpus`, `memory`, `gpus` and
         `concurrency`, see `Dataset`.
         """
+        resources = {"cpus": cpus, "memory": memory, "gpus": gpus, **needs}
         policy = error_policy(retries, on_error)
-        return self._call(functions.FlatMap, function, policy, per_task, needs)
+        return self._call(functions.FlatMap, function, policy, per_task, resources)
 
     def filter(
         self,
@@ -290,7 +313,10 @@ class Dataset(Computable[T_co]):
         per_task: int | None = None,
         retries: int = 0,
         on_error: OnError = "fail",
-        **needs: Any,
+        cpus: int | None = None,
+        memory: int | str | None = None,
+        gpus: int | None = None,
+        **needs: Unpack[AsyncNeeds],
     ) -> Dataset[T_co]:
         """The items for which a function returns a true value, or a condition in SQL is true.
 
@@ -305,6 +331,7 @@ class Dataset(Computable[T_co]):
         For `per_task`, `retries`, `on_error`, and the `needs` `cpus`, `memory`, `gpus` and
         `concurrency`, see `Dataset`.
         """
+        resources = {"cpus": cpus, "memory": memory, "gpus": gpus, **needs}
         policy = error_policy(retries, on_error)
         if policy and (isinstance(function, str) or conditions.is_expression(function)):
             raise JobError(
@@ -313,13 +340,13 @@ class Dataset(Computable[T_co]):
             )
         if isinstance(function, str):
             return self._apply(
-                sql_verbs.filtering(function, values), per_task=per_task, needs=needs
+                sql_verbs.filtering(function, values), per_task=per_task, needs=resources
             )
         if values is not None:
             raise JobError('values is for a condition in SQL, such as "town = $town"')
         if conditions.is_expression(function):
-            return self._apply(conditions.Where(function), per_task=per_task, needs=needs)
-        return self._call(functions.Filter, function, policy, per_task, needs)
+            return self._apply(conditions.Where(function), per_task=per_task, needs=resources)
+        return self._call(functions.Filter, function, policy, per_task, resources)
 
     @overload
     def map_values(
@@ -329,7 +356,10 @@ class Dataset(Computable[T_co]):
         per_task: int | None = ...,
         retries: int = ...,
         on_error: OnError = ...,
-        **needs: Any,
+        cpus: int | None = ...,
+        memory: int | str | None = ...,
+        gpus: int | None = ...,
+        **needs: Unpack[AsyncNeeds],
     ) -> Dataset[tuple[K, U]]: ...
 
     @overload
@@ -340,7 +370,10 @@ class Dataset(Computable[T_co]):
         per_task: int | None = ...,
         retries: int = ...,
         on_error: OnError = ...,
-        **needs: Any,
+        cpus: int | None = ...,
+        memory: int | str | None = ...,
+        gpus: int | None = ...,
+        **needs: Unpack[AsyncNeeds],
     ) -> Dataset[tuple[K, U]]: ...
 
     def map_values(
@@ -350,15 +383,19 @@ class Dataset(Computable[T_co]):
         per_task: int | None = None,
         retries: int = 0,
         on_error: OnError = "fail",
-        **needs: Any,
+        cpus: int | None = None,
+        memory: int | str | None = None,
+        gpus: int | None = None,
+        **needs: Unpack[AsyncNeeds],
     ) -> Dataset[Any]:
         """For a dataset of pairs: each key with the result of `function` for its value.
 
         For `per_task`, `retries`, `on_error`, and the `needs` `cpus`, `memory`, `gpus` and
         `concurrency`, see `Dataset`.
         """
+        resources = {"cpus": cpus, "memory": memory, "gpus": gpus, **needs}
         policy = error_policy(retries, on_error)
-        return self._call(functions.MapValues, function, policy, per_task, needs)
+        return self._call(functions.MapValues, function, policy, per_task, resources)
 
     @overload
     def map_batches(
@@ -370,7 +407,10 @@ class Dataset(Computable[T_co]):
         per_task: int | None = ...,
         retries: int = ...,
         on_error: OnError = ...,
-        **needs: Any,
+        cpus: int | None = ...,
+        memory: int | str | None = ...,
+        gpus: int | None = ...,
+        **needs: Unpack[AsyncNeeds],
     ) -> Dataset[U]: ...
 
     @overload
@@ -383,7 +423,10 @@ class Dataset(Computable[T_co]):
         per_task: int | None = ...,
         retries: int = ...,
         on_error: OnError = ...,
-        **needs: Any,
+        cpus: int | None = ...,
+        memory: int | str | None = ...,
+        gpus: int | None = ...,
+        **needs: Unpack[AsyncNeeds],
     ) -> Dataset[dict[str, Any]]: ...
 
     def map_batches(
@@ -395,7 +438,10 @@ class Dataset(Computable[T_co]):
         per_task: int | None = None,
         retries: int = 0,
         on_error: OnError = "fail",
-        **needs: Any,
+        cpus: int | None = None,
+        memory: int | str | None = None,
+        gpus: int | None = None,
+        **needs: Unpack[AsyncNeeds],
     ) -> Dataset[Any]:
         """All items that `function` returns for batches of items. If it returns a table, the rows
         are the items.
@@ -416,6 +462,7 @@ class Dataset(Computable[T_co]):
         [1, 5, 4]
         """
         function = instances.function_of(function)
+        resources = {"cpus": cpus, "memory": memory, "gpus": gpus, **needs}
         policy = error_policy(retries, on_error)
         if size is not None:
             check_count("size", size, 1)
@@ -428,11 +475,13 @@ class Dataset(Computable[T_co]):
         batch_formats.check("map_batches", format)
         if format == "list":
             return self._call(
-                batches.MapLists, function, policy, per_task, needs, size, budget_bytes
+                batches.MapLists, function, policy, per_task, resources, size, budget_bytes
             )
         on_tables = batches.MapTables(function, size, format, policy=policy)
         to_tables = batches.ToTables(size, budget_bytes)
-        return self._apply(to_tables, on_tables, batches.ToRows(), per_task=per_task, needs=needs)
+        return self._apply(
+            to_tables, on_tables, batches.ToRows(), per_task=per_task, needs=resources
+        )
 
     def with_columns(
         self, columns: Mapping[str, str], *, values: Mapping[str, Any] | None = None
@@ -481,7 +530,7 @@ class Dataset(Computable[T_co]):
         """
         bounds = bounds_of(fractions)
         depth = self._node.depth
-        return [self._apply(chance.Part(bounds, at, seed, depth)) for at, _ in enumerate(fractions)]
+        return [self._apply(chance.Part(bounds, i, seed, depth)) for i, _ in enumerate(fractions)]
 
     def union(self, *others: Dataset[U]) -> Dataset[T_co | U]:
         """The items of this dataset, then those of the others."""
@@ -564,7 +613,7 @@ class Dataset(Computable[T_co]):
         format: Literal["list"] | batch_formats.TableFormat = ...,
         reducers: Reducers = ...,
         per_task: int | None = ...,
-        **needs: Any,
+        **needs: Unpack[ResourceNeeds],
     ) -> Dataset[Any]: ...
 
     def map_groups(
@@ -576,7 +625,7 @@ class Dataset(Computable[T_co]):
         format: str = "list",
         reducers: Reducers = "auto",
         per_task: int | None = None,
-        **needs: Any,
+        **needs: Unpack[ResourceNeeds],
     ) -> Dataset[Any]:
         """All items that `function(key, group)` returns or yields, called once for each group.
 
@@ -601,7 +650,7 @@ class Dataset(Computable[T_co]):
         or a function of the value.
         """
         if by is not None:
-            return self._map_whole_groups(function, by, sort, format, reducers, per_task, needs)
+            return self._map_whole_groups(function, by, sort, format, reducers, per_task, {**needs})
         if needs or per_task is not None or format != "list":
             option = next(iter(needs), "format" if per_task is None else "per_task")
             raise JobError(f'map_groups takes no {option} for pairs: group rows, as with by="shop"')
@@ -689,9 +738,9 @@ class Dataset(Computable[T_co]):
         """The first of all equal items, which may be dicts. With `key`, the first of all items with
         equal keys."""
         if key is None:
-            ones = rows.DistinctKeys()
+            keys = rows.DistinctKeys()
             items = rows.DistinctItems()
-            return self._shuffle(ones, items, combiner=rows.first_of, reducers=reducers)
+            return self._shuffle(keys, items, combiner=rows.first_of, reducers=reducers)
         before = keying.FirstBy("distinct", function_of(key))
         after = groups.FirstValues()
         return self._shuffle(before, after, combiner=groups.KeepFirst, reducers=reducers)
@@ -738,15 +787,15 @@ class Dataset(Computable[T_co]):
     def top(self, count: int, key: On[T_co] = None) -> Dataset[T_co]:
         """The `count` largest items, by themselves or by `key`, the largest first."""
         check_count("count", count, 0)
-        return self._in_each_task_and_then_in_one(summaries.Top(count, function_of(key)))
+        return self._choose_globally(summaries.Top(count, function_of(key)))
 
     def limit(self, count: int) -> Dataset[T_co]:
         """The first `count` items. Each task computes up to `count` items, so the action `take` is
         cheaper if you only want to look at them."""
         check_count("count", count, 0)
-        return self._in_each_task_and_then_in_one(summaries.First(count))
+        return self._choose_globally(summaries.First(count))
 
-    def _in_each_task_and_then_in_one(self, choose: Operation) -> Dataset[T_co]:
+    def _choose_globally(self, choose: Operation) -> Dataset[T_co]:
         chosen = self._apply(choose)._shuffle(keying.OneKey(), groups.AllValues(), reducers=1)
         return chosen._apply(choose)
 
@@ -915,14 +964,23 @@ class Dataset(Computable[T_co]):
         check_reducers(options["reducers"])
         return Dataset(Shuffle((self._node,), before, after, options))
 
-    def persist(self, *, runner: Runner | None = None, **options: Any) -> Dataset[T_co]:
+    def persist(
+        self,
+        *,
+        runner: Runner | None = None,
+        cluster: str | os.PathLike[str] | Cluster | None = None,
+        processes: int | None = None,
+        reuse: bool = False,
+        **options: Unpack[ActionOptions],
+    ) -> Dataset[T_co]:
         """Compute the items now, and return a dataset that reads them. Use it for a dataset that
         several actions need.
 
         The temporary files are deleted when no dataset needs them any more. Later actions use the
         same `runner` by default. `options` are those of `collect`.
         """
-        return Dataset(actions.persisted(self._node, {"runner": runner, **options}))
+        settings = merge_options(runner, cluster, processes, reuse, options)
+        return Dataset(actions.persisted(self._node, settings))
 
 
 def _node_of(other: object) -> Node:

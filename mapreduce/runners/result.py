@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextvars import ContextVar
 from pathlib import Path
-from typing import Any, overload
+from typing import TYPE_CHECKING, Any, overload
 
 import msgspec
 
@@ -29,6 +29,9 @@ from mapreduce.features.own_modules import OWN_MODULES
 from mapreduce.features.report.summary import SkippedRecord, Summary
 from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.terminal import safe_name
+
+if TYPE_CHECKING:
+    import pandas  # type: ignore[import-untyped]
 
 FILES_SHOWN = 3
 ROWS_SHOWN = 10
@@ -102,7 +105,7 @@ class RunResult:
         """With `profile=True`, the lines of the job's code that took the most time."""
         return list(self._summary.profile)
 
-    def to_pandas(self) -> Any:
+    def to_pandas(self) -> "pandas.DataFrame":
         """The pairs as a `pandas.DataFrame` with the columns "key" and "value". Raises `JobError`
         if pandas is not installed."""
         pairs = [one if type(one) is tuple and len(one) == 2 else (None, one) for one in self]
