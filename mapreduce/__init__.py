@@ -1,7 +1,8 @@
 """MapReduce in Python: on this machine, on a cluster or on Spark.
 
-Write a pipeline with `Dataset`, or mappers and reducers for a `Job`. `Cluster` starts and controls
-jobs on a cluster. docs/guides/getting-started.md is the tutorial.
+Write a pipeline with `Dataset`, or mappers and reducers for a `Job`. `Cluster` starts and
+controls jobs on a cluster. docs/guides/getting-started.md is the tutorial. To read the source,
+begin with job.py.
 """
 
 from importlib import import_module
@@ -88,7 +89,7 @@ _MODULES = {
 
 
 def __getattr__(name: str) -> Any:
-    # Every command and every process of a cluster imports this package, and needs little of it.
+    # Import names lazily, because every command and server imports this package but uses little.
     if name not in _MODULES:
         return _import_old_attribute(__name__, name)
     value = globals()[name] = getattr(import_module(f"{__name__}.{_MODULES[name]}"), name)

@@ -1,4 +1,4 @@
-"""`python -m mapreduce` is the command `mapreduce`."""
+"""The entry point that lets `python -m mapreduce` run the `mapreduce` command."""
 
 from dynamo.cli.mapreduce import main
 

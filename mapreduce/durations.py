@@ -1,10 +1,12 @@
-"""Lengths of time as people read them."""
+"""Formatting of durations for users."""
 
 
 def duration(seconds: float | None) -> str:
-    """
-    >>> duration(0.123), duration(75), duration(None)
-    ('0.12 s', '1 min 15 s', '-')
+    """Format a number of seconds for display, or return "-" for None.
+
+    Examples:
+        >>> duration(0.123), duration(75), duration(None)
+        ('0.12 s', '1 min 15 s', '-')
     """
     if seconds is None:
         return "-"

@@ -1,4 +1,4 @@
-"""The public errors of MapReduce, by who has to act.
+"""The public errors of MapReduce. `JobError` and its subclasses are for the user to fix.
 
 DynamoError
 ├── RequestError
@@ -53,14 +53,14 @@ _PUBLIC = [
     "SourceError",
     "TermOver",
 ]
-"""Not `__all__`, which would take names away from programs that `import *`."""
+"""The public names. This is not `__all__`, so that `import *` still imports the other names."""
 
 TRACEBACK = "Traceback (most recent call last):"
 NO_MODULE = (
     "if this is your own module, send it with the job: --module PATH, with its file or its "
     "package's folder, or in Python Job(modules=[PATH]); else install it where tasks run"
 )
-"""The remedy for a module that user code imports and that is missing."""
+"""The advice in the error for a module that user code imports but a task can't find."""
 
 
 class JobError(RequestError):
@@ -76,11 +76,11 @@ class InputMissing(JobError):
 
 
 class InputChanged(JobError):
-    """An input is not what it was when the job was planned."""
+    """An input was changed after the job was planned."""
 
 
 class NotUploaded(JobError):
-    """A task has read up to bytes that the excerpt of a local input lacks."""
+    """A task read beyond the part of a local input that was uploaded for `Dataset.take`."""
 
 
 class OutputExists(JobError):
@@ -107,8 +107,11 @@ class SourceError(JobError):
 
 
 class ProgramFailed(JobError):
-    """An executable of the job could not be started, or failed. `status` is its exit status, the
-    negative number of the signal that ended it, or None if it did not run."""
+    """An executable of the job could not be started, or failed.
+
+    `status` is its exit status, the negated number of the signal that ended it, or None if it
+    did not run.
+    """
 
     def __init__(self, message: str, status: int | None = None) -> None:
         super().__init__(message)
@@ -125,9 +128,9 @@ class BadPair(BadRecord):
     is_current = True
     """Internal: False if the pair may come from an earlier record than the current one."""
     is_about: Callable[[Any], bool] | None = None
-    """Internal: returns True for a value from user code that causes this error."""
+    """Internal: a predicate that recognizes which value from user code caused this error."""
     output = ""
-    """Internal: the named output of the pair, or ""."""
+    """Internal: the named output that the pair was written to, or "" for the main output."""
 
     def late(self, is_about: Callable[[Any], bool] | None = None) -> Self:
         """Internal: mark the error as detected after other records were mapped."""
@@ -152,7 +155,10 @@ class NotAPair(BadPair):
 
 
 class NotLeader(DynamoError):
-    """The master `name` is not the leader. `leader` and `address` are the leader's, if known."""
+    """The master `name` is not the leader.
+
+    `leader` and `address` are the leader's name and address, or "" if they are unknown.
+    """
 
     def __init__(self, name: str, leader: str = "", address: str = "") -> None:
         remedy = f"master {leader} is: ask it at {address}" if leader else "no master is yet"
@@ -162,7 +168,7 @@ class NotLeader(DynamoError):
 
 
 class TermOver(DynamoError):
-    """An action of a master in `term` was refused, as another master has become leader."""
+    """A master's action was refused because its `term` as leader has ended."""
 
     def __init__(self, term: int) -> None:
         super().__init__(f"term {term} has ended: another master is the leader")
@@ -186,12 +192,13 @@ class JobFailed(DynamoError):
     def traceback(self) -> str:
         """The traceback of user code in the task, or "" if user code did not fail.
 
-        >>> error = "map-00003 failed in its only attempt; the last error:\\n"
-        >>> error += "Traceback (most recent call last):\\n  ...\\nValueError: my own"
-        >>> print(JobFailed("wc", "failed", error).traceback)
-        Traceback (most recent call last):
-          ...
-        ValueError: my own
+        Examples:
+            >>> error = "map-00003 failed in its only attempt; the last error:\\n"
+            >>> error += "Traceback (most recent call last):\\n  ...\\nValueError: my own"
+            >>> print(JobFailed("wc", "failed", error).traceback)
+            Traceback (most recent call last):
+              ...
+            ValueError: my own
         """
         _, head, rest = self.error.partition(TRACEBACK)
         return head + rest
@@ -221,7 +228,7 @@ class PieceLost(DynamoError):
         )
         self.map_index = map_index
         self.map_indexes = {map_index}
-        """Internal: all map tasks whose pieces the reduce task misses."""
+        """Internal: all map tasks whose pieces the reduce task could not read."""
 
 
 class ParameterMissing(KeyError):
@@ -237,17 +244,20 @@ class ParameterMissing(KeyError):
 
 
 def is_pair(value: Any) -> bool:
-    """True for a tuple or list of two."""
+    """Return True for a tuple or list of length two."""
     return isinstance(value, tuple | list) and len(value) == 2
 
 
 def raised_by(function: object, error: Exception, at: str = "") -> Exception:
-    """Add a note to an error of a user's function, which names the function and, with `at`, its
-    arguments. An error that has such a note is returned unchanged.
+    """Add a note that names the user's function to an error, and return the error to raise.
 
-    >>> error = raised_by(len, TypeError("no"), ", for the key 'a'")
-    >>> print(error, *error.__notes__, sep=", ")
-    no, in len, for the key 'a'
+    `at` is appended to the note, to describe the arguments. An error that already has such a
+    note receives no second note. A `StopIteration` is replaced by a `RuntimeError`.
+
+    Examples:
+        >>> error = raised_by(len, TypeError("no"), ", for the key 'a'")
+        >>> print(error, *error.__notes__, sep=", ")
+        no, in len, for the key 'a'
     """
     if isinstance(error, StopIteration):
         error = stopped(error)
@@ -257,8 +267,10 @@ def raised_by(function: object, error: Exception, at: str = "") -> Exception:
 
 
 def stopped(error: StopIteration) -> RuntimeError:
-    """Convert a StopIteration of user code to a RuntimeError, as Python does in generators (PEP
-    479). Otherwise loops over its results would take it for the end of the data."""
+    """Convert a `StopIteration` from user code to a `RuntimeError`, as generators do (PEP 479).
+
+    Otherwise a loop over the code's results would mistake the error for the end of the data.
+    """
     *_, (frame, _) = traceback.walk_tb(error.__traceback__)
     message = (
         f"{frame.f_code.co_qualname} raised StopIteration, which only ends iterators: give next() "
@@ -268,12 +280,12 @@ def stopped(error: StopIteration) -> RuntimeError:
 
 
 def is_placed(error: BaseException) -> bool:
-    """True if a note says where in the user's code an error was raised."""
+    """Return True if the error has a note that says where in the user's code it was raised."""
     return any(note.startswith("in ") for note in getattr(error, "__notes__", ()))
 
 
 def place_of(function: object) -> str:
-    """The name, file and line of a user's function, for messages."""
+    """Return the name, file and line of a user's function, for use in messages."""
     while isinstance(function, functools.partial) or hasattr(function, "__wrapped__"):
         function = getattr(function, "__wrapped__", None) or cast(Any, function).func
     code = getattr(function, "__code__", None)

@@ -1,5 +1,7 @@
-"""`Job`: steps, inputs and outputs as a value, and the ways to run it. This module imports the
-runners, so no task process imports it."""
+"""`Job`, which describes a job's steps, inputs and outputs, and runs it.
+
+Task processes don't import this module, because it imports the runners.
+"""
 
 import copy
 import dataclasses
@@ -65,80 +67,74 @@ _DEFAULT = JobOptions()
 class Job:
     """A MapReduce job. It only describes the work, so it can be run any number of times.
 
-    >>> import tempfile, pathlib, operator
-    >>> from mapreduce import Job, Mapper, Reducer
-    >>> class Words(Mapper):
-    ...     def map(self, key, value):
-    ...         return [(word, 1) for word in value.split()]
-    >>> class Sum(Reducer):
-    ...     def reduce(self, key, values):
-    ...         yield key, sum(values)
-    >>> with tempfile.TemporaryDirectory() as folder:
-    ...     book = pathlib.Path(folder, "book.txt")
-    ...     _ = book.write_text("to be or\\nnot to be\\n")
-    ...     job = Job("wc", mapper=Words, reducer=Sum, combiner=operator.add)
-    ...     list(job.run(book, runner="inline"))
-    [('be', 2), ('not', 1), ('or', 1), ('to', 2)]
+    For a job with one step, pass the arguments of `Step` to the job itself; None stands for the
+    default of `Step`. For several steps, pass `steps`.
 
-    A job has either several `steps` or one. Each of several steps reads the one before, or the
-    inputs that it names, and the last writes the output. For a single step, give the arguments of
-    `Step` to the job itself: `mapper`, `reducer`, `combiner`, `reducers`, `partitioner`, `do_hash`,
-    `sort_key`, `group_key`, `sort_values`, `descending`, `total_order`, `concurrency`, `cpus`,
-    `memory`, `gpus`, `broadcast`, `max_splits` and `stable_splits`. None stands for the default of
-    `Step`.
+    docs/guides/jobs.md is the tutorial. The detailed rules are in
+    docs/reference/inputs-and-outputs.md, docs/guides/reuse.md and docs/reference/scheduling.md.
 
-    **Input and output** (docs/reference/inputs-and-outputs.md)
+    Args:
+        name: The job's name in messages and on a cluster.
+        mapper: A `Mapper` class, or a function of `(value)` or `(key, value)` that yields pairs.
+        reducer: A `Reducer` class, a function of `(key, values)` that yields pairs, or a name
+            such as "sum".
+        combiner: Merges each key's values inside the map tasks, as `operator.add` does.
+        reducers: Number of reduce tasks, or "auto". See `Step` for these four arguments, and for
+            `partitioner`, `do_hash`, `sort_key`, `group_key`, `sort_values`, `descending`,
+            `total_order`, `concurrency`, `cpus`, `memory`, `gpus`, `broadcast`, `max_splits` and
+            `stable_splits`.
+        steps: The job's steps. Each reads the previous step, or the inputs that it names. The
+            last step writes the output.
+        inputs: What to read if `run` receives no inputs: paths, `Items`, results or `Input`s.
+        input_format: How files are divided into records: see docs/reference/formats.md.
+        output_format: How pairs are written to files.
+        outputs: Further outputs for `Context.emit(..., to=NAME)`, as a dict from name to format.
+        merged: Write one output file instead of one for each reducer.
+        partition_by: Fields of the values by which rows are divided into folders such as
+            `year=2024`.
+        overwrite: True replaces an earlier output once the new output is complete. "partitions"
+            replaces only the partition folders that receive rows. Strings such as "1" and "yes"
+            mean True, and "", "0" and "no" mean False.
+        append: Add the job's files to an earlier output.
+        files: Local files to send to the tasks, which find them with `Context.file`.
+        modules: Paths of Python modules to send to the tasks.
+        modules_by_value: Send your other modules in their current state, with any runner.
+        env: Environment variables for tasks: a dict, or names of this program's variables.
+        requirements: Libraries that workers install: a requirements file, or a list of its lines.
+        params: Values for `Context.params`. They are converted to strings.
+        profile: Find the lines of the job's code that take the most time; see `RunResult.profile`.
+        max_attempts: The job fails when one task has failed this many times.
+        split_bytes: Maximum input size of a map task. The default depends on the input.
+        least_split_bytes: Minimum input size of a map task.
+        task_per_file: Run one map task for each file, whatever its size.
+        combine_files: Let a map task read several small files.
+        memory_bytes: How much a task buffers before it spills to disk.
+        time_limit_s: An attempt fails if it runs longer than this. 0 means no limit.
+        memory_limit_bytes: An attempt fails if it uses more memory than this. 0 means no limit.
+        skip_bad_records: How many records each task may skip because the job's code fails on them.
+        reuse: Skip tasks that have finished before with the same input, code and options.
+        reuse_despite_changes: Also skip the tasks that the last run finished with different code.
+        reuse_check: Run a sample of the reused tasks again, and fail if a result differs.
+        depends_on: Further paths and values. If they change, tasks are not reused.
+        labels: Names and values by which `Cluster.jobs` and `mapreduce jobs` find the job.
+        priority: The job's share of a cluster's slots. Priority 2 receives twice as many as 1.
+        max_running: Maximum number of tasks that run at the same time. 0 means no limit.
+        slow_start: Reduce tasks may start when this fraction of the map tasks is done.
+        backups: Start second attempts of slow tasks near the end of a stage. Defaults to True,
+            except in steps with async mappers.
+        **unknown: Any other argument is an error.
 
-    - `inputs`: what the job reads if `run` gets none: paths, `Items`, results or `Input`s.
-    - `input_format`, `output_format`: see docs/reference/formats.md.
-    - `outputs`: further outputs, from name to format, for `Context.emit(..., to=NAME)`.
-    - `merged`: write one output file instead of one for each reducer.
-    - `partition_by`: write rows into folders such as `year=2024`, by these fields of the values.
-    - `overwrite`: True replaces an earlier output once the new one is complete; "partitions"
-      replaces only the folders that get rows. Texts such as "1" and "yes" count as True, and "",
-      "0" and "no" as False.
-    - `append`: add the job's files to those of earlier jobs.
+    Raises:
+        JobError: An argument is invalid or unknown.
 
-    **What tasks get** (docs/guides/jobs.md)
-
-    - `params`: values for `Context.params`. They are converted to strings.
-    - `files`, `modules`: local files for `Context.file`, and Python modules to import.
-    - `modules_by_value`: tasks get your other modules as this program has them, in any runner.
-    - `env`: environment variables, as a dict or as names of this program's variables.
-    - `requirements`: libraries that workers install: a requirements file, or a list of its lines.
-
-    **Size of tasks**
-
-    - `split_bytes`, `least_split_bytes`: the most and the least input of a map task. By default the
-      size suits the input.
-    - `task_per_file`: run one map task for each file, whatever its size.
-    - `combine_files`: let a map task read several small files.
-    - `memory_bytes`: how much a task buffers before it spills to disk.
-
-    **Limits and failures**
-
-    - `max_attempts`: the job fails when one task has failed this many times.
-    - `time_limit_s`, `memory_limit_bytes`: an attempt that exceeds one has failed; 0 is no limit.
-    - `skip_bad_records`: how many records each task may skip because the job's code fails on them.
-    - `profile`: find the lines of the job's code that take the most time; see `RunResult.profile`.
-
-    **Reuse** (docs/guides/reuse.md)
-
-    - `reuse`: skip tasks that have finished before with the same input, code and options.
-    - `reuse_despite_changes`: also keep the tasks that the last run finished with other code.
-    - `reuse_check`: run a sample of the reused tasks again, and fail if a result differs.
-    - `depends_on`: further paths and values whose change makes tasks run again.
-
-    **Sharing a cluster** (docs/reference/scheduling.md)
-
-    - `labels`: strings by which `Cluster.jobs` and `mapreduce jobs` find the job.
-    - `priority`: the job's share of the slots: with 2 it gets twice as many as a job with 1.
-    - `max_running`: the most tasks that run at the same time; 0 is no limit.
-    - `slow_start`: reduce tasks may start when this fraction of the map tasks is done.
-    - `backups`: start second attempts of slow tasks near the end of a stage. The default is True,
-      except in steps with async mappers.
-
-    Raises `JobError` for an invalid value, and for any `unknown` argument.
+    Examples:
+        >>> from mapreduce import Items, Job
+        >>> def words(line):
+        ...     for word in line.split():
+        ...         yield word, 1
+        >>> job = Job("wordcount", mapper=words, reducer="sum")
+        >>> list(job.run(Items(["to be or", "not to be"])))
+        [('be', 2), ('not', 1), ('or', 1), ('to', 2)]
     """
 
     def __init__(
@@ -274,30 +270,46 @@ class Job:
         progress: Progress | bool | None = None,
         reuse: bool | None = None,
     ) -> RunResult:
-        """Run the job over `inputs`, wait for its end, and return its result.
+        """Run the job, wait until it ends, and return its result.
 
-        - `inputs` are files, folders, globs, `Items`, results of other jobs or `Input`s. A list is
-          read as `Items`, unless it has strings or other inputs: these are paths. With the runner
-          "cluster", paths that begin with / are in the store, and relative ones are local and are
-          uploaded.
-        - `output` is the folder to write. Without it, the result has the pairs as the objects that
-          the reducer yielded, in temporary files that are deleted with the result.
-        - `runner` is "local" (processes on this machine), "inline" (this process, for debuggers and
-          tests), "cluster" or "spark". The default is "local", or "cluster" if `cluster` is given.
-          Under `mapreduce cluster` it is that command's cluster (docs/guides/slurm.md).
-        - `processes` is the number of processes for "local".
-        - `cluster` is a `Cluster` or the path of a cluster.ini; the default is that of `Cluster()`.
-        - `progress` is True for progress bars, or in a log a line each minute; False for silence;
-          or a function that is called with each `JobStatus`. By default a terminal gets the bars
-          after three seconds: see docs/guides/running-jobs.md#progress.
-        - `reuse` replaces the job's own option for this run.
+        Unless `cluster` is a `Cluster`, the program keeps its connections to a cluster for ten
+        minutes, and its threads, jobs and datasets share them. It connects again after a fork,
+        after a change of cluster.ini or of the key, and if the old connections receive no
+        answer.
 
-        Unless `cluster` is a `Cluster`, the program keeps its connections for ten minutes, and its
-        threads, jobs and datasets share them. It connects again after a fork, after a change of
-        cluster.ini or of the key, and if the old connections get no answer.
+        Args:
+            *inputs: Files, folders, globs, `Items`, results of other jobs, or `Input`s. A list
+                is read as `Items`, unless it contains other inputs or strings, which are paths.
+                With the "cluster" runner, paths that begin with / are in the store, and relative
+                paths are local and are uploaded.
+            output: The folder to write. Without it, the result contains the objects that the
+                reducer yielded, in temporary files that are deleted with the result.
+            runner: "local" (processes on this machine), "inline" (this process, for debuggers
+                and tests), "cluster" or "spark". Defaults to "local", or to "cluster" if
+                `cluster` is given. Under `mapreduce cluster`, the default is that command's
+                cluster: see docs/guides/slurm.md.
+            processes: Number of task processes for the "local" runner.
+            cluster: A `Cluster`, or the path of a cluster.ini. The default is that of `Cluster()`.
+            progress: True shows progress bars, or in a log one line per minute. False shows
+                nothing. A function is called with each `JobStatus`. By default a terminal shows
+                the bars after three seconds: see docs/guides/running-jobs.md#progress.
+            reuse: Overrides the job's `reuse` option for this run.
 
-        Raises `JobError` if the job can't start, and `JobFailed` if it fails. With "inline", errors
-        of your code are raised unchanged.
+        Returns:
+            The result, which has the job's counters and iterates over its output pairs.
+
+        Raises:
+            JobError: The job can't start, for example because an input is missing.
+            JobFailed: The job failed. The "inline" runner raises your code's own exception instead.
+
+        Examples:
+            >>> from pathlib import Path
+            >>> _ = Path("towns.txt").write_text("Oslo\\nRome\\nOslo\\n")
+            >>> job = Job("visits", mapper=lambda town: [(town, 1)], reducer="sum")
+            >>> dict(job.run("towns.txt"))
+            {'Oslo': 2, 'Rome': 1}
+            >>> job.run("towns.txt", output="visits").parts
+            ('part-00000',)
         """
         if reuse is not None:
             self = copy.copy(self)
@@ -308,7 +320,7 @@ class Job:
         lists = [one for one in inputs if isinstance(one, list)]
         inputs = inputs_in(inputs)
         if runner == "cluster":
-            # Not before it is needed: it brings gevent and zerorpc.
+            # Imported lazily, because it loads gevent and zerorpc.
             from mapreduce.runners.cluster.client import cluster_of
 
             return cluster_of(cluster).run(self, *inputs, output=output, progress=progress)
@@ -339,8 +351,11 @@ class Job:
     def spec(
         self, code: Code, inputs: Iterable[Given], output: str, input_format: str | None = None
     ) -> JobSpec:
-        """Internal: what the job is, for a runner: over `inputs`, or its own if there are none
-        given. An `input_format` replaces the job's, and the formats of these inputs."""
+        """Internal: return the `JobSpec` that a runner needs to run this job.
+
+        If `inputs` is empty, the job's own inputs are used. `input_format` overrides both the
+        job's format and the formats of these inputs.
+        """
         given = self._inputs(inputs)
         if input_format is not None:
             given = tuple(
@@ -355,8 +370,10 @@ class Job:
     def pickled(
         self, *inputs: Given, output: str, as_objects: bool, same_machine: bool = False
     ) -> tuple[JobSpec, bytes]:
-        """Internal: `spec` with the job's classes as they are in this program, and these as bytes.
-        `as_objects`: the output is pickled pairs, whatever the job's own format."""
+        """Internal: return the job's `JobSpec` and its pickled code.
+
+        With `as_objects`, the job writes pickled pairs, whatever its own output format is.
+        """
         given = self._inputs(inputs)
         env = variables.resolved(self.env)
         imports_all = same_machine and not self.modules_by_value
@@ -365,7 +382,7 @@ class Job:
         names = self.input_format, "pickle" if as_objects else self.output_format
         spec = self._with_files(self._described(code, given, output, *names), given)
         if env:
-            from mapreduce.features.own_modules import env_reads  # few jobs need it
+            from mapreduce.features.own_modules import env_reads  # lazy: few jobs need it
 
             masking.warn_of_short(env)
             env_reads.warn(pickling.own_modules(imports_all, self._sent_modules()), env)
@@ -378,7 +395,11 @@ class Job:
     def _pickle(
         self, inputs: Iterable[Given], env: Mapping[str, str], *, imports_all: bool
     ) -> tuple[Code, bytes]:
-        """With `imports_all`, tasks import all modules of the program except `__main__`."""
+        """Pickle the job's code, and return its description and the pickle.
+
+        With `imports_all`, tasks import all of the program's modules except `__main__`, instead
+        of receiving them in the pickle.
+        """
         given = self._inputs(inputs)
         sent = self._sent_modules()
         return pickling.pickle_program(
@@ -394,9 +415,9 @@ class Job:
         return {Path(path).name.partition(".")[0] for path in self.modules}
 
     def _inputs(self, inputs: Iterable[Given]) -> tuple[Input, ...]:
-        """The job's inputs in a run that is given `inputs`."""
+        """Return the inputs passed to a run, or the job's own inputs if none were passed."""
         given = inputs_in(inputs) or self.inputs
-        # Else the files that steps name would hide from a runner that these are missing.
+        # A runner could not detect missing job inputs if some steps name files of their own.
         if not given and _is_graph(self.steps) and graph.reads_job_inputs(self.steps):
             raise JobError("a job needs an input: name a file or a folder")
         return given
@@ -405,8 +426,9 @@ class Job:
         return loading.program_of(self.steps, self._inputs(inputs))
 
     def _with_files(self, spec: JobSpec, inputs: Sequence[Input]) -> JobSpec:
-        # Not before the job is run: a source file that makes it is loaded where it is not described
-        # too, and there these files may be missing.
+        """Add the side files, modules, environment, requirements and dependencies to `spec`."""
+        # The constructor must not read these files, because a job's source file is also
+        # executed on other machines, where the files may be missing.
         required = requirements_file.read(self.requirements)
         sent = [
             *self.files,
@@ -431,6 +453,7 @@ class Job:
         input_format: str,
         output_format: str,
     ) -> JobSpec:
+        """Build the `JobSpec` from the job's steps and options, without reading any file."""
         streaming.check_output(self.steps[-1], output_format)
         files, steps = _compiled(self.steps, inputs, input_format)
         values = {option: getattr(self, option) for option in options.names(JobOptions)}
@@ -445,13 +468,19 @@ class Job:
         )
 
     def _completed(self, step: Step, spec: StepSpec) -> StepSpec:
-        """Add to the specification of a step what none of its options says."""
+        """Record in a step's spec whether the user chose the number of reducers.
+
+        `PipelineJob` overrides this method to add a dataset's own hints.
+        """
         return msgspec.structs.replace(spec, reduce_hints=StageHints(is_chosen=self._has_reducers))
 
 
 def _is_on(given: object, rule: str) -> bool:
-    """A text may come from an environment variable. An unknown one is refused: as True, a
-    misspelled "partitions" would delete the other partitions."""
+    """Convert an option to a bool, accepting strings such as "yes" from environment variables.
+
+    An unknown string raises `JobError`. If it were treated as True, a misspelled
+    `overwrite="partitions"` would delete the other partitions.
+    """
     if not isinstance(given, str):
         return bool(given)
     is_yes = given.lower() in ("1", "true", "yes", "y", "on")
@@ -463,13 +492,13 @@ def _is_on(given: object, rule: str) -> bool:
 def _dependencies(given: object) -> tuple[Dependency, ...]:
     if isinstance(given, tuple) and not given:
         return ()
-    from mapreduce.features.reuse.code import dependencies  # few jobs need it
+    from mapreduce.features.reuse.code import dependencies  # lazy: few jobs need it
 
     return dependencies.of(given)
 
 
 def _compared(code: list[Any], by_value: Set[str], **job: Any) -> Compared:
-    from mapreduce.features.own_modules.of_program import compared  # commands don't need it
+    from mapreduce.features.own_modules.of_program import compared  # lazy: commands don't need it
 
     return compared(code, by_value, **job)
 
@@ -477,7 +506,7 @@ def _compared(code: list[Any], by_value: Set[str], **job: Any) -> Compared:
 def _compiled(
     steps: Sequence[Step], inputs: Sequence[Input], input_format: str
 ) -> tuple[tuple[InputSpec, ...], tuple[StepSpec, ...]]:
-    """All files that the steps read, and the specifications of the steps, which refer to them."""
+    """Return the specs of all input files, and of the steps, which refer to them by index."""
     specs = [pickling.named(step) for step in steps]
 
     def label(index: int) -> str:
@@ -516,13 +545,14 @@ def _compiled(
 
 
 def _is_graph(steps: Sequence[Step]) -> bool:
-    """False for a plain chain, whose specification need not say what each step reads."""
+    """Return True if any step names its inputs or broadcasts, so the steps are no plain chain."""
     return any(step.inputs or step.broadcast for step in steps)
 
 
 def _path_and_format(
     given: Input, input_format: str, lists: Mapping[Items, str]
 ) -> tuple[str, str]:
+    """Return the path or glob from which tasks read an input, and the input's format."""
     result = given.path
     if isinstance(result, Items):
         return lists[result], INTERMEDIATE_FORMAT
@@ -530,9 +560,10 @@ def _path_and_format(
         return str(given.path), given.format or input_format
     if result.output_format == formats.FILES and result.parts:
         return _folder_of_files(result), given.format or formats.FILES
-    # Not the whole folder: named outputs are there too, in formats of their own.
+    # Match only the part files, because the folder may contain named outputs in other formats.
     is_partitioned = any("/" in name for name in result.parts)
-    tag = tag_in(result.parts[0]) if result.parts else ""  # a table has parts of other jobs too
+    # A folder that jobs append to also contains other jobs' parts, so match this run's tag.
+    tag = tag_in(result.parts[0]) if result.parts else ""
     pattern = "**/" * is_partitioned + "part-*" + f".{tag}*" * bool(tag)
     name = result.parts[0] if len(result.parts) == 1 else pattern
     is_empty = not result.parts and not result.output.startswith(KEYS)
@@ -552,13 +583,16 @@ def _folder_of_files(result: Result) -> str:
 
 
 def _check_tables(mapper: Any, input_format: str) -> None:
-    """Raise `JobError` if a mapper has `map_table` and can't get its input as tables."""
+    """Raise `JobError` if a mapper defines `map_table` but the format can't be read as tables."""
     if calling.maps_tables(mapper):
         formats.table_reader(formats.reading(input_format))
 
 
 def _refuse(unknown: Iterable[str]) -> None:
-    """Programs catch `JobError` for a misspelled argument, where Python would raise `TypeError`."""
+    """Raise `JobError` if there are unknown arguments.
+
+    Python would raise `TypeError`, but existing programs catch `JobError`.
+    """
     if names := sorted(unknown):
         meant = options.suggestion(names[0], inspect.signature(Job).parameters.keys() - {"unknown"})
         of_step = sorted(Step.__dataclass_fields__)
@@ -566,6 +600,7 @@ def _refuse(unknown: Iterable[str]) -> None:
 
 
 def _steps(steps: Sequence[Step] | None, arguments: Mapping[str, Any]) -> tuple[Step, ...]:
+    """Return the job's steps: either `steps`, or one step built from the job's own `arguments`."""
     one_step = {name: value for name, value in arguments.items() if value is not None}
     if steps is None:
         return (Step(**one_step),)
@@ -579,7 +614,10 @@ def _steps(steps: Sequence[Step] | None, arguments: Mapping[str, Any]) -> tuple[
 
 
 def _check_classes(steps: Sequence[Step], inputs: Sequence[Input], skip_bad_records: int) -> None:
-    """What a function will make can't be seen yet."""
+    """Raise `JobError` if a mapper or reducer has the wrong methods or parameters.
+
+    The object that a factory function returns can't be checked until a task calls the factory.
+    """
     made: list[tuple[Any, type[Mapper] | type[Reducer]]] = [
         *((step.mapper, Mapper) for step in steps),
         *((mapper, Mapper) for mapper in graph.mappers_of(steps, inputs)[1:]),
@@ -591,7 +629,8 @@ def _check_classes(steps: Sequence[Step], inputs: Sequence[Input], skip_bad_reco
         elif given is not None:
             functions.factory(given, base)
             if not functions.required_parameters(given):
-                method_checks.check_not_async(given)  # a factory
+                # A function without parameters is a factory of mappers or reducers.
+                method_checks.check_not_async(given)
     for step in steps:
         if is_partition_reducer(step.reducer):
             check_partition_reducer(step, skip_bad_records)

@@ -1,7 +1,7 @@
-"""The names that our modules had in earlier releases, which programs and stored pickles still use.
+"""Module names from earlier releases, which programs and stored pickles still use.
 
-An old name imports the same module object as the new one, and `python -m` runs it. Nothing is
-loaded until someone asks for an old name.
+An old name imports the same module object as the new name, and `python -m` runs it. Nothing is
+loaded until an old name is imported.
 """
 
 import importlib
@@ -19,7 +19,7 @@ _DATASET_FOLDERS = {
     "plan": "chains compiler explanation layout nodes row_joins sizes sources time_forms",
     "running": "actions frames iteration results taking",
 }
-"""The modules that were directly in `dataset`."""
+"""For each subpackage of `dataset`, the modules that moved there from `dataset` itself."""
 
 MOVED = {
     # Until 0.3.0
@@ -68,18 +68,24 @@ MOVED = {
     "hadoop.tasks": "hadoop.mapper_reducer",
     "runners.local_cluster": "runners.cluster.local_cluster",
 }
-"""Old name -> new name. A package takes its modules along, and these may have moved again."""
+"""Maps old module names to new names, both relative to `mapreduce`.
+
+An entry for a package also applies to its modules, which may have a further entry of their own.
+"""
 
 _NOW_PACKAGES = {
     "mapreduce.engine.usercode.shipping": "mapreduce.engine.usercode.shipping.loading",
     "mapreduce.runners.cluster": "mapreduce.runners.cluster.client",
 }
-"""Modules whose names now belong to packages, so only the loader of jobs can follow them."""
+"""Former modules that are now packages, each with the module that has its old contents.
+
+An import of such a name must return the package, so only the unpickler of jobs uses this table.
+"""
 _RENAMED = {
     ("mapreduce.hadoop.settings", "PlacedRank"): "PartitionedKeyRank",
     ("mapreduce.hadoop.settings", "partition_of_placed"): "stored_partition",
 }
-"""Classes and functions in the pickles of stored jobs."""
+"""The new names of classes and functions that stored job pickles refer to."""
 _SPLIT_OFF = {
     ("mapreduce.dataset.base.operations", name): f"mapreduce.dataset.verbs.{module}"
     for module, names in {
@@ -90,14 +96,15 @@ _SPLIT_OFF = {
     }.items()
     for name in names.split()
 }
-"""Such classes that have left their module, and where they are now."""
+"""The new modules of classes that stored job pickles refer to as (old module, name)."""
 
 
 def current_name(module: str) -> str:
-    """Today's name of a module.
+    """Return the current name of a module that may have moved.
 
-    >>> current_name("mapreduce.jobs.specs"), current_name("json")
-    ('mapreduce.engine.plan.specs', 'json')
+    Examples:
+        >>> current_name("mapreduce.jobs.specs"), current_name("json")
+        ('mapreduce.engine.plan.specs', 'json')
     """
     if not module.startswith(_PACKAGE):
         return module
@@ -109,23 +116,29 @@ def current_name(module: str) -> str:
 
 
 def current_global(module: str, name: str) -> tuple[str, str]:
-    """Today's module and name of a class or function that the pickle of a job refers to."""
+    """Return the current module and name of a class or function that a job's pickle refers to."""
     module = current_name(module)
     module = _SPLIT_OFF.get((module, name), module)
     return _NOW_PACKAGES.get(module, module), _RENAMED.get((module, name), name)
 
 
 def import_attribute(package: str, name: str) -> ModuleType:
-    """The `__getattr__` of a package out of which modules have moved. A task needs it for code such
-    as `mapreduce.usercode.fields.FirstFields`, because its pickle imports only today's names."""
+    """Import a moved module that is accessed as an attribute of its old package.
+
+    Such packages call this from `__getattr__`. A task needs it for code such as
+    `mapreduce.usercode.fields.FirstFields`, because the job's pickle imports only current names.
+    """
     if f"{package}.{name}".removeprefix(_PACKAGE) not in MOVED:
         raise AttributeError(f"module {package!r} has no attribute {name!r}")
     return importlib.import_module(f"{package}.{name}")
 
 
 def install() -> None:
-    """Make the old names importable. The finder must be the first: Python's own would find the
-    files of a moved package through its old name, and load them a second time."""
+    """Make the old module names importable.
+
+    Our finder must come first. Otherwise Python's own finder would find the files of a moved
+    package through its old name, and load them a second time.
+    """
     if not any(isinstance(finder, _OldNameFinder) for finder in sys.meta_path):
         sys.meta_path.insert(0, _OldNameFinder())
 
@@ -139,7 +152,8 @@ class _OldNameFinder:
 
         if (real := find_spec(current)) is None:
             return None
-        loader: Any = _AliasLoader(real)  # importlib.abc, with its base class, loads slowly
+        # The loader does not derive from `importlib.abc.Loader`, which is slow to import.
+        loader: Any = _AliasLoader(real)
         alias = ModuleSpec(name, loader, origin=real.origin)
         alias.submodule_search_locations = real.submodule_search_locations
         return alias
@@ -150,16 +164,20 @@ class _AliasLoader:
         self._real = real
 
     def create_module(self, spec: ModuleSpec) -> None:
-        """Let Python make a placeholder. It would give the real module the alias's `__spec__`."""
+        """Return None, so that Python creates a placeholder module.
+
+        If the real module were returned, Python would overwrite its `__spec__` with the alias's.
+        """
 
     def exec_module(self, placeholder: ModuleType) -> None:
-        """Replace the placeholder: an import returns what is in `sys.modules` at its end."""
+        """Replace the placeholder in `sys.modules`, so that the import returns the real module."""
         real = importlib.import_module(self._real.name)
-        vars(placeholder)["__getattr__"] = real.__getattribute__  # a waiting thread may hold it
+        # Another thread that waits for this import may already hold the placeholder.
+        vars(placeholder)["__getattr__"] = real.__getattribute__
         sys.modules[placeholder.__name__] = real
 
     def get_code(self, name: str) -> CodeType | None:
-        """The code for `python -m`."""
+        """Return the real module's code, which `python -m OLD_NAME` runs."""
         loader: Any = self._real.loader
         code: CodeType | None = loader.get_code(self._real.name)
         return code

@@ -1,7 +1,7 @@
-"""Makes text from other people safe to print.
+"""Escaping that makes untrusted strings safe to print.
 
-A terminal obeys control characters: they can rewrite its screen, set its title or fill the
-clipboard. Names, counters, errors and logs may contain any, so they are shown as escapes.
+Control characters can rewrite a terminal's screen, set its title or fill the clipboard. Names,
+counters, errors and logs may contain such characters, so they are printed as escape sequences.
 """
 
 import re

@@ -1,4 +1,7 @@
-"""What users write: mappers, reducers and steps; and `Context`, which tells them of their task."""
+"""The classes that users write jobs with: mappers, reducers, steps and their `Context`.
+
+Read classes.py first, then steps.py.
+"""
 
 from mapreduce.api.classes import (
     MAP_METHODS,

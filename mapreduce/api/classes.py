@@ -1,4 +1,4 @@
-"""The base classes of mappers and reducers, and the reducers that have a name."""
+"""The base classes of mappers and reducers, and the built-in reducers such as "sum"."""
 
 import itertools
 from abc import ABC, abstractmethod
@@ -14,89 +14,112 @@ class TaskObject:
     """The base of `Mapper`, `Reducer` and `PartitionReducer`. Each task creates its own object."""
 
     context: Context = Context()
-    """Set for each task, before `setup` is called."""
+    """The task's `Context`, which is set before `setup` is called."""
 
     def setup(self) -> None:
-        """Called once before the first record, key or piece of a task."""
+        """Prepare for a task. The task calls this once, before its first record, key or piece."""
 
     def cleanup(self) -> Iterable[Pair] | None:
-        """Called once at the end of a task, after the last record, key or piece, and after the
-        method `output` of a `PartitionReducer`; may yield further pairs."""
+        """Finish a task, and optionally yield further pairs.
+
+        The task calls this once, after its last record, key or piece, and after the `output`
+        method of a `PartitionReducer`.
+        """
         return ()
 
 
 class Mapper(TaskObject):
-    """The base class of mappers: `map` is called once for each input record.
+    """The base class of mappers, whose `map` is called once for each input record.
 
-    Instead of `map` a class may define `map_batch(records)`, called with an iterable of many
-    records, or `map_all(records)`, called once for each task with an iterator over all its records.
-    A record is a pair (key, value). Both return pairs as `map` does. Or it may define
-    `map_table(table)`, called with a `pyarrow.Table` of many records; it returns a table with two
-    columns, keys and values, or pairs.
+    A record is a pair (key, value). Instead of `map`, a subclass may define one of these
+    methods, which return or yield pairs as `map` does:
 
-    >>> class Words(Mapper):
-    ...     def map(self, key, value):
-    ...         for word in value.split():
-    ...             yield word, 1
-    >>> list(Words().map(0, "to be"))
-    [('to', 1), ('be', 1)]
+    - `map_batch(records)` receives an iterable of many records.
+    - `map_all(records)` is called once per task, with an iterator over all the task's records.
+    - `map_table(table)` receives a `pyarrow.Table` of many records. It may also return a table
+      with two columns, the keys and the values.
+
+    Examples:
+        >>> class Words(Mapper):
+        ...     def map(self, key, value):
+        ...         for word in value.split():
+        ...             yield word, 1
+        >>> list(Words().map(0, "to be"))
+        [('to', 1), ('be', 1)]
     """
 
     def map(self, key: Any, value: Any) -> Iterable[Pair] | None:
-        """Yield any number of pairs for one record. In text files, `key` is the byte offset of the
-        line, and `value` is the line without its line end."""
+        """Yield any number of pairs for one record. By default, pass the record on unchanged.
+
+        Args:
+            key: The record's key. In a text file, the byte offset of the line.
+            value: The record's value. In a text file, the line without its line ending.
+        """
         return ((key, value),)
 
 
 class Reducer(TaskObject):
-    """The base class of reducers and combiners: `reduce` is called once for each key, in key order.
+    """The base class of reducers and combiners, whose `reduce` is called for each key in order.
 
-    Instead of `reduce` a class may define `reduce_all(groups)`, called once for each task with an
-    iterator over all its groups in key order. A group is a key and an iterator of its values, which
-    can be read until the next group is taken.
+    Instead of `reduce`, a subclass may define `reduce_all(groups)`, which is called once per
+    task with an iterator over all the task's groups in key order. A group is a key and an
+    iterator of its values, which can be read until the next group is taken.
 
     A combiner is a reducer that also runs in map tasks, any number of times, on some of a key's
     values. It must yield pairs with the key it was called with.
+
+    Examples:
+        >>> class Total(Reducer):
+        ...     def reduce(self, key, values):
+        ...         yield key, sum(values)
+        >>> list(Total().reduce("be", iter([1, 1])))
+        [('be', 2)]
     """
 
     def reduce(self, key: Any, values: Iterator[Any]) -> Iterable[Pair] | None:
-        """Yield any number of pairs for one key. `values` can be read once."""
+        """Yield any number of pairs for one key. By default, pass all pairs on unchanged.
+
+        Args:
+            key: A key that the mappers emitted.
+            values: An iterator over the key's values, which can be read only once.
+        """
         return zip(itertools.repeat(key), values)
 
 
 class Sum(Reducer):
-    """The reducer "sum"."""
+    """The built-in reducer "sum", which adds up each key's values."""
 
     def reduce(self, key: Any, values: Iterator[Any]) -> Iterable[Pair]:
         yield key, aggregates.total(values)
 
 
 class Count(Reducer):
-    """The reducer "count"."""
+    """The built-in reducer "count", which counts each key's values."""
 
     def reduce(self, key: Any, values: Iterator[Any]) -> Iterable[Pair]:
         yield key, aggregates.count(values)
 
 
 class Min(Reducer):
-    """The reducer "min"."""
+    """The built-in reducer "min", which yields each key's smallest value."""
 
     def reduce(self, key: Any, values: Iterator[Any]) -> Iterable[Pair]:
         yield key, aggregates.minimum(values)
 
 
 class Max(Reducer):
-    """The reducer "max"."""
+    """The built-in reducer "max", which yields each key's largest value."""
 
     def reduce(self, key: Any, values: Iterator[Any]) -> Iterable[Pair]:
         yield key, aggregates.maximum(values)
 
 
 class Mean(Reducer):
-    """The reducer "mean": a float, which does not depend on the order of the values.
+    """The built-in reducer "mean", whose result does not depend on the order of the values.
 
-    >>> list(Mean().reduce("a", iter([0.1] * 10))), list(Mean().reduce("b", iter([1, 2])))
-    ([('a', 0.1)], [('b', 1.5)])
+    Examples:
+        >>> list(Mean().reduce("a", iter([0.1] * 10))), list(Mean().reduce("b", iter([1, 2])))
+        ([('a', 0.1)], [('b', 1.5)])
     """
 
     def reduce(self, key: Any, values: Iterator[Any]) -> Iterable[Pair]:
@@ -104,40 +127,46 @@ class Mean(Reducer):
 
 
 class Listed(Reducer):
-    """The reducer "list"."""
+    """The built-in reducer "list", which collects each key's values in a list."""
 
     def reduce(self, key: Any, values: Iterator[Any]) -> Iterable[Pair]:
         yield key, list(values)
 
 
 class PartitionReducer(TaskObject, ABC):
-    """The base class of reducers that process the output of one map task at a time: `reduce` is
-    called once for each map task's piece, in task order, and then `output` returns the result.
+    """The base class of reducers that process the output of one map task at a time.
 
-    One piece at a time is in memory. How pairs are divided into pieces depends on the input splits,
-    which change with the input files and with options such as `split_bytes`. So the result should
-    not depend on that division.
+    `reduce` is called once for each map task's piece, in task order, and then `output` returns
+    the result. Only one piece at a time is in memory.
 
-    >>> class Longest(PartitionReducer):
-    ...     def setup(self):
-    ...         self.longest = ""
-    ...     def reduce(self, map_output):
-    ...         self.longest = max([self.longest, *(word for word, _ in map_output)], key=len)
-    ...     def output(self):
-    ...         yield self.longest, len(self.longest)
+    The result should not depend on how the pairs are divided into pieces, because that changes
+    with the input files and with options such as `split_bytes`.
+
+    Examples:
+        >>> class Longest(PartitionReducer):
+        ...     def setup(self):
+        ...         self.longest = ""
+        ...     def reduce(self, map_output):
+        ...         words = [word for word, _ in map_output]
+        ...         self.longest = max(self.longest, *words, key=len)
+        ...     def output(self):
+        ...         yield self.longest, len(self.longest)
     """
 
     @abstractmethod
     def reduce(self, map_output: list[Pair]) -> None:
-        """Process all pairs that one map task emitted for this partition, sorted by key; pairs of
-        one key are in the order of emission. Map tasks without pairs for it are left out."""
+        """Process the pairs that one map task emitted for this partition, if there are any.
+
+        Args:
+            map_output: The pairs, sorted by key. Pairs with equal keys are in emission order.
+        """
 
     @abstractmethod
     def output(self) -> Iterable[Pair] | None:
-        """Called once, after the last piece: yield the pairs of the result."""
+        """Yield the pairs of the result. The task calls this once, after the last piece."""
 
     def reduce_all(self, pieces: Iterator[tuple[str, Iterator[Pair]]]) -> Iterable[Pair] | None:
-        """Internal: called by the engine with the name and the pairs of each map task."""
+        """Internal: call `reduce` for each (map task name, pairs) in `pieces`, then `output`."""
         for task, pairs in pieces:
             map_output = list(pairs)
             try:
@@ -163,7 +192,7 @@ REDUCE_METHODS = ("reduce_all", "reduce")
 
 
 def method_of(user: Any, methods: Sequence[str]) -> str:
-    """The first of `methods` that a class or object defines, else the default one."""
+    """Return the first of `methods` that a class or object defines, or else "map" or "reduce"."""
     default = "map" if methods is MAP_METHODS else "reduce"
     for name in methods:
         if _defines(user, name):
@@ -172,14 +201,16 @@ def method_of(user: Any, methods: Sequence[str]) -> str:
 
 
 def _defines(user: Any, name: str) -> bool:
-    """True if `user` has a method, and not only the `map` of `Mapper`."""
+    """Return True if `user` has the method `name`, ignoring the inherited `Mapper.map`."""
     method = getattr(user, name, None)
     return method is not None and getattr(method, "__func__", method) is not Mapper.map
 
 
 def check_methods(user: Any, base: type[Mapper] | type[Reducer]) -> str:
-    """The name of the method to call. Raises `JobError` if a class or object lacks a method that
-    mappers or reducers need."""
+    """Check a user's mapper or reducer, and return the name of the method that processes input.
+
+    Raises `JobError` if the class or object lacks that method, `setup` or `cleanup`.
+    """
     method = method_of(user, REDUCE_METHODS if base is Reducer else MAP_METHODS)
     lacks = [name for name in ("setup", method, "cleanup") if not hasattr(user, name)]
     if lacks:

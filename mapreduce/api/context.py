@@ -1,4 +1,4 @@
-"""`Context`, which tells mappers and reducers of their task."""
+"""`Context`, through which mappers and reducers interact with their task."""
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
@@ -23,26 +23,27 @@ class _Params(dict[str, str]):
         raise ParameterMissing(name, tuple(self))
 
     def __reduce__(self) -> tuple[type[dict[str, str]], tuple[dict[str, str]]]:
-        """Copies and pickles are plain dicts, so that reading a job's output needs no class."""
+        """Pickle and copy as a plain dict, so that a job's output loads without this class."""
         return dict, (dict(self),)
 
 
 @dataclass
 class Context:
-    """What a mapper or reducer knows of its task, and can do there: its `self.context`.
+    """The `self.context` of a mapper or reducer: its parameters, counters and side files.
 
-    Tasks create their contexts. Create one yourself only to test a class without a job:
+    Each task creates its own context. Create one yourself only to test a class without a job.
 
-    >>> context = Context("wordcount", "map-00003.1", params={"least": "3"})
-    >>> context.count("empty lines")
-    >>> context.counters["empty lines"], int(context.params["least"])
-    (1, 3)
+    Examples:
+        >>> context = Context("wordcount", "map-00003.1", params={"least": "3"})
+        >>> context.count("empty lines")
+        >>> context.counters["empty lines"], int(context.params["least"])
+        (1, 3)
     """
 
     job: str = ""
     """The name of the job."""
     task: str = ""
-    """The attempt, such as "map-00003.1"."""
+    """The name of this task attempt, such as "map-00003.1"."""
     run: str = ""
     """The unique name of this run of the job."""
     step: int = 1
@@ -54,16 +55,19 @@ class Context:
     input: str = ""
     """The input being mapped: a path or a key."""
     split: str = field(default="", kw_only=True)
-    """Names the task's share of the step's input: its split, or its partition. It is the same in
-    every attempt and runner, and does not change when other files are added."""
+    """An identifier for the task's share of the step's input: its split or its partition.
+
+    It is the same in every attempt and runner, and does not change when other files are added.
+    """
     counters: Counter[str] = field(default_factory=Counter)
-    """What this attempt has counted so far."""
+    """The counters of this attempt so far; `count` adds to them."""
     status: str = ""
-    """A short description of what the task is doing, for `mapreduce status`. Your code may set
-    it."""
+    """A short message for `mapreduce status`, in which your code can say what it is doing."""
     progress: float | None = None
-    """The fraction of the work that is done, from 0 to 1. Your code may set it; by default it is
-    how much of the task's input has been mapped or reduced."""
+    """The fraction of the task's work that is done, from 0 to 1.
+
+    Your code may set it. By default the engine measures how much of the input has been processed.
+    """
     measured: Callable[[], float] | None = field(default=None, repr=False)
     """Internal: returns the progress measured by the engine."""
     file_names: Sequence[str] = ()
@@ -83,33 +87,34 @@ class Context:
     emitted: list[Pair] = field(default_factory=list, repr=False)
     """Internal: emitted pairs that the caller of the user's method has not collected yet."""
     where: Callable[[bool], str] | None = field(default=None, repr=False)
-    """Internal: describes, for errors, the method being called and, if given True, its current
-    record."""
+    """Internal: describes the running user method for errors; with True, also its record."""
     is_async: bool = field(default=False, repr=False)
     """Internal: True once the engine has found the task's mapper to be async."""
     warnings: list[str] = field(default_factory=list, repr=False, kw_only=True)
-    """Internal: what the engine and the operations of a `Dataset` have to tell the user."""
+    """Internal: warnings for the user, from the engine and from `Dataset` operations."""
     shared_warnings: list[str] = field(default_factory=list, repr=False, kw_only=True)
-    """Internal: warnings that count only if all map tasks with records of one input give them."""
+    """Internal: warnings shown only if every map task with records of an input reports them."""
     sightings: dict[str, Sighting] = field(default_factory=dict, repr=False, kw_only=True)
     """Internal: which of the fields that SQL expressions name the task has seen."""
     input_types: KnownTypes = field(default_factory=KnownTypes, repr=False, compare=False)
     """Internal: the column types of what the task has read so far."""
     returned_types: KnownTypes = field(default_factory=KnownTypes, repr=False, compare=False)
-    """Internal: those of the tables that the user's code has returned so far."""
+    """Internal: the column types of the tables that the user's code has returned so far."""
     output_types: KnownTypes | None = field(default=None, repr=False)
-    """Internal: those of its results, if its code tracks them, as that of a `Dataset` does."""
+    """Internal: the column types of the task's output, if tracked, as they are for a `Dataset`."""
     memory_bytes: int = field(default=256 << 20, repr=False, compare=False, kw_only=True)
-    """Internal: the job's option of that name."""
+    """Internal: how much the task may buffer before it spills to disk, as set on the `Job`."""
     reasons_for_rows: set[str] = field(default_factory=set, repr=False, compare=False, kw_only=True)
-    """Internal: why tables of a `Dataset` have become rows in this task."""
+    """Internal: the reasons why this task had to convert a `Dataset`'s Arrow tables to rows."""
     rejecting_all: set[str] = field(default_factory=set, repr=False, compare=False, kw_only=True)
     """Internal: the operations of a `Dataset` that have rejected all their items in this task."""
     gate_at: Callable[[int], Callable[[Any], bool]] | None = field(
         default=None, repr=False, compare=False, kw_only=True
     )
-    """Internal: returns the filter for the items at a place in a `Dataset`'s chain, from 1. It is
-    None if the attempt processes all items."""
+    """Internal: returns the item filter for a position (from 1) in a `Dataset`'s operation chain.
+
+    The filters implement `skip_bad_records`. This field is None if the attempt processes all items.
+    """
     hide_secrets: Callable[[str], str] = field(default=str, repr=False, compare=False, kw_only=True)
     """Internal: removes the values of the job's `env` from an error message."""
 
@@ -118,8 +123,14 @@ class Context:
             self.params = _Params(self.params)
 
     def emit(self, key: Any, value: Any, *, to: str = "") -> None:
-        """Emit a pair, from a method that has no `yield`. With `to`, any method can write a pair to
-        that named output of the job. The key and value may be modified afterwards."""
+        """Emit a pair, as an alternative to `yield`.
+
+        Args:
+            key: The pair's key.
+            value: The pair's value. You may modify the key and the value afterwards.
+            to: The name of one of `Job(outputs=...)`, to which any method can write. Without
+                `to`, the calling method must not also use `yield`.
+        """
         if not to:
             if type(key) not in IMMUTABLE or type(value) not in IMMUTABLE:
                 key = snapshot(key)
@@ -131,25 +142,41 @@ class Context:
             self.write_named(to, key, value)
 
     def count(self, name: str, by: int = 1) -> None:
-        """Add to one of the job's counters. Only the attempt that wins its task is counted."""
+        """Add to one of the job's counters, which appear in `RunResult.counters`.
+
+        If a task runs several times, only the attempt whose output is used contributes.
+
+        Args:
+            name: The counter's name. A new counter starts at 0.
+            by: The amount to add.
+        """
         self.counters[name] += by
 
     def file(self, name: str) -> Path:
-        """The local path of a side file, one of `Job(files=...)`, by its name.
+        """Return the local path of a side file.
 
-        Raises `JobError` if the job has no such file.
+        Args:
+            name: The file name of one of `Job(files=...)`.
+
+        Raises:
+            JobError: The job has no such file.
         """
         if self.find_file is None:
             raise JobError(f"the job has no side file {name!r}: add it with files=[...]")
         return self.find_file(name)
 
     def broadcast(self, index: int = 0) -> Mapping[Any, tuple[Any, ...]]:
-        """The output of the step at `index` in `Step(broadcast=[...])`, as a mapping from each key
-        to its values, in the order of the output. Tasks in one process share the mapping, so don't
-        modify it or its values.
+        """Return the output of a broadcast step as a lookup table.
 
-        Its keys are `mapreduce.values.canonical.canonical(key)`: for strings, numbers and tuples of
-        these, the key itself.
+        Tasks in one process share the table, so don't modify it or its values.
+
+        Args:
+            index: The step's position in `Step(broadcast=[...])`.
+
+        Returns:
+            A mapping from each key to its values, in output order. The keys are
+            `mapreduce.values.canonical.canonical(key)`, which is the key itself for strings,
+            numbers and tuples of these.
         """
         if self.find_broadcast is None:
             raise JobError("broadcast() works only in the process of a task")

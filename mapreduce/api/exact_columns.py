@@ -1,10 +1,11 @@
-"""The lines of `mapreduce.api.known_types` that list the fields of rows.
+"""Exact columns: the lines of a `KnownTypes` text that list which fields the rows have.
 
-    line = mark JSON        as in  ={"town": "string", "total": "int64"}
+    line = marker JSON        as in  ={"town": "string", "total": "int64"}
 
-There is a line for each schema that a task has read. Operations that name their fields change each
-line, and a user's function ends it. The lines need no pyarrow. They have no tab, so releases up to
-0.3.0 skip them in stored files.
+There is one line for each schema that a task has read. Operations that name their fields, such
+as `select`, update each line. After a user's function the fields are unknown, so the lines are
+dropped. Parsing them needs no pyarrow. They contain no tab, so releases up to 0.3.0 skip them in
+stored files.
 """
 
 import functools
@@ -12,42 +13,46 @@ import json
 from collections.abc import Callable, Iterable, Mapping
 
 Columns = Mapping[str, str]
-"""The fields of rows in their order, each with the name of its type."""
+"""Maps the field names of rows, in order, to the names of their types."""
 
 NO_TYPE = "null"
 UNREAD = "unread"
-"""In the place of a type: nothing uses this column, so the reader has left it blank."""
+"""The placeholder type of a column that the reader left blank because nothing uses it."""
 ANY_DATETIME, ANY_DECIMAL = "any datetime", "any decimal"
-"""In the place of a type: only values tell the zone, or the places. SQL types nulls by them."""
+"""Placeholder types for columns whose time zone or decimal scale depends on the values.
+
+SQL expressions use these placeholders to choose a type for null values.
+"""
 TEXT, UNTYPED = "string", "utf8"
-"""Two names of one type in Arrow. The second marks the fields of CSV that `types` does not name."""
+"""Two Arrow names for strings. `UNTYPED` marks CSV fields that `read(types=...)` omits."""
 OTHERS = "\0others"
-"""In the place of a name: rows may have further fields."""
+"""A placeholder field name, which means that the rows may have further, unknown fields."""
 UNKNOWN: Columns = {OTHERS: NO_TYPE}
-"""The columns of rows without a line."""
+"""The columns of rows about which nothing is known, because no line describes them."""
 
 ROWS, LEFT, RIGHT = MARKS = "=", "<", ">"
-"""Whose columns a line has: those of the items, or within `join(on=)` those of a side."""
+"""A line's first character says what it describes: the items, or one side of `join(on=)`."""
 
 
 def line_for(columns: Columns, mark: str = ROWS) -> str:
+    """Encode columns as a line, or return "" if nothing is known about the items' columns."""
     return "" if (columns, mark) == (UNKNOWN, ROWS) else mark + json.dumps(columns)
 
 
 def each_in(text: str, mark: str = ROWS) -> list[Columns]:
-    """The columns of each line."""
+    """Return the columns of each line in `text` that begins with the marker `mark`."""
     return [_parse(line) for line in text.split("\n") if line.startswith(mark)]
 
 
 def columns_in(text: str) -> Columns:
-    """The columns of all lines together, with only the types that a file can have."""
+    """Return the merged columns of all lines, with types that can be written to a file."""
     columns = unite(each_in(text) or [UNKNOWN])
     in_files = {ANY_DATETIME: NO_TYPE, ANY_DECIMAL: NO_TYPE, UNTYPED: TEXT}
     return {name: in_files.get(kind, kind) for name, kind in columns.items()}
 
 
 def complete_in(text: str) -> Columns:
-    """The columns of a result without rows; none unless all of them are known."""
+    """Return the columns to give an empty result, or {} unless all columns are known."""
     columns = columns_in(text)
     return {} if OTHERS in columns else columns
 
@@ -59,20 +64,27 @@ def unread_in(text: str) -> list[str]:
 
 @functools.lru_cache(maxsize=64)
 def untyped_in(text: str) -> tuple[str, ...]:
+    """Return the CSV fields that are strings only because the user gave them no type."""
     return tuple(name for name, kind in unite(each_in(text)).items() if kind == UNTYPED)
 
 
 def distinct_types(kinds: Iterable[str]) -> set[str]:
-    """The types that several lines give one field, each under a single name."""
+    """Return the distinct types among `kinds`, ignoring `NO_TYPE`.
+
+    `TEXT` and `UNTYPED` are the same type, so only `UNTYPED` is returned if both occur.
+    """
     found = set(kinds) - {NO_TYPE}
     return found - {TEXT} if UNTYPED in found else found
 
 
 def unite(several: Iterable[Columns]) -> Columns:
-    """All fields. One with several types has none here, so the hints decide.
+    """Merge several schemas into one that has all their fields.
 
-    >>> unite([{"id": "int8", "day": "null"}, {"id": "int64", "day": "date32"}])
-    {'id': 'null', 'day': 'date32'}
+    A field with conflicting types receives `NO_TYPE`, so the type hints of `KnownTypes` decide.
+
+    Examples:
+        >>> unite([{"id": "int8", "day": "null"}, {"id": "int64", "day": "date32"}])
+        {'id': 'null', 'day': 'date32'}
     """
     kinds: dict[str, set[str]] = {}
     for columns in several:
@@ -85,7 +97,10 @@ def unite(several: Iterable[Columns]) -> Columns:
 
 
 def change_each(text: str, change: Callable[[Columns], Columns], mark: str = ROWS) -> str:
-    """The text with other columns for the items. Their lines get the `mark`."""
+    """Apply `change` to each `ROWS` line in `text`, and return the new text.
+
+    The changed lines begin with the marker `mark`. All other lines are kept.
+    """
     changed = (line_for(change(columns), mark) for columns in each_in(text) or [UNKNOWN])
     return "\n".join([*changed, *(line for line in text.split("\n") if not line.startswith(ROWS))])
 

@@ -19,19 +19,23 @@ from typing import Any, BinaryIO
 from mapreduce.errors import JobError
 
 TASKS = 32
-"""By default the items are divided among at most so many map tasks."""
+"""The default maximum number of map tasks among which the items are divided."""
 OFFSET_BYTES = 8
 
 
 class Items:
     """Python objects as the input of a job. The records are pairs (index, item).
 
-    The items are pickled at once, so later changes to them have no effect; raises `JobError` if
-    they can't be pickled. `per_task` is the number of items for each map task. By default there are
-    at most 32 tasks.
+    Args:
+        items: The objects. They are pickled immediately, so later changes have no effect.
+        per_task: Number of items per map task. By default there are at most 32 tasks.
 
-    >>> Items(["to be", "or not"]), Items(range(1000), per_task=100)
-    (<Items: 2, 1 per task>, <Items: 1,000, 100 per task>)
+    Raises:
+        JobError: The items can't be pickled.
+
+    Examples:
+        >>> Items(["to be", "or not"]), Items(range(1000), per_task=100)
+        (<Items: 2, 1 per task>, <Items: 1,000, 100 per task>)
     """
 
     def __init__(self, items: Iterable[Any], per_task: int | None = None) -> None:
@@ -49,12 +53,13 @@ class Items:
         """Internal: the classes and functions that the items need, as (module, name)."""
         starts = range(0, self.count, self.per_task)
         blocks = [self._pickled(listed[start : start + self.per_task]) for start in starts]
-        first = OFFSET_BYTES * max(1, len(blocks))  # without a block, the end of the file
+        # An empty list still has one offset, which points to the end of the file.
+        first = OFFSET_BYTES * max(1, len(blocks))
         offsets = itertools.accumulate(map(len, blocks[:-1]), initial=first)
         self.content = b"".join([*(offset.to_bytes(OFFSET_BYTES) for offset in offsets), *blocks])
-        """Internal: the side file."""
+        """Internal: the bytes of the side file that carries the pickled items to the tasks."""
         self.digest = hashlib.sha256(self.content).hexdigest()[:32]
-        """Internal: identifies the side file."""
+        """Internal: a hash of `content`, which identifies the side file."""
 
     def __repr__(self) -> str:
         return f"<Items: {self.count:,}, {self.per_task:,} per task>"
@@ -78,7 +83,7 @@ def seek_block(file: BinaryIO, index: int) -> None:
 
 
 class _Pickler(pickle.Pickler):
-    """Adds the classes and functions that it meets to `names`."""
+    """A pickler that records in `names` each class and function that the pickle refers to."""
 
     def __init__(self, file: BinaryIO, names: set[tuple[str, str]]) -> None:
         super().__init__(file, protocol=5)

@@ -1,35 +1,40 @@
 """The column types that a task knows for its rows.
 
-Rows travel as Python objects, which don't tell int32 from int64. So the types of the tables that
-they come from travel beside them, as text: in each frame of a pickled file, and through a shuffle.
+Rows travel as Python objects, which don't distinguish int32 from int64. So the types of the
+original tables are sent along as text, in each frame of a pickled file and through a shuffle.
 The text has two kinds of lines:
 
-- *Hints* give a column its type back if its values still fit. They outlive a user's function, and
-  don't say which fields exist. `mapreduce.data.formats.arrow.travelling_types` has their grammar.
-- *Exact columns* decide where there is no value to look at: `mapreduce.api.exact_columns`.
+- *Hints* restore a column's type if its values still fit that type. They are kept across a
+  user's function, and don't say which fields exist.
+  `mapreduce.data.formats.arrow.travelling_types` has their grammar.
+- *Exact columns* supply the fields and types when there are no values to infer them from: see
+  `mapreduce.api.exact_columns`.
 """
 
 from collections.abc import Callable
 
 
 class KnownTypes:
-    """A line for each schema that was added here or to one of the `sources`, also later on.
+    """A growing set of schemas, each encoded as a line of text.
+
+    The set includes the lines of its `sources`, even lines that are added to them later.
     `change` is applied to the text of each source.
 
-    >>> read = KnownTypes()
-    >>> both = KnownTypes(read)
-    >>> both.add("size:float"), read.add("id:int32"), both.text
-    (None, None, 'id:int32\\nsize:float')
+    Examples:
+        >>> read = KnownTypes()
+        >>> both = KnownTypes(read)
+        >>> both.add("size:float"), read.add("id:int32"), both.text
+        (None, None, 'id:int32\\nsize:float')
     """
 
     def __init__(self, *sources: "KnownTypes", change: Callable[[str], str] = str) -> None:
         self.on_growth: Callable[[], object] | None = None
-        """Called after a new line was added here."""
+        """A callback that `add` calls when it has added a new line."""
         self._lines: set[str] = set()
         self._sources = sources
         self._change = change
         self._last: tuple[object, str] = None, ""
-        """What the text was last made of, and that text. It is asked for each block of rows."""
+        """A cache of (inputs, resulting text), because `text` is read for each block of rows."""
 
     def add(self, text: str) -> None:
         count = len(self._lines)
@@ -49,6 +54,7 @@ class KnownTypes:
         return text
 
     def _text_after(self, of_first_source: str) -> str:
+        """Return this object's text, given the already computed text of its first source."""
         texts = [of_first_source, *(source.text for source in self._sources[1:])]
         if (state := (len(self._lines), texts)) != self._last[0]:
             lines = self._lines.union(*(self._change(text).split("\n") for text in texts))
@@ -57,5 +63,8 @@ class KnownTypes:
 
 
 def hints_in(text: str) -> str:
-    """Only pyarrow makes hints, so without any it may not be installed."""
+    """Return only the hint lines of a `KnownTypes` text, without importing pyarrow.
+
+    Only pyarrow creates hints, so pyarrow may not be installed if there are none.
+    """
     return "\n".join(line for line in text.split("\n") if "\t" in line)

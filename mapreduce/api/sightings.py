@@ -1,9 +1,9 @@
-"""Whether tasks have seen a field that an SQL expression names.
+"""Records of whether tasks have seen the fields that SQL expressions name.
 
-A field that some rows or files lack is null, so no task can tell that a name is misspelt. The run
-decides that from all tasks, before it commits its output.
+A field that some rows or files lack is null, so a single task can't tell that a name is
+misspelled. The run merges the records of all tasks and decides before it commits its output.
 
-The same rule finds an operation with `on_error="reject"` for which no task has seen a result.
+The same mechanism detects an operation with `on_error="reject"` that rejected every item.
 """
 
 from collections.abc import Iterable, Mapping
@@ -12,18 +12,19 @@ import msgspec
 
 
 class Sighting(msgspec.Struct, frozen=True):
-    """What one task, or several, know of one field of one expression."""
+    """Whether one or more tasks found a field that an SQL expression names in their input."""
 
     is_found: bool = False
     is_ruled_out: bool = False
-    """True if all their input has exact columns, and these lack the field."""
+    """True if the columns of all the tasks' input are known, and don't include the field."""
     complaint: str = ""
-    """What to tell the user. It is empty if they have found the field, or have seen nothing."""
+    """The message about the missing field. Empty if it was found, or no rows were seen."""
 
     def merge(self, other: "Sighting") -> "Sighting":
         if self.is_found or other.is_found:
             return Sighting(is_found=True)
-        complaint = max(self.complaint, other.complaint, key=len)  # one may suggest a name
+        # Prefer the longer message, which may suggest the correct field name.
+        complaint = max(self.complaint, other.complaint, key=len)
         return Sighting(False, self.is_ruled_out and other.is_ruled_out, complaint)
 
 

@@ -1,4 +1,4 @@
-"""`Step`, one map and one reduce, and `Input`, what a step reads."""
+"""`Step`, a map stage with its reduce stage, and `Input`, which describes what a step reads."""
 
 import contextlib
 import enum
@@ -21,69 +21,68 @@ _LEAST_MEMORY_BYTES = 1 << 20
 
 
 def memory_bytes(size: int | float | str) -> int:
-    """The memory that a step asks for: a number of bytes, or a text with a unit.
+    """Convert a step's `memory` option, a number or a string with a unit, to bytes.
 
-    >>> memory_bytes("2g"), memory_bytes(4e9)
-    (2147483648, 4000000000)
+    Examples:
+        >>> memory_bytes("2g"), memory_bytes(4e9)
+        (2147483648, 4000000000)
     """
     with contextlib.suppress(ValueError):
         size_bytes = sizes.parse(str(size))
-        if not 0 < size_bytes < _LEAST_MEMORY_BYTES:  # else the unit was forgotten
+        # A tiny size is refused, because the user has probably forgotten the unit.
+        if not 0 < size_bytes < _LEAST_MEMORY_BYTES:
             return size_bytes
     raise JobError(f"memory must be a size such as 4GiB or 500MB, at least 1 MiB, not {size!r}")
 
 
 @dataclass(frozen=True, kw_only=True)
 class Step:
-    """One map and one reduce of a `Job`.
+    """One step of a `Job`: a map stage, optionally followed by a reduce stage.
 
-    **Code**
+    Args:
+        mapper: A `Mapper` class, or a function of `(key, value)` or of `(value)` that returns or
+            yields pairs. Without a mapper, the reducer receives the records unchanged.
+        reducer: A `Reducer` or `PartitionReducer` class; a function of `(key, values)` that
+            returns or yields pairs; a function of `(values)` that returns the value for their
+            key; or "sum", "count", "min", "max", "mean" or "list". Without a reducer, the
+            mapper's pairs are the output.
+        combiner: Merges each key's values inside the map tasks. A `Reducer` class, a function of
+            two values such as `operator.add`, or "sum", "min" or "max".
+        partitioner: A function of `(key, number of partitions)` that returns the key's
+            partition, or a class with such a `partition` method.
+        reducers: Number of reduce tasks, or "auto" to choose it from the input size.
+        do_hash: Instead of a partitioner, a function of the key that returns any int. The
+            partition is that int modulo the number of partitions.
+        sort_key: A function of the key, by whose result the keys are sorted.
+        group_key: A function of the key. Keys with the same result form one group, and `reduce`
+            is called once with that result and all their values, in key order.
+        sort_values: True to sort each key's values, or a function of the value to sort them by.
+        descending: Sort the keys in descending order.
+        total_order: Partition by key range, so that the output is sorted across all partitions.
+        concurrency: How many calls of an `async def` mapper a task runs at a time. 0 means 16.
+        inputs: Earlier steps of the job, `JOB_INPUTS`, paths, `Items`, results of other jobs, or
+            `Input`s of any of these. By default a step reads the previous step, and the first
+            step reads the job's inputs.
+        broadcast: Earlier steps with small outputs, which tasks read with `Context.broadcast`.
+        max_splits: Read only the beginning of the input, in at most this many map tasks.
+        stable_splits: Split the output of earlier steps so that the first splits are the same
+            however much output follows them.
+        cpus: CPU cores to reserve for each task on its worker: see docs/guides/resources.md.
+        memory: Memory to reserve for each task, in bytes or as a string such as "4GiB".
+        gpus: GPUs to reserve for each task.
 
-    - `mapper`: a class like `Mapper`, or a function of `(key, value)` or of `(value)` that returns
-      or yields pairs. Without a mapper, the reducer gets the records unchanged.
-    - `reducer`: a class like `Reducer` or `PartitionReducer`; a function of `(key, values)` that
-      returns or yields pairs; a function of `(values)` that returns the value for their key; or
-      "sum", "count", "min", "max", "mean" or "list". Without a reducer, the mapper's pairs are the
-      output.
-    - `combiner`: a class like `Reducer`, a function of two values such as `operator.add`, or "sum",
-      "min" or "max". It merges the values of each key inside the map tasks.
-    - `concurrency`: if the mapper is `async def`, each task runs up to this many calls at a time;
-      by default 16.
+    Raises:
+        JobError: The arguments don't fit together, such as a combiner without a reducer.
 
-    **Partitions and order**
+    Examples:
+        Count words, then group the words by their counts:
 
-    - `reducers`: the number of reduce tasks, or "auto" to choose it from the size of the input.
-    - `partitioner`: a function of `(key, number of partitions)` that returns the partition, or a
-      class with such a method `partition`.
-    - `do_hash`: instead of a partitioner, a function of the key that returns any int. The partition
-      is that int modulo the number of partitions.
-    - `sort_key`: a function of the key; keys are sorted by its result.
-    - `descending`: sort the keys in descending order.
-    - `group_key`: a function of the key. Keys with the same result form one group, and `reduce` is
-      called once with that result and all their values, in key order.
-    - `sort_values`: sort the values of each key: True, or a function of the value to sort by.
-    - `total_order`: every key of a partition sorts before every key of the next one.
-
-    **Input**
-
-    - `inputs`: earlier steps of the job, `JOB_INPUTS`, paths, `Items`, results of other jobs, or
-      `Input`s of any of these. By default a step reads the step before, and the first step reads
-      the job's inputs.
-    - `broadcast`: earlier steps with a small output, which each task can look up with
-      `Context.broadcast`.
-    - `max_splits`: read only the beginning of the input, in at most this many map tasks.
-    - `stable_splits`: no split depends on what earlier steps have written after its beginning.
-
-    Each task gets `cpus`, `memory` (bytes, or a string such as "4GiB") and `gpus` reserved on its
-    worker: see docs/guides/resources.md. Arguments that don't fit together raise `JobError`.
-
-    >>> from mapreduce import Mapper, Reducer
-    >>> Step(mapper=Mapper, reducer=Reducer, reducers=4, descending=True).reducers
-    4
-    >>> Step(mapper=Mapper, combiner=max)
-    Traceback (most recent call last):
-        ...
-    mapreduce.errors.JobError: a combiner without a reducer would change nothing; give it both
+        >>> from mapreduce import Items, Job, Step
+        >>> count = Step(mapper=lambda line: [(word, 1) for word in line.split()], reducer="sum")
+        >>> invert = Step(mapper=lambda word, n: [(n, word)], reducer="list")
+        >>> job = Job("frequencies", steps=[count, invert])
+        >>> list(job.run(Items(["to be or not to be"]), runner="inline"))
+        [(1, ['not', 'or']), (2, ['be', 'to'])]
     """
 
     mapper: Callable[..., Any] | None = None
@@ -98,7 +97,7 @@ class Step:
     descending: bool = False
     total_order: bool = False
     concurrency: int = 0
-    # A repr or a hash with the inputs would visit each path through the graph.
+    # `repr` and `hash` omit these two fields, or they would visit every path of the step graph.
     inputs: "Iterable[Given] | Given | None" = field(default=None, repr=False, hash=False)
     broadcast: "Sequence[Step]" = field(default=(), repr=False, hash=False)
     max_splits: int = 0
@@ -156,18 +155,25 @@ class Step:
 REDUCERS = {"sum": Sum, "count": Count, "min": Min, "max": Max, "mean": Mean, "list": Listed}
 COMBINERS = {"sum": aggregates.add, "min": aggregates.lesser, "max": aggregates.greater}
 PYTHON_COMBINERS = {"sum": operator.add, "min": min, "max": max}
-"""Python's functions for the same. With the reducer of that name, they stand for the name."""
+"""Python's equivalents of `COMBINERS`.
+
+If a step pairs such a function with the built-in reducer of the same name, the entry of
+`COMBINERS` is used instead.
+"""
 
 
 def _named(reducer: Any, combiner: Any) -> tuple[Any, Any]:
-    """The code of a reducer and a combiner, of which each may be a name. Raises `JobError` for an
-    unknown name, and for a combiner whose results are not what the reducer needs."""
+    """Resolve names such as "sum", and return the reducer and the combiner as callables.
+
+    Raises `JobError` for an unknown name, and for a combiner whose results the reducer can't use.
+    """
     for kind, name in (("reducer", reducer), ("combiner", combiner)):
         if isinstance(name, str) and name not in REDUCERS:
             known = ", ".join(REDUCERS)
             raise JobError(f"no {kind} is called {name!r}: give one of {known}, or a class")
     if (combiner, reducer) == ("count", "sum"):
-        reducer = "count"  # the sum of the counts
+        # Summing partial counts is what the reducer "count" does.
+        reducer = "count"
     for name, function in PYTHON_COMBINERS.items():
         if combiner is function and reducer in (name, REDUCERS[name]):
             combiner = name
@@ -177,7 +183,8 @@ def _named(reducer: Any, combiner: Any) -> tuple[Any, Any]:
                 f"the combiner {combiner!r} would give the reducer other values than it needs: "
                 'leave the combiner out; reducers with a name, such as "mean", need none'
             )
-        combiner = COMBINERS.get(combiner)  # the others are part of their reducer
+        # "count", "mean" and "list" become None, because those reducers need no combiner.
+        combiner = COMBINERS.get(combiner)
     return REDUCERS[reducer] if isinstance(reducer, str) else reducer, combiner
 
 
@@ -189,14 +196,16 @@ _OF_REDUCING = (
 
 
 def is_partition_reducer(reducer: Any) -> bool:
-    """True for a `PartitionReducer`, class or object, but not for a function that returns one."""
-    reducer = getattr(reducer, "func", reducer)  # of a partial
+    """Return True for a `PartitionReducer` class or instance, but not for a factory function."""
+    reducer = getattr(reducer, "func", reducer)  # unwrap a `functools.partial`
     return issubclass(reducer if isinstance(reducer, type) else type(reducer), PartitionReducer)
 
 
 def check_partition_reducer(step: Any, skip_bad_records: int = 0) -> None:
-    """Raise `JobError` for options that a `PartitionReducer` does not support. `step` is a `Step`
-    or a `StepSpec`, which has names instead of code."""
+    """Raise `JobError` if a `PartitionReducer` lacks a method or is given unsupported options.
+
+    `step` is a `Step`, or a `StepSpec`, which contains names instead of code.
+    """
     if lacks := sorted(getattr(step.reducer, "__abstractmethods__", ())):
         raise JobError(
             f"{place_of(step.reducer)} lacks {' and '.join(lacks)}: a PartitionReducer has "
@@ -220,7 +229,11 @@ _OF_KEYS = ("combiner", "sort_key", "group_key", "sort_values", "descending", "t
 
 
 def _check_combiner(combiner: Any, reducer: Any) -> None:
-    """A function like `reduce` has two parameters too, and would get two values for them."""
+    """Raise `JobError` if a reducer function is used as a combiner.
+
+    Both kinds of function have two parameters, so the reducer would be called with two values
+    instead of `(key, values)`.
+    """
     if not (inspect.isfunction(combiner) and combiner.__code__.co_argcount):
         return
     if combiner is reducer or inspect.isgeneratorfunction(combiner):
@@ -269,30 +282,28 @@ class Result(Protocol):
 
 
 Origin: TypeAlias = str | Path | Items | Result | Step | JobInputs
-"""Where records come from."""
+"""The types from which a step can read records."""
 
 
 @dataclass(frozen=True)
 class Input:
     """An input with its own format or mapper. Use several of them for a join.
 
-    `path` names files, or is `Items` or the result of another job. Among the inputs of a step it
-    may also be an earlier step or `JOB_INPUTS`.
-
-    >>> Input("users.csv", format="csv:header=yes").path
-    'users.csv'
+    Examples:
+        >>> Input("users.csv", format="csv:header=yes").path
+        'users.csv'
     """
 
     path: Origin
     """Files, `Items`, the result of a job, an earlier `Step` or `JOB_INPUTS`."""
     format: str | None = None
-    """By default the job's `input_format`; for a result, the format that it was written in."""
+    """The input format. Defaults to the job's `input_format`, or to a result's output format."""
     mapper: Callable[..., Any] | None = None
-    """By default the mapper of the step that reads the input."""
+    """The mapper for this input. Defaults to the mapper of the step that reads the input."""
     _partitions: tuple[tuple[str, tuple[str, ...]], ...] = field(
         default=(), kw_only=True, repr=False
     )
-    """Those that `Dataset.read` has chosen: see `InputSpec.partitions`."""
+    """The partition folders selected in `Dataset.read`: see `InputSpec.partitions`."""
 
     def __post_init__(self) -> None:
         _check_callable("mapper", self.mapper)
@@ -308,14 +319,14 @@ class Input:
 
 
 Given: TypeAlias = Origin | Input | list[Any]
-"""An input, as jobs and steps accept it."""
+"""The types that jobs and steps accept as an input; `inputs_in` converts them to `Input`."""
 
 
 def inputs_in(given: Iterable[Given] | Given | None) -> tuple[Input, ...]:
-    """No, one or several inputs, each as an `Input`."""
+    """Convert None, a single input or an iterable of inputs to a tuple of `Input`s."""
     if given is None:
         return ()
-    # A text and a result are iterable too.
+    # A string or a job result is iterable, but is a single input.
     several: Iterable[Any] = (
         given if isinstance(given, Iterable) and not _is_origin(given) else [given]
     )
@@ -324,7 +335,11 @@ def inputs_in(given: Iterable[Given] | Given | None) -> tuple[Input, ...]:
 
 
 def _in_place_of_one(given: Any) -> list[Any]:
-    """A list stands for several inputs if it has any, else for its items. Texts are paths."""
+    """Return the inputs that one argument stands for.
+
+    A list that contains paths (any strings) or other inputs stands for those inputs. Any other
+    list is data, and becomes a single `Items`.
+    """
     if not isinstance(given, list):
         return [given]
     one_of_each_type = {type(one): one for one in given}.values()
@@ -333,6 +348,7 @@ def _in_place_of_one(given: Any) -> list[Any]:
 
 
 def _is_origin(given: object) -> bool:
-    if type(given) in (tuple, list):  # the check of a protocol is slow
+    # Rule out common types first, because `isinstance` is slow for the protocol `Result`.
+    if type(given) in (tuple, list):
         return False
     return isinstance(given, (str, os.PathLike, Items, Step, JobInputs, Result))

@@ -1,13 +1,16 @@
 """`Dataset`: pipelines of functions, which compile to the steps of a `Job`.
 
-    dataset      what users call: it builds a graph of nodes
-    computable   its actions
-    running/     runs the job, and returns its items
-    plan/        from the graph to steps, whose mappers and reducers are chains of operations
-    shuffles/    operations that work together across tasks
-    verbs/       operations within a task
-    base/        what an operation is
+Read dataset.py first.
 
-Imports go downward only. Task processes import only the chains and their operations, so this file
+    dataset      the sources and operations that users call, which build a graph of nodes
+    computable   the actions, such as `collect` and `write`
+    options      the types of their keyword arguments
+    running/     runs the job, and returns its items
+    plan/        compiles the graph to steps, whose mappers and reducers are chains of operations
+    shuffles/    operations that move items between tasks
+    verbs/       operations within a task
+    base/        the base classes of operations
+
+Imports go downward only. Task processes need only the chains and their operations, so this file
 imports nothing.
 """

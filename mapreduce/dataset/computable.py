@@ -54,13 +54,14 @@ class Computable(Generic[T_co]):
         return Computable(Apply((self._node,), chain))
 
     def _result(self, options: actions.Options) -> Iterable[Any]:
+        """Run the job, print its warnings and profile, and return its items."""
         result = actions.compute(self._node, options)
         report(result)
         return result
 
     @property
     def _persisted(self) -> Any:
-        """The result that has exactly these items; None if they need a job."""
+        """The `RunResult` that `persist` stored for this dataset, or None if a job must run."""
         match self._node:
             case Source(origins=[RunResult() as persisted], runs_with=run_options) if run_options:
                 return persisted
@@ -75,24 +76,45 @@ class Computable(Generic[T_co]):
         reuse: bool = False,
         **options: Unpack[ActionOptions],
     ) -> list[T_co]:
-        """Run the job, and return a list of all items.
+        """Run the pipeline and return a list of all items.
 
-        `runner` is "local", "inline", "cluster" or "spark", as for `Job.run`. The default is
-        "local", or the runner that has persisted an input. All actions take `runner` and these
-        `options`:
+        Every action prints warnings, skipped and rejected items, and any profile to stderr. A
+        terminal or notebook shows the progress, unless `progress=False`. A notebook's bar
+        disappears if the action succeeds within five seconds; otherwise a line says how it
+        ended.
 
-        - As for `Job.run`: `processes`, `cluster` and `progress`.
-        - As for `Job`: `name`, `input_format`, `outputs`, `files`, `modules`, `modules_by_value`,
-          `env`, `requirements`, `params`, `split_bytes`, `least_split_bytes`, `task_per_file`,
-          `combine_files`, `memory_bytes`, `max_attempts`, `time_limit_s`, `memory_limit_bytes`,
-          `skip_bad_records`, `reuse`, `reuse_despite_changes`, `reuse_check`, `depends_on`,
-          `labels`, `priority`, `max_running`, `slow_start`, `backups` and `profile`.
-        - `times="pandas"` gives the timestamps and durations of files and batches the types of
-          pandas: see docs/reference/dataset-methods.md#column-types.
+        All actions take the arguments below, and these further options:
 
-        An action prints warnings, skipped and rejected items and a profile to stderr. A terminal
-        or notebook shows its progress, unless `progress=False`. A notebook's bar goes away if the
-        action succeeds within five seconds; otherwise a line says how it ended.
+        - `progress`, as for `Job.run`.
+        - As for `Job`: `name`, `input_format`, `outputs`, `files`, `modules`,
+          `modules_by_value`, `env`, `requirements`, `params`, `split_bytes`,
+          `least_split_bytes`, `task_per_file`, `combine_files`, `memory_bytes`, `max_attempts`,
+          `time_limit_s`, `memory_limit_bytes`, `skip_bad_records`, `reuse_despite_changes`,
+          `reuse_check`, `depends_on`, `labels`, `priority`, `max_running`, `slow_start`,
+          `backups` and `profile`.
+        - `times="pandas"` uses pandas' types for the timestamps and durations in files and
+          batches: see docs/reference/dataset-methods.md#column-types.
+
+        Args:
+            runner: Where to run: "local" (processes on this machine), "inline" (this process,
+                for debugging), "cluster" or "spark". Defaults to the runner that persisted an
+                input, and otherwise as for `Job.run`, which usually means "local".
+            cluster: A `Cluster`, or the path of a cluster.ini. Selects the "cluster" runner.
+            processes: Number of task processes for the "local" runner.
+            reuse: Skip tasks that have finished before with the same input, code and options:
+                see docs/guides/reuse.md.
+            **options: The further options listed above.
+
+        Raises:
+            JobError: The job can't start, for example because an input is missing.
+            JobFailed: The job failed. The "inline" runner raises your code's own exception instead.
+
+        Examples:
+            >>> squares = Dataset.range(4).map(lambda n: n * n)
+            >>> squares.collect()
+            [0, 1, 4, 9]
+            >>> squares.collect(cluster="cluster.ini")
+            [0, 1, 4, 9]
         """
         settings = merge_options(runner, cluster, processes, reuse, options)
         return list(self._result(settings))
@@ -107,28 +129,38 @@ class Computable(Generic[T_co]):
         reuse: bool = False,
         **options: Unpack[ActionOptions],
     ) -> list[T_co]:
-        """The first `count` items: the same as `collect()[:count]`, with less work. `options` are
-        those of `collect`.
+        """Return the first `count` items, like `collect()[:count]` but with less work.
 
         Each step reads its first split, up to the last item that is needed. For a cluster, the
         first 4 MiB of a step's local inputs are uploaded. If that gives too few items, `take`
-        starts again with eight times as many splits, items or bytes, depending on the limit that it
-        reached. For this, a step that samples or batches the items of another has stable splits in
-        all actions (docs/reference/inputs-and-outputs.md#splits).
+        starts again with eight times as many splits, items or bytes, depending on the limit that
+        it reached. So that the items match those of `collect`, a step that samples or batches
+        another step's output has stable splits in all actions
+        (docs/reference/inputs-and-outputs.md#splits).
 
-        - The input of a shuffle and the small side of a join are computed completely. A later part
-          of a union runs only if the earlier ones may have too few items.
-        - Of a zip archive, the index and the first members are read. Of a Parquet file, the index
-          and the first row groups are read, or only their first pages if they are very large.
+        - The input of a shuffle and the small side of a join are computed completely. A later
+          part of a union runs only if the earlier parts may have too few items.
+        - From a zip archive, `take` reads the index and the first members. From a Parquet file,
+          it reads the index and the first row groups, or only their first pages if they are very
+          large.
         - A Parquet file inside an archive is read completely. So is a zip archive inside another
-          archive, unless the outer one is a zip archive without compression.
-        - The type of a Parquet column of times depends on all its values. If the file's statistics
-          don't tell the type, the column is read until a value decides it. That can be the whole
-          column: if its unit is nanoseconds but all values are whole microseconds, or if it has no
-          statistics, as with Spark's INT96. To avoid this, leave the column out with
+          archive, unless the outer archive is an uncompressed zip file.
+        - The type of a Parquet time column depends on all its values. If the file's statistics
+          don't determine the type, the column is read until a value does. The whole column may
+          be read if its unit is nanoseconds but all values are whole microseconds, or if it has
+          no statistics, as with Spark's INT96. To avoid this, leave the column out with
           `format="parquet:columns=..."`.
-        - Of a large local file, only the beginning and the end, which may have its index, are
-          uploaded at first. If a task needs bytes in between, `take` uploads more and starts again.
+        - At first, only the beginning of a large local file is uploaded, and its end, which may
+          contain an index. If a task needs bytes in between, `take` uploads more and starts
+          again.
+
+        Args:
+            count: Maximum number of items to return.
+            **options: These, `runner`, `cluster`, `processes` and `reuse` are as for `collect`.
+
+        Examples:
+            >>> Dataset.range(1_000_000).map(str).take(3)
+            ['0', '1', '2']
         """
         settings = merge_options(runner, cluster, processes, reuse, options)
         check_count("count", count, 0)
@@ -143,8 +175,17 @@ class Computable(Generic[T_co]):
         reuse: bool = False,
         **options: Unpack[ActionOptions],
     ) -> int:
-        """The number of items. A persisted dataset knows it without a job. `options` are those of
-        `collect`."""
+        """Return the number of items.
+
+        A persisted dataset knows the number without running a job.
+
+        Args:
+            **options: These, `runner`, `cluster`, `processes` and `reuse` are as for `collect`.
+
+        Examples:
+            >>> Dataset.from_items(["to be", "or not"]).flat_map(str.split).count()
+            4
+        """
         settings = merge_options(runner, cluster, processes, reuse, options)
         if (persisted := self._persisted) is not None:
             return len(persisted)
@@ -160,10 +201,17 @@ class Computable(Generic[T_co]):
         reuse: bool = False,
         **options: Unpack[ActionOptions],
     ) -> Any:
-        """The sum of the items, of the field `on`, or of the results of the function `on`.
+        """Return the sum of the values, or None if there are no values.
 
-        As in `aggregate`, None is left out. The result is None if no value is left. `options` are
-        those of `collect`.
+        As in `aggregate`, values that are None are ignored.
+
+        Args:
+            on: A field name, or a function of the item. Defaults to the item itself.
+            **options: These, `runner`, `cluster`, `processes` and `reuse` are as for `collect`.
+
+        Examples:
+            >>> Dataset.from_items([{"price": 3}, {"price": None}, {"price": 8}]).sum("price")
+            11
         """
         settings = merge_options(runner, cluster, processes, reuse, options)
         return self._folded("sum", on, settings)
@@ -178,8 +226,16 @@ class Computable(Generic[T_co]):
         reuse: bool = False,
         **options: Unpack[ActionOptions],
     ) -> Any:
-        """The arithmetic mean, or None if there is no value. `on` and `options` are as for
-        `sum`."""
+        """Return the arithmetic mean of the values, or None if there are no values.
+
+        Args:
+            on: A field name, or a function of the item, as for `sum`.
+            **options: These, `runner`, `cluster`, `processes` and `reuse` are as for `collect`.
+
+        Examples:
+            >>> Dataset.from_items(["to", "sleep"]).mean(len)
+            3.5
+        """
         settings = merge_options(runner, cluster, processes, reuse, options)
         return self._folded("mean", on, settings)
 
@@ -193,7 +249,16 @@ class Computable(Generic[T_co]):
         reuse: bool = False,
         **options: Unpack[ActionOptions],
     ) -> Any:
-        """The least value, or None if there is none. `on` and `options` are as for `sum`."""
+        """Return the smallest value, or None if there are no values.
+
+        Args:
+            on: A field name, or a function of the item, as for `sum`.
+            **options: These, `runner`, `cluster`, `processes` and `reuse` are as for `collect`.
+
+        Examples:
+            >>> Dataset.from_items([{"price": 3}, {"price": 8}]).min("price")
+            3
+        """
         settings = merge_options(runner, cluster, processes, reuse, options)
         return self._folded("min", on, settings)
 
@@ -207,12 +272,23 @@ class Computable(Generic[T_co]):
         reuse: bool = False,
         **options: Unpack[ActionOptions],
     ) -> Any:
-        """The greatest value, or None if there is none; `top` returns whole items. `on` and
-        `options` are as for `sum`."""
+        """Return the largest value, or None if there are no values.
+
+        To find the whole item that has this value, use `top`.
+
+        Args:
+            on: A field name, or a function of the item, as for `sum`.
+            **options: These, `runner`, `cluster`, `processes` and `reuse` are as for `collect`.
+
+        Examples:
+            >>> Dataset.from_items([{"price": 3}, {"price": 8}]).max("price")
+            8
+        """
         settings = merge_options(runner, cluster, processes, reuse, options)
         return self._folded("max", on, settings)
 
     def _folded(self, fold: str, on: On[T_co], options: actions.Options) -> Any:
+        """Compute the aggregate named `fold`, such as "sum", over the whole dataset."""
         before, after = aggregation.operations_for(None, {fold: (function_of(on), fold)})
         last = Shuffle((self._node,), before, after, {"reducers": 1})
         return next((row[fold] for row in Computable(last)._result(options)), None)
@@ -227,8 +303,20 @@ class Computable(Generic[T_co]):
         reuse: bool = False,
         **options: Unpack[ActionOptions],
     ) -> T_co:
-        """The items, reduced to one in their order by an associative function of two. Raises
-        `JobError` if there are no items. `options` are those of `collect`."""
+        """Combine all items, in their order, into a single value.
+
+        Args:
+            function: Combines two values into one. It must be associative, because each task
+                first reduces its own items.
+            **options: These, `runner`, `cluster`, `processes` and `reuse` are as for `collect`.
+
+        Raises:
+            JobError: The dataset is empty.
+
+        Examples:
+            >>> Dataset.from_items([2, 3, 4]).reduce(lambda a, b: a * b)
+            24
+        """
         settings = merge_options(runner, cluster, processes, reuse, options)
         task_results: list[T_co] = self._then(summaries.FoldItems(function)).collect(**settings)
         if not task_results:
@@ -245,7 +333,17 @@ class Computable(Generic[T_co]):
         reuse: bool = False,
         **options: Unpack[ActionOptions],
     ) -> None:
-        """Print the first `count` items as a table. `options` are those of `collect`."""
+        """Print the first items as a table.
+
+        Args:
+            count: Maximum number of items to print.
+            **options: These, `runner`, `cluster`, `processes` and `reuse` are as for `collect`.
+
+        Examples:
+            >>> Dataset.from_items([{"town": "Oslo", "price": 8}]).show()
+            town  price
+            Oslo      8
+        """
         settings = merge_options(runner, cluster, processes, reuse, options)
         print(frames.text_of(self.take(count, **settings)) or "no items")
 
@@ -258,8 +356,20 @@ class Computable(Generic[T_co]):
         reuse: bool = False,
         **options: Unpack[ActionOptions],
     ) -> pyarrow.Schema | None:
-        """The `pyarrow.Schema` of the first 1,024 rows, or of the first 16 MiB if that is less.
-        Without rows it has the known columns, or is None. `options` are those of `collect`."""
+        """Return the names and types of the columns, as found in the first rows.
+
+        Args:
+            **options: These, `runner`, `cluster`, `processes` and `reuse` are as for `collect`.
+
+        Returns:
+            The `pyarrow.Schema` of the first 1,024 rows, or of the first 16 MiB if that is less.
+            For an empty dataset, the schema of its known columns, or None if none are known.
+
+        Examples:
+            >>> Dataset.from_items([{"town": "Oslo", "price": 8}]).schema()
+            town: string
+            price: int64
+        """
         settings = merge_options(runner, cluster, processes, reuse, options)
         check_pyarrow("schema()")
         schemas = self._then(batches.ToTables(*batches.limits(None)), batches.Schemas())
@@ -289,15 +399,22 @@ class Computable(Generic[T_co]):
         reuse: bool = False,
         **options: Unpack[ActionOptions],
     ) -> Iterator[Any]:
-        """Run the job, and iterate over its items in batches of `size`; only the last may be
-        smaller. A thread prepares the next batches meanwhile.
+        """Run the pipeline and iterate over its items in batches.
 
-        - `format` is the type of a batch, as for `map_batches`.
-        - `shuffle_seed` shuffles the items within each run of 10,000, or of 128 MiB if that is
-          less.
-        - `shard=(rank, count)` gives each of `count` processes its own share of the items.
-        - `drop_last` leaves out the smaller batch, and gives all shards the same number of batches.
-        - `options` are those of `collect`.
+        A background thread prepares the next batches while you process the current batch.
+
+        Args:
+            size: Number of items in a batch. Only the last batch may be smaller.
+            format: The type of a batch: "list", "arrow", "pandas" or "numpy"; see `map_batches`.
+            shuffle_seed: If given, shuffle the items within each window of 10,000 items, or of
+                128 MiB if that is less.
+            shard: `(rank, count)` gives each of `count` processes its own share of the items.
+            drop_last: Drop an incomplete last batch, and give all shards equally many batches.
+            **options: These, `runner`, `cluster`, `processes` and `reuse` are as for `collect`.
+
+        Examples:
+            >>> list(Dataset.range(5).iter_batches(2))
+            [[0, 1], [2, 3], [4]]
         """
         settings = merge_options(runner, cluster, processes, reuse, options)
         check_count("size", size, 1)
@@ -322,8 +439,18 @@ class Computable(Generic[T_co]):
         reuse: bool = False,
         **options: Unpack[ActionOptions],
     ) -> pandas.DataFrame:
-        """The items as the rows of a DataFrame. `columns` names the fields of tuples, or selects
-        those of dicts. `options` are those of `collect`."""
+        """Run the pipeline and return its items as the rows of a pandas DataFrame.
+
+        Args:
+            columns: Column names for the fields of tuples, or the fields to select from dicts.
+            **options: These, `runner`, `cluster`, `processes` and `reuse` are as for `collect`.
+
+        Examples:
+            >>> Dataset.from_items([("Oslo", 8), ("Rome", 3)]).to_pandas(["town", "price"])
+               town  price
+            0  Oslo      8
+            1  Rome      3
+        """
         settings = merge_options(runner, cluster, processes, reuse, options)
         import_pandas()
         return frames.frame_of_batches(self._batches(settings), columns)
@@ -337,13 +464,23 @@ class Computable(Generic[T_co]):
         reuse: bool = False,
         **options: Unpack[ActionOptions],
     ) -> pyarrow.Table:
-        """The items as the rows of a `pyarrow.Table`, whose columns keep their types. `options` are
-        those of `collect`."""
+        """Run the pipeline and return its items as the rows of a `pyarrow.Table`.
+
+        Columns keep their types.
+
+        Args:
+            **options: These, `runner`, `cluster`, `processes` and `reuse` are as for `collect`.
+
+        Examples:
+            >>> Dataset.from_items([{"price": 3}, {"price": 8}]).to_arrow().to_pydict()
+            {'price': [3, 8]}
+        """
         settings = merge_options(runner, cluster, processes, reuse, options)
         check_pyarrow("to_arrow()")
         return frames.table_of_batches(self._batches(settings))
 
     def _batches(self, options: actions.Options) -> list[Batch]:
+        """Run the job and return its output in batches, without converting tables to rows."""
         result = actions.compute(self._node, options, None, actions.WITH_TABLES)
         report(result)
         return list(result._frames())
@@ -365,28 +502,43 @@ class Computable(Generic[T_co]):
         reuse: bool = False,
         **options: Unpack[WriteOptions],
     ) -> RunResult:
-        """Write the items into the folder `output`, or pairs as keys of the store to "keys:PREFIX".
-        Returns the job's result, which reads the items back from the files.
+        """Run the pipeline and write its items as files in a folder.
 
-        - `format` is an output format (docs/reference/formats.md#output). By default it follows the
-          extension of `output`; otherwise it is text, or Parquet with `partition_by`. "files"
-          writes each pair (name, bytes or Path) as a file: see docs/guides/files.md.
-        - `partition_by` names fields of the rows. Each of their values gets a folder such as
-          `year=2024`.
-        - `files=N` writes N files with equally many items, in order, as after `repartition(N)`;
-          with `partition_by`, at most N in each folder. A list names side files, as in other
-          actions. By default each task writes one file.
-        - `file_size`, such as "128MB", writes as few files as that size allows, about equally large
-          and in order. To find the size, the items are encoded twice. A file may be larger if the
-          sizes of one task's items differ widely.
-        - `overwrite=True` replaces the output of an earlier job once the new one is complete.
-          "partitions" replaces only the folders that get rows. `append=True` adds the items to an
-          earlier output. Without either, an existing output is an error. For "keys:PREFIX",
-          `overwrite=True` deletes the keys that have no new result.
-        - `rejects=True` keeps the rejected items in the files `_rejected-*.jsonl` of the output:
-          see `FunctionContext.reject`. With `append` or `overwrite="partitions"`, the files of
-          earlier jobs stay.
-        - `options` are those of `collect`, and `merged` as for `Job`.
+        Args:
+            output: The folder to create. It is a folder even if its name has an extension. On a
+                cluster, "keys:PREFIX" writes pairs as keys of the store instead.
+            format: An output format, such as "csv", "jsonlines" or "parquet": see
+                docs/reference/formats.md#output. The default follows the extension of `output`;
+                otherwise it is text, or Parquet with `partition_by`. "files" writes each pair
+                (name, bytes or Path) as a file: see docs/guides/files.md.
+            partition_by: Fields by whose values rows are divided into folders such as `year=2024`.
+            files: Number of files to write, with equally many items and in order, as after
+                `repartition`. With `partition_by`, the maximum number in each folder. By default
+                each task writes one file. A list names side files instead, as in other actions.
+            file_size: A size such as "128MB". Writes as few files as that size allows, about
+                equally large and in order. The items are encoded twice, first to measure them. A
+                file may be larger if the sizes of one task's items differ widely.
+            overwrite: True replaces an earlier output once the new output is complete.
+                "partitions" replaces only the partition folders that receive rows. For
+                "keys:PREFIX", True deletes the keys that have no new result.
+            append: Add the items to an earlier output.
+            rejects: Keep rejected items in the output's `_rejected-*.jsonl` files: see
+                `FunctionContext.reject`. With `append` or `overwrite="partitions"`, such files
+                of earlier jobs are not deleted.
+            **options: These, `runner`, `cluster`, `processes` and `reuse` are as for `collect`.
+                `merged` is as for `Job`.
+
+        Returns:
+            The job's result, with its counters. Iterating over it reads the items from the files.
+
+        Raises:
+            OutputExists: The output exists, and neither `overwrite` nor `append` is set.
+
+        Examples:
+            >>> orders = Dataset.from_items([{"town": "Oslo", "price": 8}])
+            >>> result = orders.write("orders", format="parquet", overwrite=True)
+            >>> Dataset.read("orders").collect()
+            [{'town': 'Oslo', 'price': 8}]
         """
         settings = merge_options(runner, cluster, processes, reuse, options)
         settings |= {"files": files, "file_size": file_size}
@@ -408,9 +560,19 @@ class Computable(Generic[T_co]):
         reuse: bool = False,
         **options: Unpack[ActionOptions],
     ) -> None:
-        """Print the steps that an action would run with these `options`, which are those of
-        `collect`. [tables] and [rows] mark where items begin to travel as such, for an action
-        that takes tables, such as `to_pandas` or a `write` of Parquet."""
+        """Print the steps that an action would run, without running them.
+
+        The labels `[tables]` and `[rows]` show where items begin to travel as Arrow tables or as
+        single rows. They apply to actions that accept tables, such as `to_pandas` or a Parquet
+        `write`.
+
+        Args:
+            **options: These, `runner`, `cluster`, `processes` and `reuse` are as for `collect`.
+
+        Examples:
+            >>> Dataset.from_items(["to be"]).flat_map(str.split).count_by().explain()
+            EXPLAIN
+        """
         settings = merge_options(runner, cluster, processes, reuse, options)
         print(actions.explained(self._node, settings))
 
@@ -423,14 +585,26 @@ class Computable(Generic[T_co]):
         small_sides: sizes.SmallSides | None = None,
         **options: Unpack[ToJobOptions],
     ) -> Job:
-        """The `Job` that `write` would run, for a job file or for `Cluster.submit`. `options` are
-        those of `write`, except `runner`, `processes`, `cluster` and `progress`.
+        """Return the `Job` that `write` would run, for a job file or for `Cluster.submit`.
 
-        This method looks at no file, so it does not know their sizes. A side of a join that comes
-        from files is therefore broadcast only with `broadcast=True`, or with
-        `small_sides=dataset.small_sides(cluster.store, inputs)`. If a job file has the dataset
-        itself, the command chooses the small sides when it creates the job; a pipe counts as large.
-        For the same reason, only the command and the actions support `infer_types=True`.
+        This method opens no files, so it does not know their sizes. A side of a join that comes
+        from files is therefore broadcast only with `broadcast=True` or with `small_sides`. If a
+        job file defines the dataset itself, the command chooses the small sides when it creates
+        the job, and treats a pipe as large. For the same reason, only the command and the
+        actions support `infer_types=True`.
+
+        Args:
+            name: The name of the job.
+            output: The intended output, which determines the default format. Pass the output
+                again when you run or submit the job.
+            format: The output format, as for `write`.
+            small_sides: The join sides to broadcast, as returned by the method `small_sides`.
+            **options: As for `write`, except `runner`, `processes`, `cluster` and `progress`.
+
+        Examples:
+            >>> job = Dataset.range(3).map(lambda n: n * n).to_job("squares")
+            >>> list(job.run())
+            [0, 1, 4]
         """
         if small_sides is None:
             small_sides = sizes.small_sides(self._node, sources.known_bytes)
@@ -439,10 +613,21 @@ class Computable(Generic[T_co]):
     def small_sides(
         self, store: Store | None = None, inputs: Sequence[str] = ()
     ) -> sizes.SmallSides:
-        """Choose the sides of joins to broadcast, by the present sizes of the files, for `to_job`.
+        """Choose which sides of joins to broadcast, based on the current file sizes.
 
-        The files are local, or with a cluster's `store` where that cluster would find them.
-        `inputs` are those that the job will run on.
+        Args:
+            store: A cluster's store, to look for the files where that cluster would. By default
+                the files are local.
+            inputs: The inputs that the job will run on.
+
+        Returns:
+            The value for the `small_sides` argument of `to_job`.
+
+        Examples:
+            >>> from pathlib import Path
+            >>> _ = Path("towns.jsonl").write_text('{"town": "Oslo", "country": "NO"}')
+            >>> joined = Dataset.read().join(Dataset.read("towns.jsonl"), on="town")
+            >>> job = joined.to_job(small_sides=joined.small_sides())
         """
         return sizes.by_files(self._node, store, inputs)
 

@@ -1,4 +1,4 @@
-"""`Dataset`: what users call. docs/guides/datasets.md teaches it."""
+"""`Dataset`, with its sources and operations. Its actions are in computable.py."""
 
 from __future__ import annotations
 
@@ -76,39 +76,41 @@ Reducers = int | Literal["auto"]
 
 
 class Dataset(Computable[T_co]):
-    """A pipeline: a source, and the operations that follow it.
+    """A lazy pipeline: a source of items, and the operations that follow it.
 
-    Start with `read`, `from_items`, `from_pandas`, `from_arrow` or `range`. An operation such as
-    `map` or `join` returns a new dataset and computes nothing. An action such as `collect` or
-    `write` runs one job, from the sources on. Bad arguments raise `JobError`, and a job that fails
-    raises `JobFailed`.
-
-    >>> words = Dataset.from_items(["To be or", "not to be"]).flat_map(str.split)
-    >>> words.count_by(str.lower).top(2, key=lambda pair: pair[1]).collect(runner="inline")
-    [('be', 2), ('to', 2)]
+    Start with `read`, `from_items`, `from_pandas`, `from_arrow` or `range`. An *operation* such
+    as `map` or `join` returns a new dataset and computes nothing. An *action* such as `collect`
+    or `write` runs the whole pipeline as one job. Bad arguments raise `JobError`, and a job that
+    fails raises `JobFailed`.
 
     An *item* is any object that can be pickled. A *pair* is a tuple of a key and a value, and a
     *row* is an item with named fields, such as a dict. Many methods share these arguments:
 
-    - `key` is a function of the item, the name of a field, or a list of names. Keys must be
+    - `key` is a function of the item, a field name, or a list of field names. Keys must be
       hashable and can't be NaN: see docs/reference/keys.md.
-    - `reducers` is the number of reduce tasks; by default it follows from the size of the input. If
+    - `reducers` is the number of reduce tasks; by default it depends on the input size. If
       `write` comes next, it is also the number of files.
-    - `per_task` spreads a slow function over all cores: each of its tasks gets at most so many
+    - `per_task` spreads a slow function over all cores: each task receives at most this many
       items. Choose about ten seconds of work. The items and the results are stored, so they must
-      pickle: see docs/reference/dataset-methods.md#items-per-task.
-    - `retries` is how often a call that raises an exception is repeated. The delay begins at about
-      a second, and doubles up to 30 s.
+      be picklable: see docs/reference/dataset-methods.md#items-per-task.
+    - `retries` is how many times a call that raises an exception is repeated. The delay begins
+      at about a second, and doubles up to 30 s.
     - `on_error` decides what follows the last try: "fail" fails the task, and "reject" drops and
       counts the item. `write(rejects=True)` keeps such items with their errors. See
       docs/reference/dataset-methods.md#failed-calls.
-    - `needs` are `cpus`, `memory` and `gpus`, which are reserved for each task of the operation, as
-      for `Step`. If the function is `async def`, each task runs up to `concurrency` calls at a
-      time, by default 16, and the results stay in order.
+    - `cpus`, `memory` and `gpus` are reserved for each task of the operation, as for `Step`.
+    - `concurrency` is how many calls of an `async def` function each task runs at a time, by
+      default 16. The results keep their order.
     - `options` of an action are listed under `collect`.
 
     docs/guides/datasets.md is the tutorial. docs/reference/dataset-methods.md has the rules for
     order, rows and column types.
+
+    Examples:
+        >>> from mapreduce import Dataset
+        >>> words = Dataset.from_items(["To be or", "not to be"]).flat_map(str.split)
+        >>> words.count_by(str.lower).sort().collect()
+        [('be', 2), ('not', 1), ('or', 1), ('to', 2)]
     """
 
     # Sources -------------------------------------------------------------------------------------
@@ -125,38 +127,51 @@ class Dataset(Computable[T_co]):
         partitions: Mapping[str, Any] | None = None,
         **unknown: Never,
     ) -> Dataset[Any]:
-        """The lines or rows of files, folders, globs, URLs or results of jobs. Without `paths`, a
-        job file reads the inputs of its command. On a cluster, "scan:PREFIX" gives the keys of the
-        store as pairs with their values in bytes, whatever the `format` is.
+        """Create a dataset from the lines or rows of files.
 
-        - `format` is an input format with its options (docs/reference/formats.md#input). By default
-          it follows each file's extension. Items are pairs for the formats whose keys are data:
-          `pairs`, `pickle`, `whole`, and any format with `pairs=yes`.
-        - `types` converts fields from strings, as in `{"price": float}`. A type is `int`, `float`,
-          `bool`, `Decimal`, `date`, `datetime`, `time` (in ISO 8601), `str`, or any function of the
-          string. Without a header, name the fields by their index. An empty field becomes None,
-          except for `str`. `int` also reads "3.0". A string that does not fit is an error.
-        - `infer_types=True` infers the types of the other CSV and TSV fields from a sample of the
-          files: see docs/reference/dataset-methods.md#csv-types. By default these fields are
-          strings, with a warning if they hold numbers. False keeps the strings without a warning.
-        - `nulls` lists further strings that become None, as in `["NA", "-"]`. It applies to the
-          fields of `types`, or with `infer_types=True` to all fields.
-        - `on_error="reject"` rejects bad records, as `FunctionContext.reject` does, instead of
-          failing the job: rows that lack a field of `types` or don't fit its type, rows with more
-          or fewer fields than their header, and lines that are not valid JSON.
-          `write(rejects=True)` keeps them as they were read. In CSV, an open quote still fails the
-          job, and so do invalid bytes without `errors=replace`.
-        - `columns` names the fields that the rows will have, after `types` is applied. A field that
-          a row lacks is None; if no row has it, there is a warning.
-        - `partitions` opens only the files in some partition folders, as in
-          `{"year": [2024, 2025], "town": "Rome"}`. If there are none, the dataset is empty. Dates
-          and times match however a folder spells them, and a date stands for its midnight. A time
-          with a zone is refused for folders without one, and the reverse. The float 12.0 also finds
-          the folder of 12. Other values must be spelled as in the folder.
-        - `unknown` arguments are refused. Options such as pandas' `sep` belong in `format`.
+        A text file gives a string for each line. CSV and Parquet files give a dict for each row.
+        Columns that the pipeline does not use are not read: see
+        docs/reference/dataset-methods.md#unused-columns.
 
-        Columns that the pipeline does not use are not read:
-        see docs/reference/dataset-methods.md#unused-columns.
+        Args:
+            *paths: Files, folders, globs, URLs or job results. In a job file, omit them to read
+                the command's inputs. On a cluster, paths that begin with / are in the store, and
+                "scan:PREFIX" gives the store's keys as pairs (key, bytes), whatever `format` is.
+            format: An input format with its options: see docs/reference/formats.md#input. The
+                default follows each file's extension. Items are pairs for the formats whose keys
+                are data: `pairs`, `pickle`, `whole`, and any format with `pairs=yes`.
+            types: Converts fields from strings, as in `{"price": float}`. A type is `int`,
+                `float`, `bool`, `Decimal`, `date`, `datetime`, `time` (in ISO 8601), `str`, or
+                any function of the string. Without a header, name the fields by their index. An
+                empty field becomes None, except for `str`. `int` also reads "3.0". A string that
+                can't be converted is an error.
+            infer_types: True infers the types of the other CSV and TSV fields from a sample of
+                the files: see docs/reference/dataset-methods.md#csv-types. By default these
+                fields are strings, with a warning if they contain numbers. False keeps the
+                strings without a warning.
+            nulls: Further strings that become None, as in `["NA", "-"]`. Applies to the fields
+                in `types`, or with `infer_types=True` to all fields.
+            on_error: "reject" rejects bad records, as `FunctionContext.reject` does, instead of
+                failing the job. These are rows in which a field of `types` is missing or can't
+                be converted, rows with more or fewer fields than their header, and lines that
+                are not valid JSON. `write(rejects=True)` keeps them as they were read. In CSV,
+                an unclosed quote still fails the job, and so do invalid bytes without
+                `errors=replace`.
+            columns: The fields that the rows will have, after `types` is applied. A field that a
+                row lacks is None; if no row has it, there is a warning.
+            partitions: Read only these partition folders, as in `{"year": [2024, 2025]}`. If no
+                folder matches, the dataset is empty. Dates and times match however a folder
+                spells them, and a date stands for its midnight. A time with a time zone is
+                refused for folders without a zone, and vice versa. The float 12.0 also matches
+                the folder for 12. Other values must be spelled as in the folder's name.
+            **unknown: Any other argument raises `JobError`. Delimiters and encodings are part of
+                `format`.
+
+        Examples:
+            >>> from pathlib import Path
+            >>> _ = Path("sales.csv").write_text("town,price\\nOslo,8\\nRome,3\\n")
+            >>> Dataset.read("sales.csv", types={"price": int}).collect()
+            [{'town': 'Oslo', 'price': 8}, {'town': 'Rome', 'price': 3}]
         """
         check_read_options(paths, format, infer_types, unknown)
         if format is not None:
@@ -188,12 +203,17 @@ class Dataset(Computable[T_co]):
 
     @staticmethod
     def from_items(items: Iterable[U], *, per_task: int | None = None) -> Dataset[U]:
-        """Objects of this program. They are pickled at once, and sent with the job.
+        """Create a dataset from Python objects.
 
-        `per_task` is the number of items for each task; by default there are about 32 tasks. A
-        batch never has items of two tasks, so set `per_task` if a short list should give large
-        batches. A DataFrame gives the names of its columns, with a warning: use `from_pandas` for
-        its rows.
+        Args:
+            items: The objects. They are pickled immediately, and sent with the job. A DataFrame
+                gives its column names, with a warning: use `from_pandas` for its rows.
+            per_task: Number of items per task. By default there are about 32 tasks. A batch
+                never spans two tasks, so set this if a short list should give large batches.
+
+        Examples:
+            >>> Dataset.from_items(["Oslo", "Rome"]).collect()
+            ['Oslo', 'Rome']
         """
         frames.warn_of_table(items)
         return Dataset(Source((), (Items(items, per_task=per_task),)))
@@ -202,19 +222,37 @@ class Dataset(Computable[T_co]):
     def from_pandas(
         frame: pandas.DataFrame, *, per_task: int | None = None
     ) -> Dataset[dict[str, Any]]:
-        """The rows of a DataFrame as dicts, with the named levels of its index. Missing values are
-        None. For `per_task` see `from_items`."""
+        """Create a dataset of dicts from the rows of a pandas DataFrame.
+
+        Args:
+            frame: The DataFrame. Named index levels become fields, and missing values become None.
+            per_task: Number of rows per task, as for `from_items`.
+
+        Examples:
+            >>> import pandas
+            >>> Dataset.from_pandas(pandas.DataFrame({"price": [2.5, None]})).collect()
+            [{'price': 2.5}, {'price': None}]
+        """
         items = Items(frames.rows_of(frame), per_task=per_task)
         return Dataset(Source((), (items,), conversions=frames.types_of(frame)))
 
     @staticmethod
     def from_arrow(table: Any, *, per_task: int | None = None) -> Dataset[dict[str, Any]]:
-        """The rows of anything with `__arrow_c_stream__`, such as a table of pyarrow or a frame of
-        Polars. They are copied at once, and stay in tables. Columns keep their types, but
-        categories without an order become their values.
+        """Create a dataset from the rows of an Arrow table.
 
-        `per_task` is the number of rows for each task. By default there are about 32 tasks, each
-        with at least 1,024 rows but at most 16 MiB.
+        The rows are copied immediately, and are kept in Arrow format. Columns keep their types,
+        except that unordered categories are replaced by their values.
+
+        Args:
+            table: Any object with `__arrow_c_stream__`, such as a pyarrow Table or a Polars
+                DataFrame.
+            per_task: Number of rows per task. By default there are about 32 tasks, each with at
+                least 1,024 rows but at most 16 MiB.
+
+        Examples:
+            >>> import pyarrow
+            >>> Dataset.from_arrow(pyarrow.table({"price": [3, 8]})).collect()
+            [{'price': 3}, {'price': 8}]
         """
         check_pyarrow("from_arrow()")
         from mapreduce.data.formats.arrow.given_tables import blocks_of
@@ -227,7 +265,16 @@ class Dataset(Computable[T_co]):
 
     @staticmethod
     def range(count: int, *, per_task: int | None = None) -> Dataset[int]:
-        """The numbers from 0 to `count` - 1. For `per_task` see `from_items`."""
+        """Create a dataset of the integers from 0 to `count` - 1.
+
+        Args:
+            count: Number of integers.
+            per_task: Number of integers per task, as for `from_items`.
+
+        Examples:
+            >>> Dataset.range(3).collect()
+            [0, 1, 2]
+        """
         check_count("count", count, 0)
         if per_task is not None:
             check_count("per_task", per_task, 1)
@@ -275,10 +322,23 @@ class Dataset(Computable[T_co]):
         gpus: int | None = None,
         **needs: Unpack[AsyncNeeds],
     ) -> Dataset[Any]:
-        """The result of `function` for each item.
+        """Replace each item with the result of a function.
 
-        For `per_task`, `retries`, `on_error`, and the `needs` `cpus`, `memory`, `gpus` and
-        `concurrency`, see `Dataset`.
+        Args:
+            function: Takes an item and returns the new item. It may be `async def`.
+            per_task: Maximum number of items per task, to spread a slow function over all cores.
+            retries: How many times to repeat a call that raises an exception.
+            on_error: After the last try, "fail" fails the task and "reject" drops the item.
+            cpus: CPU cores to reserve for each task.
+            memory: Memory to reserve for each task, in bytes or as a string such as "4GiB".
+            gpus: GPUs to reserve for each task.
+            **needs: `concurrency`, for an async function. `Dataset` explains these arguments.
+
+        Examples:
+            >>> Dataset.from_items(["to", "sleep"]).map(len).collect()
+            [2, 5]
+            >>> Dataset.from_items(["1", "two", "3"]).map(int, on_error="reject").collect()
+            [1, 3]
         """
         resources = {"cpus": cpus, "memory": memory, "gpus": gpus, **needs}
         policy = error_policy(retries, on_error)
@@ -296,10 +356,21 @@ class Dataset(Computable[T_co]):
         gpus: int | None = None,
         **needs: Unpack[AsyncNeeds],
     ) -> Dataset[U]:
-        """All items that `function` returns or yields for each item.
+        """Replace each item with any number of items.
 
-        For `per_task`, `retries`, `on_error`, and the `needs` `cpus`, `memory`, `gpus` and
-        `concurrency`, see `Dataset`.
+        Args:
+            function: Takes an item, and returns or yields the new items. It may be `async def`.
+            per_task: Maximum number of items per task, to spread a slow function over all cores.
+            retries: How many times to repeat a call that raises an exception.
+            on_error: After the last try, "fail" fails the task and "reject" drops the item.
+            cpus: CPU cores to reserve for each task.
+            memory: Memory to reserve for each task, in bytes or as a string such as "4GiB".
+            gpus: GPUs to reserve for each task.
+            **needs: `concurrency`, for an async function. `Dataset` explains these arguments.
+
+        Examples:
+            >>> Dataset.from_items(["to be", "or not"]).flat_map(str.split).collect()
+            ['to', 'be', 'or', 'not']
         """
         resources = {"cpus": cpus, "memory": memory, "gpus": gpus, **needs}
         policy = error_policy(retries, on_error)
@@ -318,18 +389,30 @@ class Dataset(Computable[T_co]):
         gpus: int | None = None,
         **needs: Unpack[AsyncNeeds],
     ) -> Dataset[T_co]:
-        """The items for which a function returns a true value, or a condition in SQL is true.
+        """Keep the items for which a function or an SQL condition is true.
 
-        A condition is an expression as in `with_columns`, with `values` for its parameters. It
-        keeps tables as tables. A row for which it is null is dropped.
+        A condition works on Arrow tables without converting them to rows, and drops rows for
+        which it is null. It can't be combined with `retries` or `on_error`.
 
-        >>> orders = Dataset.from_items([{"price": 3}, {"price": None}, {"price": 8}])
-        >>> orders.filter("price > $least", values={"least": 5}).collect(runner="inline")
-        [{'price': 8}]
+        Args:
+            function: A function of the item, or an SQL expression as in `with_columns`. A
+                `pyarrow.compute.Expression` also works, but is inexact with decimals and
+                divisions.
+            values: The values of the `$name` parameters in an SQL condition.
+            per_task: Maximum number of items per task, to spread a slow function over all cores.
+            retries: How many times to repeat a call that raises an exception.
+            on_error: After the last try, "fail" fails the task and "reject" drops the item.
+            cpus: CPU cores to reserve for each task.
+            memory: Memory to reserve for each task, in bytes or as a string such as "4GiB".
+            gpus: GPUs to reserve for each task.
+            **needs: `concurrency`, for an async function. `Dataset` explains these arguments.
 
-        A `pyarrow.compute.Expression` still works, but is inexact with decimals and divisions.
-        For `per_task`, `retries`, `on_error`, and the `needs` `cpus`, `memory`, `gpus` and
-        `concurrency`, see `Dataset`.
+        Examples:
+            >>> Dataset.range(5).filter(lambda n: n % 2 == 0).collect()
+            [0, 2, 4]
+            >>> orders = Dataset.from_items([{"price": 3}, {"price": None}, {"price": 8}])
+            >>> orders.filter("price > $minimum", values={"minimum": 5}).collect()
+            [{'price': 8}]
         """
         resources = {"cpus": cpus, "memory": memory, "gpus": gpus, **needs}
         policy = error_policy(retries, on_error)
@@ -388,10 +471,21 @@ class Dataset(Computable[T_co]):
         gpus: int | None = None,
         **needs: Unpack[AsyncNeeds],
     ) -> Dataset[Any]:
-        """For a dataset of pairs: each key with the result of `function` for its value.
+        """Replace the value of each (key, value) pair with the result of a function.
 
-        For `per_task`, `retries`, `on_error`, and the `needs` `cpus`, `memory`, `gpus` and
-        `concurrency`, see `Dataset`.
+        Args:
+            function: Takes a value and returns the new value. It may be `async def`.
+            per_task: Maximum number of items per task, to spread a slow function over all cores.
+            retries: How many times to repeat a call that raises an exception.
+            on_error: After the last try, "fail" fails the task and "reject" drops the item.
+            cpus: CPU cores to reserve for each task.
+            memory: Memory to reserve for each task, in bytes or as a string such as "4GiB".
+            gpus: GPUs to reserve for each task.
+            **needs: `concurrency`, for an async function. `Dataset` explains these arguments.
+
+        Examples:
+            >>> Dataset.from_items([("ann", [3, 4]), ("bo", [5])]).map_values(sum).collect()
+            [('ann', 7), ('bo', 5)]
         """
         resources = {"cpus": cpus, "memory": memory, "gpus": gpus, **needs}
         policy = error_policy(retries, on_error)
@@ -443,23 +537,29 @@ class Dataset(Computable[T_co]):
         gpus: int | None = None,
         **needs: Unpack[AsyncNeeds],
     ) -> Dataset[Any]:
-        """All items that `function` returns for batches of items. If it returns a table, the rows
-        are the items.
+        """Replace each batch of items with the items that a function returns for it.
 
-        - `function` may be a class with `__call__`, or a `functools.partial` of one. Each process
-          then creates one object and calls that, so a model is loaded only once.
-        - `size` is the most items in a batch: by default 1,024, or about 16 MiB if that is less. A
-          batch has items of only one task.
-        - `format` is the type of a batch: "list", "arrow" (a `pyarrow.Table`), "pandas" (a
-          DataFrame) or "numpy" (a dict of arrays).
-        - `per_task` counts items, and must be at least `size` if you give both.
-        - `retries` repeats a failed batch as a whole. `on_error="reject"` then halves the batch
-          until it has found the bad items: see docs/reference/dataset-methods.md#failed-calls.
-        - `needs` are `cpus`, `memory`, `gpus` and `concurrency`: see `Dataset`.
+        Args:
+            function: Takes a batch, and returns items or a table, whose rows become the items.
+                It may be a class with `__call__`, or a `functools.partial` of such a class. Each
+                process then creates one instance and calls it, so a model is loaded only once.
+            size: Maximum number of items in a batch. Defaults to 1,024, or about 16 MiB if that
+                is less. A batch never spans two tasks.
+            format: The type of a batch: "list", "arrow" (a `pyarrow.Table`), "pandas" (a
+                DataFrame) or "numpy" (a dict of arrays).
+            per_task: Maximum number of items per task. Must be at least `size` if you pass both.
+            retries: How many times to repeat a failed batch as a whole.
+            on_error: After the last try, "fail" fails the task. "reject" halves the batch until
+                it has found the bad items: see docs/reference/dataset-methods.md#failed-calls.
+            cpus: CPU cores to reserve for each task.
+            memory: Memory to reserve for each task, in bytes or as a string such as "4GiB".
+            gpus: GPUs to reserve for each task.
+            **needs: `concurrency`, for an async function. `Dataset` explains these arguments.
 
-        >>> numbers = Dataset.range(5, per_task=5)
-        >>> numbers.map_batches(lambda batch: [sum(batch)], size=2).collect(runner="inline")
-        [1, 5, 4]
+        Examples:
+            >>> numbers = Dataset.range(5, per_task=5)
+            >>> numbers.map_batches(lambda batch: [sum(batch)], size=2).collect()
+            [1, 5, 4]
         """
         function = instances.function_of(function)
         resources = {"cpus": cpus, "memory": memory, "gpus": gpus, **needs}
@@ -486,54 +586,112 @@ class Dataset(Computable[T_co]):
     def with_columns(
         self, columns: Mapping[str, str], *, values: Mapping[str, Any] | None = None
     ) -> Dataset[dict[str, Any]]:
-        """Rows with new or replaced fields: `columns` has an expression in DuckDB's SQL for each.
-        This needs the extra `sql`.
+        """Add or replace fields of each row, using SQL expressions.
 
-        Each expression sees the row as it came in. A field that the row lacks is null, and `$name`
-        stands for one of the `values`. Raises `JobError` for bad syntax, and for all that depends
-        on more than the row, such as `sum(price)` or `now()`.
+        This method needs the `sql` extra. Each expression sees the original row, not the results
+        of the other expressions. A field that the row lacks is null.
 
-        >>> orders = Dataset.from_items([{"town": "oslo", "price": 8}])
-        >>> columns = {"town": "upper(town)", "tax": "price * $rate"}
-        >>> orders.with_columns(columns, values={"rate": 0.25}).collect(runner="inline")
-        [{'town': 'OSLO', 'price': 8, 'tax': 2.0}]
+        Args:
+            columns: Maps each field name to an expression in DuckDB's SQL.
+            values: The values of the `$name` parameters in the expressions.
+
+        Raises:
+            JobError: An expression has bad syntax, or depends on more than the row, as
+                `sum(price)` and `now()` do.
+
+        Examples:
+            >>> orders = Dataset.from_items([{"town": "oslo", "price": 8}])
+            >>> columns = {"town": "upper(town)", "tax": "price * $rate"}
+            >>> orders.with_columns(columns, values={"rate": 0.25}).collect()
+            [{'town': 'OSLO', 'price': 8, 'tax': 2.0}]
         """
         return self._apply(sql_verbs.adding(columns, values))
 
     def select(self, *names: str | Sequence[str]) -> Dataset[dict[str, Any]]:
-        """Rows with only these fields, in this order. A row that lacks one is an error."""
+        """Keep only the named fields of each row, in the given order.
+
+        Args:
+            *names: Field names, or a list of them. A row that lacks any of them is an error.
+
+        Examples:
+            >>> Dataset.from_items([{"town": "Oslo", "price": 8}]).select("price").collect()
+            [{'price': 8}]
+        """
         return self._apply(rows.Select(rows.checked_names("select", names)))
 
     def drop(self, *names: str | Sequence[str]) -> Dataset[dict[str, Any]]:
-        """Rows without these fields. A row that lacks one is an error."""
+        """Remove the named fields from each row.
+
+        Args:
+            *names: Field names, or a list of them. A row that lacks any of them is an error.
+
+        Examples:
+            >>> Dataset.from_items([{"town": "Oslo", "price": 8}]).drop("price").collect()
+            [{'town': 'Oslo'}]
+        """
         return self._apply(rows.Drop(rows.checked_names("drop", names)))
 
     def rename(self, names: Mapping[str, str]) -> Dataset[dict[str, Any]]:
-        """Rows in which some fields have new names: `rename({"old": "new"})`."""
+        """Rename fields of each row.
+
+        Args:
+            names: Maps each old name to its new name.
+
+        Examples:
+            >>> Dataset.from_items([{"town": "Oslo"}]).rename({"town": "city"}).collect()
+            [{'city': 'Oslo'}]
+        """
         return self._apply(rows.renaming(names))
 
     def sample(self, fraction: float, *, seed: int = 0) -> Dataset[T_co]:
-        """Each item with the probability `fraction`.
+        """Keep a random sample of the items.
 
-        The choice follows from the item's value and `seed`, so it is the same in every run. Only
-        the number of equal items that are chosen may vary with the splits. To sample a sample that
-        you have written to files, use another seed.
+        The choice depends on the item's value and the seed, so it is the same in every run. Only
+        the number of equal items that are chosen may vary with the input splits.
+
+        Args:
+            fraction: The probability that an item is kept, from 0 to 1.
+            seed: The random seed. Use a new seed to sample a sample that you have written to files.
+
+        Examples:
+            >>> 70 < Dataset.range(1000).sample(0.1).count() < 130
+            True
         """
         check_range("fraction", fraction, 0, 1)
         return self._apply(chance.Sample(fraction, seed, self._node.depth))
 
     def split(self, fractions: Sequence[float], *, seed: int = 0) -> list[Dataset[T_co]]:
-        """A list of random parts with about these `fractions` of the items, which must add up to 1.
+        """Divide the items randomly among several datasets.
 
-        Each item is in exactly one part, even if separate jobs compute the parts. Equal items are
-        in the same part. To split a part that you have written to files, use another `seed`.
+        Each item is in exactly one part, even if separate jobs compute the parts. Equal items
+        are in the same part.
+
+        Args:
+            fractions: The approximate share of each part. They must add up to 1.
+            seed: The random seed. Use a new seed to split a part that you have written to files.
+
+        Returns:
+            One dataset for each fraction.
+
+        Examples:
+            >>> train, test = Dataset.range(10).split([0.8, 0.2])
+            >>> train.count() + test.count()
+            10
         """
         bounds = bounds_of(fractions)
         depth = self._node.depth
         return [self._apply(chance.Part(bounds, i, seed, depth)) for i, _ in enumerate(fractions)]
 
     def union(self, *others: Dataset[U]) -> Dataset[T_co | U]:
-        """The items of this dataset, then those of the others."""
+        """Append the items of other datasets, keeping duplicates.
+
+        Args:
+            *others: The datasets to append, in order.
+
+        Examples:
+            >>> Dataset.range(2).union(Dataset.range(3)).collect()
+            [0, 1, 0, 1, 2]
+        """
         return Dataset(Union((self._node, *map(_node_of, others))))
 
     # Across items --------------------------------------------------------------------------------
@@ -546,27 +704,35 @@ class Dataset(Computable[T_co]):
         reducers: Reducers = "auto",
         **results: aggregation.Asked,
     ) -> Dataset[dict[str, Any]]:
-        """A dict for each value of `key`, with the key's fields and the named `results`.
+        """Compute counts, sums and other statistics for each key, like SQL's GROUP BY.
 
-        `key` may be None for a single group. If it is a function, its result is in the field "key".
-        Each of `results` is `(field or function, name)`, or a name alone for the items themselves.
-        The names are "count", "sum", "mean", "min", "max", "std", "count_distinct" and "median". A
-        quantile is `("price", "quantile", 0.9)`.
+        - All statistics ignore None, except a plain "count". Unlike in pandas, NaN is not
+          ignored: see docs/reference/job-rules.md#nulls-nan-and-sums.
+        - Sums are exact, for floats as with `math.fsum`. "std" is the sample standard deviation,
+          as with `statistics.stdev`.
+        - Quantiles are interpolated linearly. Quantiles and "count_distinct" are exact, so the
+          distinct values of one group must fit into memory.
+        - If you name fields instead of passing functions, counts, sums, means, minima and maxima
+          work directly on Arrow tables: see docs/guides/datasets.md#tables-stay-tables.
 
-        >>> orders = Dataset.from_items([{"user": "ann", "price": 3}, {"user": "ann", "price": 4}])
-        >>> orders.aggregate("user", n="count", total=("price", "sum")).collect(runner="inline")
-        [{'user': 'ann', 'n': 2, 'total': 7}]
+        Args:
+            key: A field name, a list of names, a function of the item, or None for a single
+                group. A function's result appears in the field "key".
+            reducers: Number of reduce tasks; see `Dataset`.
+            **results: The fields to compute. Each is `(field or function, statistic)`, or a
+                statistic alone for the items themselves. The statistics are "count", "sum",
+                "mean", "min", "max", "std", "count_distinct" and "median". A quantile is
+                `("price", "quantile", 0.9)`.
 
-        - All results leave out None, except "count" alone. Unlike in pandas, NaN is not left out:
-          see docs/reference/job-rules.md#nulls-nan-and-sums. An empty dataset gives no row, even
-          for the key None.
-        - Sums are exact, for floats as from `math.fsum`. "std" is the standard deviation of a
-          sample, as from `statistics.stdev`.
-        - Quantiles are interpolated linearly. They and "count_distinct" are exact, so the distinct
-          values of one group must fit into memory.
+        Returns:
+            A dataset with one dict per key, which contains the key's fields and the results. An
+            empty dataset gives no row, even if `key` is None.
 
-        With fields instead of functions, counts, sums, means and extremes keep tables as tables:
-        see docs/guides/datasets.md#tables-stay-tables.
+        Examples:
+            >>> rows = [{"user": "ann", "price": 3}, {"user": "ann", "price": 4}]
+            >>> orders = Dataset.from_items(rows)
+            >>> orders.aggregate("user", n="count", total=("price", "sum")).collect()
+            [{'user': 'ann', 'n': 2, 'total': 7}]
         """
         return self._shuffle(*aggregation.operations_for(key, results), reducers=reducers)
 
@@ -581,16 +747,37 @@ class Dataset(Computable[T_co]):
     ) -> Dataset[tuple[Any, list[T_co]]]: ...
 
     def group_by(self, key: Any, *, reducers: Reducers = "auto") -> Dataset[Any]:
-        """Pairs of each `key` and the list of its items, in their order. A list must fit into
-        memory; `map_groups` of pairs has no such limit."""
+        """Group the items into pairs (key, list of items).
+
+        Each list keeps the order of its items, and must fit into memory. For larger groups, use
+        `map_groups` on pairs. For sums and other statistics, use `aggregate`.
+
+        Args:
+            key: A function of the item, a field name, or a list of field names.
+            reducers: Number of reduce tasks; see `Dataset`.
+
+        Examples:
+            >>> Dataset.from_items(["not", "to", "be"]).group_by(len).sort().collect()
+            [(2, ['to', 'be']), (3, ['not'])]
+        """
         before = keying.KeyBy("group_by", function_of(key))
         return self._shuffle(before, groups.Aggregate("list", list), reducers=reducers)
 
     def group_by_key(
         self: Dataset[tuple[K, V]], *, reducers: Reducers = "auto"
     ) -> Dataset[tuple[K, list[V]]]:
-        """For a dataset of pairs: each key with the list of its values, in their order. A list must
-        fit into memory; `map_groups` has no such limit."""
+        """Group (key, value) pairs into pairs (key, list of values).
+
+        Each list keeps the order of its values, and must fit into memory. For larger groups, use
+        `map_groups`.
+
+        Args:
+            reducers: Number of reduce tasks; see `Dataset`.
+
+        Examples:
+            >>> Dataset.from_items([("ann", 3), ("ann", 4)]).group_by_key().collect()
+            [('ann', [3, 4])]
+        """
         before = ExpectPairs("group_by_key()")
         return self._shuffle(before, groups.Aggregate("list", list), reducers=reducers)
 
@@ -627,27 +814,33 @@ class Dataset(Computable[T_co]):
         per_task: int | None = None,
         **needs: Unpack[ResourceNeeds],
     ) -> Dataset[Any]:
-        """All items that `function(key, group)` returns or yields, called once for each group.
+        """Replace each group with the items that `function(key, group)` returns or yields.
 
-        **Rows** are grouped `by` a field, or by a list of fields, which makes the key a tuple. A
-        group must fit into memory about four times, whatever `memory_bytes` is.
+        **Rows** are grouped with `by`. A group must fit into memory about four times, whatever
+        `memory_bytes` is.
 
-        - `sort` names the fields by which the rows of a group ascend, with None first.
-        - `format` is the type of a group, and `function` may be a class, as for `map_batches`.
-        - The function returns a table or items as for `map_batches`, a dict of single values for
-          one row, or None. The key is not added.
-        - `per_task` is the most groups for each task: see `Dataset`.
-        - `needs` are `cpus`, `memory` and `gpus`. Without `per_task`, the map tasks of the shuffle
-          reserve them too.
+        **Pairs** are grouped by their keys, without `by`. A group is an iterator over the
+        values, so it need not fit into memory. `format`, `per_task` and `needs` are not
+        available for pairs.
 
-        >>> sales = Dataset.from_items([{"shop": "a", "day": 9}, {"shop": "a", "day": 2}])
-        >>> firsts = sales.map_groups(lambda shop, rows: rows[:1], by="shop", sort="day")
-        >>> firsts.collect(runner="inline")
-        [{'shop': 'a', 'day': 2}]
+        Args:
+            function: Called once for each group. For rows, it may be a class and may return a
+                table, as for `map_batches`. It may also return None, or a dict of scalars for a
+                single row. The key is not added to the results.
+            by: The field to group rows by, or a list of fields, which makes the key a tuple.
+            sort: The order within a group. For rows, the fields to sort by, ascending and with
+                None first. For pairs, True to sort the values, or a field or function of the
+                value.
+            format: The type of a group: "list", "arrow", "pandas" or "numpy"; see `map_batches`.
+            reducers: Number of reduce tasks; see `Dataset`.
+            per_task: Maximum number of groups per task; see `Dataset`.
+            **needs: The `cpus`, `memory` and `gpus` to reserve for each task. Without
+                `per_task`, the shuffle's map tasks reserve them too.
 
-        **Pairs** are grouped by their keys, without `by`. A group is an iterator over the values,
-        so it need not fit into memory. `sort` orders them: True by themselves, or else by a field
-        or a function of the value.
+        Examples:
+            >>> sales = Dataset.from_items([{"shop": "a", "day": 9}, {"shop": "a", "day": 2}])
+            >>> sales.map_groups(lambda shop, rows: rows[:1], by="shop", sort="day").collect()
+            [{'shop': 'a', 'day': 2}]
         """
         if by is not None:
             return self._map_whole_groups(function, by, sort, format, reducers, per_task, {**needs})
@@ -696,13 +889,16 @@ class Dataset(Computable[T_co]):
     ) -> Dataset[tuple[K, Any]]: ...
 
     def reduce_by_key(self, function: Any, *, reducers: Reducers = "auto") -> Dataset[Any]:
-        """For a dataset of pairs: each key with its values reduced to one.
+        """Combine the values of (key, value) pairs into one pair per key.
 
-        `function` is an associative function of two values, or one of "sum", "min", "max", "count",
-        "mean" and "list" (docs/reference/job-rules.md#nulls-nan-and-sums).
+        Args:
+            function: An associative function of two values, or one of "sum", "min", "max",
+                "count", "mean" and "list": see docs/reference/job-rules.md#nulls-nan-and-sums.
+            reducers: Number of reduce tasks; see `Dataset`.
 
-        >>> Dataset.from_items([("a", 1), ("a", 5)]).reduce_by_key("mean").collect(runner="inline")
-        [('a', 3.0)]
+        Examples:
+            >>> Dataset.from_items([("ann", 1), ("ann", 5)]).reduce_by_key("mean").collect()
+            [('ann', 3.0)]
         """
         after: Operation
         if isinstance(function, str):
@@ -729,14 +925,32 @@ class Dataset(Computable[T_co]):
     ) -> Dataset[tuple[Any, int]]: ...
 
     def count_by(self, key: Any = None, *, reducers: Reducers = "auto") -> Dataset[Any]:
-        """Pairs of each `key`, or of each item, and the number of times that it occurs."""
+        """Count how often each key occurs, giving pairs (key, count).
+
+        Args:
+            key: A function of the item, or one or more field names. Defaults to the item itself.
+            reducers: Number of reduce tasks; see `Dataset`.
+
+        Examples:
+            >>> Dataset.from_items(["to", "be", "to"]).count_by().sort().collect()
+            [('be', 1), ('to', 2)]
+        """
         before = keying.CountBy("count_by", function_of(key))
         after = groups.Aggregate("sum", sum, names_in(function_of(key)))
         return self._shuffle(before, after, combiner=operator.add, reducers=reducers)
 
     def distinct(self, key: On[T_co] = None, *, reducers: Reducers = "auto") -> Dataset[T_co]:
-        """The first of all equal items, which may be dicts. With `key`, the first of all items with
-        equal keys."""
+        """Remove duplicates, keeping the first item with each key.
+
+        Args:
+            key: A function of the item, or one or more field names. Defaults to the item itself,
+                which may be a dict.
+            reducers: Number of reduce tasks; see `Dataset`.
+
+        Examples:
+            >>> Dataset.from_items(["to", "be", "TO"]).distinct(str.lower).sort().collect()
+            ['be', 'to']
+        """
         if key is None:
             keys = rows.DistinctKeys()
             items = rows.DistinctItems()
@@ -752,14 +966,20 @@ class Dataset(Computable[T_co]):
         reverse: bool | Sequence[bool] = False,
         reducers: Reducers = "auto",
     ) -> Dataset[T_co]:
-        """The items in the order of `sorted`, by themselves or by `key`.
+        """Sort the items, as `sorted` does.
 
-        `reverse` may be a list with a direction for each field of the key. None is the least value.
-        Ordered categories are sorted by their values. Keys of your own classes that define no order
-        are sorted by their fields.
+        None is the smallest value. Ordered categories are sorted by their values. Instances of
+        your own classes that define no order are sorted by their fields.
 
-        >>> Dataset.from_items([2, None, 1]).sort().collect(runner="inline")
-        [None, 1, 2]
+        Args:
+            key: A function of the item, or one or more field names. Defaults to the item itself.
+            reverse: True for descending order, or a list with a flag for each field of the key.
+            reducers: Number of reduce tasks; see `Dataset`.
+
+        Examples:
+            >>> orders = Dataset.from_items([{"price": 3}, {"price": None}, {"price": 8}])
+            >>> orders.sort("price", reverse=True).collect()
+            [{'price': 8}, {'price': 3}, {'price': None}]
         """
         before = keying.KeyBy("sort", function_of(key))
         after = groups.AllValues()
@@ -767,35 +987,78 @@ class Dataset(Computable[T_co]):
         return self._shuffle(before, after, total_order=True, **order, reducers=reducers)
 
     def shuffle(self, seed: int = 0, *, reducers: Reducers = "auto") -> Dataset[T_co]:
-        """The items in a random order, which follows from `seed`. The places of equal items may
-        vary with the splits."""
+        """Put the items in a random order.
+
+        Args:
+            seed: Determines the order. Only the positions of equal items may vary with the splits.
+            reducers: Number of reduce tasks; see `Dataset`.
+
+        Examples:
+            >>> Dataset.range(5).shuffle(seed=1).collect()
+            SHUFFLED
+        """
         before = chance.RandomKeys(seed, self._node.depth)
         after = groups.AllValues()
         return self._shuffle(before, after, total_order=True, reducers=reducers)
 
     def repartition(self, count: int) -> Dataset[T_co]:
-        """The same items in the same order, divided evenly among `count` tasks. The items are
-        stored and read twice: first to count them, then to pass them on."""
+        """Divide the items evenly among `count` tasks, keeping their order.
+
+        The items are stored and read twice: first to count them, then to pass them on.
+
+        Args:
+            count: Number of tasks.
+
+        Examples:
+            >>> Dataset.range(4).repartition(2).map_batches(lambda batch: [batch]).collect()
+            [[0, 1], [2, 3]]
+        """
         check_count("count", count, 1)
         return Dataset(layout.repartitioned(self._node, int(count)))
 
     def zip_with_index(self) -> Dataset[tuple[T_co, int]]:
-        """Pairs of each item and its position, from 0. The items are stored and read twice, as for
-        `repartition`."""
+        """Number the items from 0, giving pairs (item, index).
+
+        The items are stored and read twice, as for `repartition`.
+
+        Examples:
+            >>> Dataset.from_items(["to", "be"]).zip_with_index().collect()
+            [('to', 0), ('be', 1)]
+        """
         return Dataset(Placed((self._node,), positions.WithIndex()))
 
     def top(self, count: int, key: On[T_co] = None) -> Dataset[T_co]:
-        """The `count` largest items, by themselves or by `key`, the largest first."""
+        """Keep the `count` largest items, in descending order.
+
+        Args:
+            count: Maximum number of items to keep.
+            key: A function of the item, or one or more field names. Defaults to the item itself.
+
+        Examples:
+            >>> Dataset.from_items(["to", "sleep", "perchance"]).top(2, key=len).collect()
+            ['perchance', 'sleep']
+        """
         check_count("count", count, 0)
         return self._choose_globally(summaries.Top(count, function_of(key)))
 
     def limit(self, count: int) -> Dataset[T_co]:
-        """The first `count` items. Each task computes up to `count` items, so the action `take` is
-        cheaper if you only want to look at them."""
+        """Keep the first `count` items.
+
+        Each task computes up to `count` items, so the action `take` is cheaper if you only want
+        to look at them.
+
+        Args:
+            count: Maximum number of items to keep.
+
+        Examples:
+            >>> Dataset.range(5).limit(2).collect()
+            [0, 1]
+        """
         check_count("count", count, 0)
         return self._choose_globally(summaries.First(count))
 
     def _choose_globally(self, choose: Operation) -> Dataset[T_co]:
+        """Apply `choose` in each task, and again in one reduce task to all chosen items."""
         chosen = self._apply(choose)._shuffle(keying.OneKey(), groups.AllValues(), reducers=1)
         return chosen._apply(choose)
 
@@ -869,36 +1132,47 @@ class Dataset(Computable[T_co]):
     ) -> Dataset[Any]:
         """Join two datasets of pairs by their keys, or two datasets of rows by the fields `on`.
 
-        For pairs, each match gives `(key, (value, other value))`. For rows, each match gives one
-        row with the fields of both. A field on both sides that is not in `on` is an error: `rename`
-        or `drop` it. None as a key matches None, unlike in SQL; NaN matches nothing. The string "7"
-        does not match the number 7, so read the keys of a CSV file with `types`. If the sides name
-        the key differently, write `on={"left": "right"}`; the result has the left name.
-
-        >>> ages, towns = Dataset.from_items([("ann", 31)]), Dataset.from_items([("bo", "Rome")])
-        >>> ages.join(towns, "outer").sort().collect(runner="inline")
-        [('ann', (31, None)), ('bo', (None, 'Rome'))]
-
-        `how` says what happens to items without a match:
-
-        - "inner" drops them.
-        - "left" keeps those of this dataset, "right" those of `other`, and "outer" both. The
-          missing value or fields are None. To find the names of these fields, their side is read
-          twice; a side without rows adds its known columns, unless the other side has them.
-        - "semi" gives this dataset's items that have a match, and "anti" those that have none.
+        None as a key matches None, unlike in SQL; NaN matches nothing. The string "7" does not
+        match the number 7, so read the keys of a CSV file with `types`. A field that is on both
+        sides and not in `on` is an error: `rename` or `drop` it.
 
         **A small side is broadcast**: each process loads it once, and the other side is not
         shuffled. Otherwise both sides are shuffled, and the values of a key need not fit into
-        memory. A side is small if its sources have at most 10 MiB, and no operation follows that
-        can multiply items, such as `flat_map` or `join`. Items and numbers count 100 bytes each.
-        Compressed files and Parquet are read to measure their content, and count at least five
-        times their size. If functions make a small side larger than 32 MiB, each process keeps the
-        rest on its disk.
+        memory. A side is small if its sources total at most 10 MiB, and no operation follows
+        that can multiply items, such as `flat_map` or `join`. Items of `from_items` and `range`
+        are estimated at 100 bytes each. Compressed files and Parquet files are read to measure
+        their content, and are estimated at five times their size or more. If functions make a
+        small side larger than 32 MiB, each process keeps the rest on its disk. For jobs that run
+        later, see `to_job`.
 
-        To decide yourself, give `broadcast=True` for an `other` that fits into memory, or
-        `broadcast=False`, for example if `map` loads a picture for each name. An outer join can't
-        broadcast. A left join can broadcast only `other`, and a right join only this dataset, so it
-        refuses `broadcast=True`. For jobs that run later, see `to_job`.
+        Args:
+            other: The right side of the join.
+            how: What happens to items without a match. "inner" drops them. "left" keeps this
+                dataset's, "right" keeps those of `other`, and "outer" keeps both; the missing
+                value or fields are None. To find the names of these fields, their side is read
+                twice; an empty side adds its known columns, unless the other side has them.
+                "semi" gives this dataset's items that have a match, and "anti" those that have
+                none.
+            on: The field or fields to join rows by. If the sides name a field differently, write
+                `{"left": "right"}`; the result has the left name.
+            broadcast: True broadcasts `other`, which must fit into memory. False shuffles both
+                sides, which is better if, for example, `map` loads a picture for each name. An
+                outer join can't broadcast. A left join can broadcast only `other`. A right join
+                can broadcast only this dataset, so it refuses True.
+            reducers: Number of reduce tasks; see `Dataset`.
+
+        Returns:
+            A dataset with an item for each match. For pairs, that is `(key, (value, other
+            value))`. For rows, it is one row with the fields of both sides.
+
+        Examples:
+            >>> orders = Dataset.from_items([{"user": "ann", "price": 3}])
+            >>> users = Dataset.from_items([{"user": "ann", "town": "Oslo"}])
+            >>> orders.join(users, on="user").collect()
+            [{'user': 'ann', 'price': 3, 'town': 'Oslo'}]
+            >>> ages = Dataset.from_items([("ann", 31)])
+            >>> ages.join(Dataset.from_items([("bo", "Rome")]), "outer").sort().collect()
+            [('ann', (31, None)), ('bo', (None, 'Rome'))]
         """
         check_reducers(reducers)
         check_choice("how", how, (*get_args(joins.How), *get_args(joins.Derived)))
@@ -946,6 +1220,7 @@ class Dataset(Computable[T_co]):
         needs: dict[str, Any],
         *size: int,
     ) -> Dataset[Any]:
+        """Append an operation that calls a user's function, which may be async."""
         if not is_async(function):
             return self._apply(kind(function, *size, policy=policy), per_task=per_task, needs=needs)
         concurrency = needs.setdefault("concurrency", CONCURRENCY)
@@ -973,11 +1248,18 @@ class Dataset(Computable[T_co]):
         reuse: bool = False,
         **options: Unpack[ActionOptions],
     ) -> Dataset[T_co]:
-        """Compute the items now, and return a dataset that reads them. Use it for a dataset that
-        several actions need.
+        """Compute the items now, and return a dataset that reads them from temporary files.
 
-        The temporary files are deleted when no dataset needs them any more. Later actions use the
-        same `runner` by default. `options` are those of `collect`.
+        Use this for a dataset that several actions need. The files are deleted when no dataset
+        needs them any more. Later actions use the same runner by default.
+
+        Args:
+            **options: These, `runner`, `cluster`, `processes` and `reuse` are as for `collect`.
+
+        Examples:
+            >>> squares = Dataset.range(4).map(lambda n: n * n).persist()
+            >>> squares.count(), squares.max()
+            (4, 9)
         """
         settings = merge_options(runner, cluster, processes, reuse, options)
         return Dataset(actions.persisted(self._node, settings))

@@ -1,1 +1,5 @@
-"""The ways to run a job: on this machine, on our cluster, or on Spark. All write the same bytes."""
+"""The runners, which execute a job on this machine, on a cluster or on Spark.
+
+All runners write the same bytes. Read choice.py first, which selects a runner, and then
+driver.py, which the inline, local and Spark runners share.
+"""

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, TextIO
 
 from mapreduce.terminal import safe_name
 
-if TYPE_CHECKING:  # keeps the start of commands fast, which import this module
+if TYPE_CHECKING:  # commands import this module, and these imports would slow their start
     import rich.progress
 
     from mapreduce.engine.scheduling.status import JobStatus
@@ -17,8 +17,11 @@ if TYPE_CHECKING:  # keeps the start of commands fast, which import this module
 
 
 def in_one_bar(status: "JobStatus") -> tuple[str, float]:
-    """The first stage that is not done, and the share of the job that is: all steps count alike,
-    and so do the stages of a step."""
+    """Return a label and the completed fraction, to show a whole job as one progress bar.
+
+    The label names the first unfinished stage. All steps have equal weight in the fraction, and
+    so do the stages of a step.
+    """
     from mapreduce.features.report.stages import in_progress
 
     left = (f"{name} {one.done:,} of {one.total:,}" for name, one in in_progress(status).items()
@@ -30,8 +33,10 @@ def in_one_bar(status: "JobStatus") -> tuple[str, float]:
 
 @contextmanager
 def job_bars(*, transient: bool = False) -> "Iterator[Progress]":
-    """Show a bar for each stage. Yields a function that updates them from the job's status.
-    `transient` bars vanish at the end."""
+    """Show a bar for each stage, and yield a function that updates them from a `JobStatus`.
+
+    `transient` bars disappear at the end.
+    """
     from rich.progress import (
         BarColumn,
         MofNCompleteColumn,
@@ -63,7 +68,8 @@ def job_bars(*, transient: bool = False) -> "Iterator[Progress]":
                 done = stage.done + stage.underway
                 left = time_left.of(name, stage, monotonic())
                 progress.update(bars[name], completed=done, total=stage.total, left=left)
-            if status.state in ("running", "succeeded"):  # a step may end between two statuses
+            # Complete the bars of earlier stages, which may have ended between two updates.
+            if status.state in ("running", "succeeded"):
                 for past in (one for one in progress.tasks if one.description not in stages):
                     progress.update(past.id, completed=past.total, left="", visible=not transient)
 
@@ -74,8 +80,10 @@ def job_bars(*, transient: bool = False) -> "Iterator[Progress]":
 def copy_bar(
     title: str, total_bytes: int | None = None, *, shown: bool = True
 ) -> Iterator[Callable[[int], None]]:
-    """Show the progress of a copy, whose size may be unknown. Yields a function to call with the
-    size of each copied block, from any thread."""
+    """Show a progress bar for a copy, whose total size may be unknown.
+
+    Yields a function to call, from any thread, with the size of each copied block.
+    """
     if not shown or not is_terminal(sys.stderr):
         yield lambda moved: None
         return
@@ -106,15 +114,17 @@ def _drawn(
         console=console,
         transient=transient,
         disable=not console.is_terminal,
-        # It moves the program's lines above the bars, so to stderr. A file would lose them.
+        # Redirection prints the program's stdout above the bars, on stderr. If stdout is a
+        # file, the lines would be missing from that file.
         redirect_stdout=is_terminal(sys.stdout) and is_terminal(sys.stderr),
     ) as progress:
-        console.show_cursor()  # a program that is killed could not bring it back
+        # Keep the cursor visible, because a killed program could not restore it.
+        console.show_cursor()
         yield progress
 
 
 def is_terminal(stream: TextIO | None) -> bool:
-    """False also for a closed stream, and for a program's own object that has only `write`."""
+    """Return True if the stream is a terminal; False if not, or if closed or without `isatty`."""
     try:
         return stream is not None and stream.isatty()
     except (AttributeError, ValueError):
@@ -122,5 +132,5 @@ def is_terminal(stream: TextIO | None) -> bool:
 
 
 def can_be_drawn() -> bool:
-    """False if rich, which is slow to import, would surely take stderr for no terminal."""
+    """Return True if rich might treat stderr as a terminal, without the slow import of rich."""
     return "FORCE_COLOR" in os.environ or "TTY_COMPATIBLE" in os.environ or is_terminal(sys.stderr)

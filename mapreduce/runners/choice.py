@@ -1,4 +1,4 @@
-"""Runs a job with one of the runners for which plain paths are local: all but "cluster"."""
+"""Dispatch to the runners that treat plain paths as local files: all except "cluster"."""
 
 import contextlib
 from collections.abc import Iterator, Mapping
@@ -24,8 +24,11 @@ def run_with(
     master: str | None = None,
     settings: Mapping[str, str] | None = None,
 ) -> RunResult:
-    """Import the chosen runner, and run the job with the options that this runner takes. None is
-    "local", or without `processes` the cluster of `mapreduce cluster`, if there is one."""
+    """Import the chosen runner, and run the job with the options that this runner takes.
+
+    A `runner` of None means "local". But under `mapreduce cluster`, and without `processes`, the
+    job runs on that command's cluster if it can.
+    """
     if runner != "inline":
         spec = recursion.with_import_sites(spec)
     with (
@@ -53,7 +56,10 @@ def run_with(
 
 
 def _sparing_cleanup() -> contextlib.AbstractContextManager[None]:
-    """Under `mapreduce cluster` a signal may come twice, whichever runner a job has."""
+    """Return a context in which a repeated signal does not interrupt the job's cleanup.
+
+    Under `mapreduce cluster` the same signal may arrive twice, whichever runner the job uses.
+    """
     if not inheritance.allocation():
         return contextlib.nullcontext()
     from mapreduce.cluster.allocation import signals
@@ -63,8 +69,11 @@ def _sparing_cleanup() -> contextlib.AbstractContextManager[None]:
 
 @contextlib.contextmanager
 def _warning_of_edits(used: Compared, runner: str | None) -> Iterator[None]:
-    """Also after the job, whose tasks may import a module at any time. "inline" imports nothing
-    unless modules are sent as files."""
+    """Warn, before and after the job, about modules edited since the program imported them.
+
+    The second check is needed because tasks may import a module at any time. The inline runner
+    imports nothing, so it needs no check unless modules are sent as files.
+    """
     if not used.modules or (runner == "inline" and not used.locations):
         yield
         return

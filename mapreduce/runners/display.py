@@ -1,4 +1,6 @@
-"""What a program shows on stderr while it waits for a job, by its option `progress`.
+"""The progress display on stderr while a program waits for a job.
+
+The table lists what each value of `progress` shows, and whether advice on idle slots is printed.
 
     progress    a terminal          a log                                     advice
     None        bars after 3 s      nothing; as True in `mapreduce cluster`   yes
@@ -6,7 +8,7 @@
     a function  nothing             nothing                                   yes
     False       nothing             nothing                                   no
 
-A notebook has its own bar in the place of both.
+A notebook shows its own bar instead of terminal bars or log lines.
 """
 
 import contextlib
@@ -29,7 +31,10 @@ LINE_INTERVAL_S = 60.0
 
 
 class Display:
-    """Passes each status to its `views`. As the option `progress`, it gets nothing added."""
+    """A progress callback that passes each job status to several views.
+
+    If a `Display` is passed as `progress`, `opened` uses it unchanged and adds no further views.
+    """
 
     def __init__(self, *views: Progress) -> None:
         self._views = views
@@ -41,7 +46,7 @@ class Display:
 
 @contextlib.contextmanager
 def opened(progress: Progress | bool | None, *, is_inline: bool = False) -> Iterator[Display]:
-    """Yields the function to call with each status of the job."""
+    """Open the display that `progress` selects, and yield the callback for each job status."""
     if isinstance(progress, Display):
         yield progress
     elif progress is False:
@@ -70,7 +75,7 @@ def _views(
 
 
 class _LateBars:
-    """Bars that nobody has asked for. A quick job shows none, and they vanish at the end."""
+    """The default progress bars, which appear after `BARS_AFTER_S` and disappear at the end."""
 
     def __init__(self, ending: contextlib.ExitStack) -> None:
         self._ending = ending
@@ -85,6 +90,8 @@ class _LateBars:
 
 
 class _LogLines:
+    """A progress view for logs, which prints one line every `LINE_INTERVAL_S`."""
+
     def __init__(self) -> None:
         self._began_at = self._printed_at = monotonic()
         self._left = TimeLeft()
@@ -106,6 +113,8 @@ class _LogLines:
 
 
 class _Advice:
+    """A progress view that prints a running job's first advice about idle slots."""
+
     def __init__(self) -> None:
         self._is_given = False
 
@@ -117,12 +126,15 @@ class _Advice:
 
 @functools.lru_cache
 def _advise_once(job: str, started_at: float | None, advice: str) -> None:
-    """A program may wait for one run many times, each with a timeout."""
+    """Print advice once per run, even if the program calls `wait` repeatedly with a timeout.
+
+    `job` and `started_at` only identify the run in the cache key.
+    """
     _print(f"idle: {advice}")
 
 
 def _print(line: str) -> None:
-    """A log that is closed or full must not end the job."""
+    """Print a line to stderr, ignoring errors so that a closed or full log can't end the job."""
     if sys.stderr is not None:
         with contextlib.suppress(OSError, ValueError):
             print(safe_name(line), file=sys.stderr, flush=True)

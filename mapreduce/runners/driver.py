@@ -1,5 +1,8 @@
-"""Drives one run whose files are on this machine or at URLs: for the inline and the local runner,
-and for Spark. It carries out the run's requests; the runner runs its tasks."""
+"""The driver that the inline, local and Spark runners share.
+
+The driver performs the I/O that a run's state machine requests, on local files or at URLs. The
+runner executes the run's tasks.
+"""
 
 import contextlib
 import sys
@@ -52,20 +55,28 @@ from mapreduce.terminal import safe_name
 
 
 class Driver:
-    """The driver of one run. Set `run_errand`, and if the scheduler assigns attempts, `start` and
-    `kill`.
+    """The driver of one run: it feeds events to the `Tracker` and performs the resulting actions.
 
-    The constructor checks the job, its inputs and its output. It raises all errors before anything
-    is changed, except that it cleans up after a commit that has died in the output. `store` is for
-    pieces. `scratch` is a local folder for zipped modules, `between` a folder or URL for the data
-    between steps; the default is `scratch`. `unique_id` is that of the `Run`,
-    by default a random one.
+    The runner must set `run_errand`, and also `start` and `kill` if its scheduler assigns attempts.
+
+    The constructor checks the job, its inputs and its output. It raises all errors before
+    anything is changed, except that it cleans up after an earlier commit that crashed in the
+    output folder.
+
+    Args:
+        store: Holds the pieces of the shuffle.
+        scratch: A local folder for zipped modules.
+        between: A folder or URL for the data between steps. Defaults to `scratch`.
+        unique_id: The unique ID of the `Run`. Defaults to a random ID.
     """
 
     start: Callable[[SubjobSpec, Task], None]
     kill: Callable[[AttemptId], None]
     run_errand: Callable[[SubjobSpec, Sequence[Task]], list[FullResult]]
-    """Runs tasks that belong to no step, while no others run. Raises `JobError` if one fails."""
+    """A callback that runs auxiliary tasks, which belong to no step, while no other tasks run.
+
+    It raises `JobError` if a task fails.
+    """
 
     def __init__(
         self,
@@ -89,7 +100,7 @@ class Driver:
         self._cache_folder = CacheFolder.default() if spec.reuses else None
         self._code = code
         self.fingerprint: Callable[[SubjobSpec, Task], FullResult] = in_a_process
-        """Runs the task that takes the fingerprints of the code."""
+        """A callback that runs the task that fingerprints the job's code for reuse."""
         sidefiles.check_files(spec)
         self.spec = modules.zipped(spec, scratch)
         work = between or str(scratch)
@@ -118,8 +129,11 @@ class Driver:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *error: object) -> None:
-        """Delete leftovers of attempts; none may be running. If the job was interrupted during the
-        commit, also retract its output, or put back the one that it was to replace."""
+        """Delete the files that attempts left behind. No attempt may still be running.
+
+        If the job was interrupted during its commit, also retract the new output, or restore the
+        old output that it was replacing.
+        """
         with self._claim:
             if self._has_published and self.run.replaces_output:
                 self._recover()
@@ -142,8 +156,10 @@ class Driver:
 
     @contextlib.contextmanager
     def keep_work_on_error(self) -> Iterator[None]:
-        """If an exception ends the block, such as Ctrl-C, save the finished tasks as a run that
-        fails would. A note on the exception says how to continue."""
+        """Save the finished tasks for reuse if an exception, such as Ctrl-C, ends the block.
+
+        A note on the exception tells the user how to continue the job.
+        """
         try:
             yield
         except BaseException as error:
@@ -169,8 +185,11 @@ class Driver:
         self.handle(RunEvent(self.run, lifecycle.Begin()))
 
     def handle(self, event: events.Event | RunEvent) -> None:
-        """Pass an event to the tracker, and carry out all actions that follow from it. The last
-        cleanup is left out: the run's files go with its folders."""
+        """Pass an event to the tracker, and perform all actions that follow from it.
+
+        The run's final cleanup is skipped, because its files are deleted with its temporary
+        folders.
+        """
         actions = deque(self._tracker.handle(event, time.monotonic()))
         while actions and not self.ended:
             match actions.popleft():
@@ -185,8 +204,10 @@ class Driver:
             self._progress(msgspec.structs.replace(status, advice=advice_in(self.run.driver_notes)))
 
     def result(self, late_notes: Sequence[Note] = ()) -> RunResult:
-        """The result of the job, which has ended, with further notes in its summary. Raises
-        `JobFailed` if it has not succeeded."""
+        """Return the result of the ended job, with `late_notes` added to its summary.
+
+        Raises `JobFailed` if the job has not succeeded.
+        """
         run = self.run
         spec = self.spec
         assert run.end
@@ -209,7 +230,7 @@ class Driver:
         try:
             return lifecycle.Answer(request, self._perform(request))
         except (OSError, DynamoError) as error:
-            self._summary = {}  # nothing of this run is visible
+            self._summary = {}  # no output was published, so `__exit__` must not retract any
             return lifecycle.Answer(request, error=error)
 
     def _take_fingerprints(self, look_at: tuple[str, ...] = ()) -> FullResult:
@@ -233,7 +254,8 @@ class Driver:
             case LookAtFiles(paths):
                 return self._take_fingerprints(paths).reads.files
             case UseCache(effect):
-                from mapreduce.features.reuse.local.cache import LocalCache  # with the shuffle
+                # Imported lazily, because it loads the shuffle's modules.
+                from mapreduce.features.reuse.local.cache import LocalCache
 
                 self._cache_folder = self._cache_folder or CacheFolder.default()
                 cache = LocalCache(self._cache_folder, self._store, self.run)
@@ -262,7 +284,9 @@ class Driver:
                 effects.delete_pieces(self._store, self.run, subjob, map_results)
             case requests.DeleteFiles(subjob):
                 effects.delete_files(self._store, self.run, subjob)
-        return None  # No later leader needs the others. A folder undoes a failed commit itself.
+        # The remaining requests need no action here: no other leader will take over this run,
+        # and an output folder undoes a failed commit itself.
+        return None
 
 
 def _make_output_local(spec: JobSpec) -> tuple[JobSpec, list[Note]]:

@@ -1,4 +1,4 @@
-"""The one bar that a notebook shows below a cell while a job runs."""
+"""The progress bar that a notebook shows below a cell while a job runs."""
 
 import sys
 import time
@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 QUICK_S = 5.0
-"""A job that succeeds in this time leaves nothing in the notebook."""
+"""If a job succeeds within this time, its bar disappears without a closing message."""
 UPDATE_S = 0.2
-"""The least time between two updates. Jupyter drops the output of a cell that sends too many."""
+"""The minimum time between bar updates. Jupyter drops a cell's output if it sends too many."""
 
 
 def is_here() -> bool:
-    """True if this process is the kernel of a notebook, such as Jupyter's or Colab's."""
+    """Return True if this process is a notebook kernel, such as Jupyter's or Colab's."""
     if "IPython" not in sys.modules:
         return False
     shell = type(sys.modules["IPython"].get_ipython())
@@ -21,8 +21,10 @@ def is_here() -> bool:
 
 @contextmanager
 def shown() -> Iterator[Callable[[str, float], None]]:
-    """Show the bar. Yields a function that sets its text and the share that is done, from 0 to 1.
-    At the end a line says how the block has ended."""
+    """Show the bar, and yield a function that sets its label and completed fraction.
+
+    At the end, the bar is replaced by a line with the outcome, unless the job succeeded quickly.
+    """
     from IPython.display import display
 
     began = time.monotonic()
@@ -49,9 +51,11 @@ def shown() -> Iterator[Callable[[str, float], None]]:
 
 
 def _bar(text: str, done: float) -> dict[str, str]:
-    """
-    >>> _bar("map 1 of 4", 0.25)["text/html"]
-    '<progress value="0.250"></progress> map 1 of 4'
+    """Return the bar in HTML and in plain text, as a MIME bundle for IPython.
+
+    Examples:
+        >>> _bar("map 1 of 4", 0.25)["text/html"]
+        '<progress value="0.250"></progress> map 1 of 4'
     """
     from html import escape  # slow to import, and only notebooks get here
 

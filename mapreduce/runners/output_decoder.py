@@ -1,4 +1,4 @@
-"""Decodes the files of a job's output for a reader. Pickles are checked first."""
+"""Decoding of a job's output files. Pickles are verified against their digests first."""
 
 import itertools
 from collections.abc import Iterable, Iterator, Mapping
@@ -16,24 +16,27 @@ from mapreduce.features.report.record import JobRecord
 
 
 class OutputDecoder(NamedTuple):
-    """The decoder for the main output in `folder`."""
+    """A decoder for the files of a job's main output, which is in `folder`."""
 
     folder: str
     output_format: str
     digests: Mapping[str, bytes] = {}
-    """Those of the pickled files, by name. Empty for jobs of releases that stored none."""
+    """The digests of the pickled files, by file name. Empty if an old release stored none."""
     trust: bool = True
-    """False: pickles may contain only plain data."""
+    """Whether pickles may contain any objects. If False, only plain data is loaded."""
 
     def pairs(self, name: str, content: Iterable[bytes]) -> Iterator[Pair]:
-        """The pairs of one file. Raises `OutputChanged` for a pickle that the job did not write."""
+        """Iterate over the pairs of one output file.
+
+        Raises `OutputChanged` for a pickled file that the job did not write.
+        """
         written = formats.writing(self.output_format)
         if not isinstance(written, WritePickle):
             return written.decode(content, name)
         return itertools.chain.from_iterable(one.pairs for one in self.frames(name, content))
 
     def frames(self, name: str, content: Iterable[bytes]) -> Iterator[Batch]:
-        """A batch for each frame of a pickled file."""
+        """Verify a pickled file, and iterate over its frames as batches."""
         written = formats.writing(self.output_format)
         assert isinstance(written, WritePickle)
         if name in self.digests:
@@ -55,9 +58,12 @@ def decoder_for(
     trust: bool,
     digests: Mapping[str, bytes] | None = None,
 ) -> OutputDecoder:
-    """The decoder for a job that has succeeded on a cluster. `reader` is the name of the key that
-    reads; with `trust` they accept any objects from another person. `digests` are those of an
-    inline output; the store has all others."""
+    """Return the output decoder for a job that has succeeded on a cluster.
+
+    `reader` is the name of the reading user's key. With `trust`, that user accepts any pickled
+    objects from another user's job. Pass `digests` for an inline output; otherwise they are read
+    from the store.
+    """
     decoder = OutputDecoder(record.output, record.output_format)
     if not isinstance(formats.writing(decoder.output_format), WritePickle):
         return decoder

@@ -1,4 +1,4 @@
-"""Shows on stderr what the tasks of a job print, while it runs."""
+"""Live display, on stderr, of what a job's tasks print."""
 
 import sys
 from collections import Counter
@@ -10,22 +10,23 @@ TASK_LINES = 100
 JOB_LINES = 1_000
 """At most this many lines of one task, and of the whole job, are shown."""
 LINE_CHARACTERS = 500
-"""Longer lines are cut."""
+"""The length at which a printed line is truncated."""
 
 
 class Printed:
-    """Shows the output of a job's tasks line by line, each marked with its task.
+    """A printer for the output of a job's tasks, which prefixes each line with its task.
 
-    `steps` is the number of the job's steps. `rest` says where to find what is not shown.
+    `steps` is the number of steps in the job. `rest` is a message that tells the user where to
+    find the output that exceeds the line limits.
     """
 
     def __init__(self, steps: int, rest: str) -> None:
         self._steps = steps
         self._rest = rest
         self._known: dict[tuple[str, str], str] = {}
-        """The output so far of each attempt and, for "", of the last attempt of each task."""
+        """The output seen so far, by (task, attempt number). "" means the task's last attempt."""
         self._lines: Counter[str] = Counter()
-        """How many lines of each task were shown, and of all tasks for ""."""
+        """The number of lines shown for each task. The key "" holds the total."""
         self._first_to_reject: dict[str, str] = {}
         """For each operation that rejects items, the only task whose traceback is shown."""
 
@@ -37,8 +38,8 @@ class Printed:
     def show(self, step: str, attempt: str, output: str, *, has_ended: bool) -> None:
         """Show the new lines of an attempt, such as "map-00003.1" of step "2".
 
-        `output` is everything that it has printed, or the end of it. What a further attempt of the
-        task prints again is not shown again.
+        `output` is everything that the attempt has printed, or the tail of it. If a retry of the
+        task prints the same lines, they are not shown again.
         """
         task, _, number = attempt.partition(".")
         if self._steps > 1:
@@ -69,12 +70,15 @@ class Printed:
 
 
 def news(before: str, now: str) -> str:
-    """The text that was added to a log since `before`. A long log loses its beginning.
+    """Return the text that was appended to a log between the snapshots `before` and `now`.
 
-    >>> news("one\\ntwo\\n", "one\\ntwo\\nthree\\n"), news("one\\ntwo\\n", "two\\nthree\\n")
-    ('three\\n', 'three\\n')
-    >>> news("\\n", "one\\n")
-    'one\\n'
+    A long log is truncated at its beginning, so `now` need not start with `before`.
+
+    Examples:
+        >>> news("one\\ntwo\\n", "one\\ntwo\\nthree\\n"), news("one\\ntwo\\n", "two\\nthree\\n")
+        ('three\\n', 'three\\n')
+        >>> news("\\n", "one\\n")
+        'one\\n'
     """
     if now.startswith(before):
         return now[len(before) :]
@@ -86,15 +90,18 @@ def news(before: str, now: str) -> str:
 
 
 def _visible(line: str) -> str:
-    """What a terminal would show of a line: a progress bar rewrites it after each "\\r".
+    """Return the part of a line after its last carriage return, truncated if it is long.
 
-    >>> _visible("10 %\\r20 %\\r"), len(_visible(1000 * "x"))
-    ('20 %', 503)
+    Progress bars redraw their line after each carriage return, so only that part is visible.
+
+    Examples:
+        >>> _visible("10 %\\r20 %\\r"), len(_visible(1000 * "x"))
+        ('20 %', 503)
     """
     line = line.rstrip("\r").rpartition("\r")[2]
     return line if len(line) <= LINE_CHARACTERS else f"{line[:LINE_CHARACTERS]}..."
 
 
 def _write(line: str) -> None:
-    # Looked up each time: progress bars replace it with a stream that writes above them.
+    # Don't cache `sys.stderr`: progress bars replace it with a stream that writes above them.
     print(safe_text(line), file=sys.stderr)

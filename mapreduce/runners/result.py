@@ -36,24 +36,35 @@ if TYPE_CHECKING:
 FILES_SHOWN = 3
 ROWS_SHOWN = 10
 ROW_CHARACTERS = 200
-"""Longer pairs are cut where the first ones are shown."""
+"""The length at which `repr(result)` truncates each pair."""
 
 Progress = Callable[[JobStatus], None]
-"""Called repeatedly while a job runs, and once at its end."""
+"""A callback that receives a job's status repeatedly while it runs, and once at its end."""
 
 
 class RunResult:
-    """The result of a finished job: the pairs of its output, its counters and its notes.
+    """The result of a finished job: its output pairs, its counters and its notes.
 
     Iterate over it, or use it like a list: `len(result)`, `result[0]`, `result[:10]`. Each use
-    reads the output from its beginning, so make a list to use many pairs in any order. The
-    partitions come one after the other, each in the order in which the reducer yielded its pairs.
+    reads the output from its beginning, so convert it to a list for random access. The
+    partitions follow one another, each in the order in which the reducer yielded its pairs.
 
-    If the job had no `output`, or the output format "pickle", the pairs are the original objects.
-    Other formats may return other types, mostly strings (docs/reference/formats.md), and "raw"
-    can't be read back. If the format has `keys=no`, the keys are positions in the files. The
-    results of `Dataset.write` and of the `run` of a dataset's job have items in place of pairs;
-    that of `JobHandle.results` does not.
+    If the job had no `output`, or the output format "pickle", the pairs are the original
+    objects. Other formats may return other types, mostly strings (docs/reference/formats.md),
+    and "raw" can't be read back. If the format has `keys=no`, the keys are positions in the
+    files.
+
+    `Dataset.write` and `Dataset.to_job().run` return results that contain the dataset's items
+    instead of pairs. `JobHandle.results` does not.
+
+    Examples:
+        >>> from mapreduce import Items, Job
+        >>> job = Job("visits", mapper=lambda town: [(town, 1)], reducer="sum")
+        >>> result = job.run(Items(["Oslo", "Rome", "Oslo"]), runner="inline")
+        >>> dict(result)
+        {'Oslo': 2, 'Rome': 1}
+        >>> result.counters["map_input_records"]
+        3
     """
 
     def __init__(
@@ -73,7 +84,7 @@ class RunResult:
         """The job's summary as plain data: its state, times, stages and counters."""
         self._summary = msgspec.convert(summary, Summary)
         self.parts = tuple(parts)
-        """The names of the output's parts, in order of partition."""
+        """The names of the output files, in partition order."""
         self.output_format = output_format
         """The format of the output, with its options."""
         self._read_part = read_part
@@ -85,12 +96,12 @@ class RunResult:
 
     @property
     def counters(self) -> dict[str, int]:
-        """The total of all tasks' counters, including those of the user."""
+        """The built-in and user counters, summed over all tasks."""
         return self._summary.counters
 
     @property
     def rejected(self) -> dict[str, int]:
-        """How many items were given to `mapreduce.context().reject`, by reason."""
+        """The number of items rejected by `on_error` or `FunctionContext.reject`, by reason."""
         counters = sorted(self.counters.items())
         start = REJECTED_COUNTER
         return {name.removeprefix(start): n for name, n in counters if name.startswith(start)}
@@ -106,8 +117,13 @@ class RunResult:
         return list(self._summary.profile)
 
     def to_pandas(self) -> "pandas.DataFrame":
-        """The pairs as a `pandas.DataFrame` with the columns "key" and "value". Raises `JobError`
-        if pandas is not installed."""
+        """Return the pairs as a pandas DataFrame with the columns "key" and "value".
+
+        For the result of a `Dataset`, the items are the rows instead.
+
+        Raises:
+            JobError: pandas is not installed.
+        """
         pairs = [one if type(one) is tuple and len(one) == 2 else (None, one) for one in self]
         return data_frame(pairs, ["key", "value"])
 
@@ -122,7 +138,7 @@ class RunResult:
             yield from hive.added(pairs, name, partition_columns) if partition_columns else pairs
 
     def _frames(self) -> Iterator[Batch]:
-        """Each frame of a pickled output. Its pairs may be an `ItemTable`."""
+        """Yield each frame of a pickled output as a batch, whose pairs may be an `ItemTable`."""
         for name in self.parts:
             yield from self._decoder.frames(name, self._read_part(name))
 
@@ -132,7 +148,7 @@ class RunResult:
         return self._records
 
     def __bool__(self) -> bool:
-        """True also for a job without output: it has succeeded."""
+        """Return True even if the output is empty, because the job has succeeded."""
         return True
 
     @overload
@@ -151,19 +167,18 @@ class RunResult:
         return [pairs[position - first] for position in positions]
 
     def __repr__(self) -> str:
-        """The job, its notes, and the first pairs if they can be read."""
+        """Show the job, its notes, and the first pairs if they can be read."""
         title = f"<RunResult {self._summary.job} {self._summary.state} in {self.output}>"
         title = "\n".join(map(safe_name, [title, *map(str, self.notes)]))
         try:
             rows = [_shortened(repr(pair)) for pair in itertools.islice(self, ROWS_SHOWN)]
             more = len(self) - len(rows)
-        except Exception:  # such as a deleted output, or a class that is not defined here
+        except Exception:  # the output may be deleted, or need a class that is not defined here
             return title
         return "\n".join([title, *rows, *([f"and {more:,} more"] if more else [])])
 
     def remove_with_me(self, folder: Path) -> None:
-        """Internal: delete `folder` when this object is garbage-collected, at the latest at
-        exit."""
+        """Internal: delete `folder` when this result is garbage-collected, or else at exit."""
         self._is_temporary = True
         weakref.finalize(self, _remove_folder, folder, os.getpid())
 
@@ -173,7 +188,10 @@ _reloads = Counter[str]()
 
 
 def _is_repeated(note: Note) -> bool:
-    """True at the second note about a load. A program with one action needs no advice."""
+    """Count notes about slow `per_process` calls, and return True at a function's second note.
+
+    A program that loads a value for only one action needs no advice on keeping it loaded.
+    """
     if note.topic != "reload":
         return False
     _reloads[note.subject] += 1
@@ -197,7 +215,7 @@ _said: ContextVar[set[str]] = ContextVar("said")
 
 @contextlib.contextmanager
 def as_one_action() -> Iterator[None]:
-    """The runs in the block print a warning only once."""
+    """Print each warning only once for all runs within the block."""
     token = _said.set(set())
     try:
         yield
@@ -206,6 +224,7 @@ def as_one_action() -> Iterator[None]:
 
 
 def _say(lines: Iterable[str]) -> None:
+    """Print lines to stderr, except those that the current action has already printed."""
     said = _said.get(set())
     for line in lines:
         if line not in said:
@@ -214,13 +233,18 @@ def _say(lines: Iterable[str]) -> None:
 
 
 def warn_of_modules(result: RunResult) -> None:
-    """Print which of the program's values the tasks have missed. Every run that a program waits
-    for ends with this, as its output may be wrong."""
+    """Warn about module-level values that differ between the program and its tasks.
+
+    Every run that a program waits for ends with this call, because its output may be wrong.
+    """
     _say(str(note) for note in result.notes if note.subject.startswith(OWN_MODULES))
 
 
 def warn(result: RunResult) -> None:
-    """Print the other warnings, repeated loads, and skipped and rejected items of an action."""
+    """Print an action's warnings, repeated loads, and numbers of skipped and rejected items.
+
+    The warnings that `warn_of_modules` prints are not included.
+    """
     others = (note for note in result.notes if not note.subject.startswith(OWN_MODULES))
     _say(str(note) for note in others if _is_new_warning(note) or _is_repeated(note))
     _say(str(note) for note in result.notes if note.subject == RELOADS)
@@ -231,6 +255,7 @@ def warn(result: RunResult) -> None:
 
 
 def _origins(skipped: Sequence[SkippedRecord]) -> str:
+    """Describe the first error and the input files of skipped records, for a warning."""
     files = list(dict.fromkeys(one.input for one in skipped if one.input and one.step == 1))
     files = [file for file in files if not file.startswith((ITEMS, RANGE))]
     shown = ", ".join(files[:FILES_SHOWN] + ["..."] * (len(files) > FILES_SHOWN))
@@ -248,7 +273,7 @@ def report(result: RunResult) -> None:
 
 
 def import_pandas() -> Any:
-    """The module. Raises `JobError` if it is not installed."""
+    """Import and return pandas, or raise `JobError` if it is not installed."""
     try:
         return importlib.import_module("pandas")
     except ImportError:
@@ -258,11 +283,11 @@ def import_pandas() -> Any:
 
 
 def data_frame(rows: Sequence[Sequence[Any]], names: Sequence[str]) -> Any:
-    """A pandas.DataFrame in which no integer is rounded."""
+    """Build a pandas DataFrame from rows, without rounding large integers to floats."""
     pandas = import_pandas()
     frame = pandas.DataFrame(rows, columns=names)
     for name, column in zip(frame.columns, zip(*rows)):
-        # Beside None or a float, pandas converts integers to floats, which have 53 bits.
+        # If a column also contains None or a float, pandas rounds its integers to 53-bit floats.
         if frame[name].dtype.kind in "fc" and any(
             isinstance(item, numbers.Integral) and abs(int(item)) > 2**53 for item in column
         ):
@@ -275,5 +300,5 @@ def _shortened(row: str) -> str:
 
 
 def _remove_folder(folder: Path, owner_pid: int) -> None:
-    if os.getpid() == owner_pid:  # and not when a forked child ends
+    if os.getpid() == owner_pid:  # a forked child must not delete its parent's output
         shutil.rmtree(folder, ignore_errors=True)

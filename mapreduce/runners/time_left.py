@@ -1,23 +1,26 @@
-"""Estimates how long the stages of a job will still take."""
+"""Estimates of the remaining time of a job's stages."""
 
 from mapreduce.engine.scheduling.status import StageStatus
 
 
 class TimeLeft:
-    """Uses the mean rate of each stage since it was first seen running. Long tasks end in waves, so
-    a recent rate would swing; and tasks that were reused have taken no time.
+    """An estimator of each stage's remaining time, based on the stage's mean rate.
 
-    >>> left = TimeLeft()
-    >>> [left.of("map", StageStatus(total=99, done=n), now) for n, now in [(50, 0), (57, 10)]]
-    ['', 'about 1 min left']
+    A recent rate would fluctuate, because long tasks finish in waves. The mean starts when the
+    stage is first seen running, so that reused tasks, which took no time, don't inflate it.
+
+    Examples:
+        >>> left = TimeLeft()
+        >>> [left.of("map", StageStatus(total=99, done=n), now) for n, now in [(50, 0), (57, 10)]]
+        ['', 'about 1 min left']
     """
 
     def __init__(self) -> None:
         self._first: dict[str, tuple[float, float]] = {}
-        """By stage, a time and the work that was done by then."""
+        """For each stage, when it was first seen running and how many tasks were done by then."""
 
     def of(self, name: str, stage: StageStatus, now: float) -> str:
-        """The estimate in words; "" if there is none."""
+        """Return the stage's remaining time in words, or "" if it can't be estimated."""
         done = stage.done + stage.underway
         if not (done or stage.running):
             return ""
@@ -28,9 +31,11 @@ class TimeLeft:
 
 
 def roughly(seconds: float) -> str:
-    """
-    >>> roughly(0.2), roughly(100), roughly(7500)
-    ('1 s', '2 min', '2 h 5 min')
+    """Format a duration, rounded to whole seconds or minutes.
+
+    Examples:
+        >>> roughly(0.2), roughly(100), roughly(7500)
+        ('1 s', '2 min', '2 h 5 min')
     """
     if seconds < 60:
         return f"{max(1, seconds):.0f} s"

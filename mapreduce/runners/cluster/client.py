@@ -38,29 +38,39 @@ class Submittable(Protocol):
     name: str
 
     def pickled(self, *inputs: Any, output: str, as_objects: bool) -> tuple[JobSpec, bytes]:
-        """The job's specification and its code, for other machines."""
+        """Return the job's spec and its pickled code."""
 
 
 class Cluster:
     """A connection to a running cluster, with its jobs and its store.
 
-    ```python
-    with Cluster("cluster.ini") as cluster:
-        handle = cluster.submit(job, "/books", output="/counts")
-        handle.wait(progress=True)
-    ```
+    To start a cluster, use `mapreduce up` or `LocalCluster`. Without `close` or a `with` block,
+    the connections are closed when the cluster, its `store` and all its handles and results are
+    garbage-collected. A notebook shows a cluster as a table of its jobs.
 
-    `path` is the cluster's configuration file. The default is cluster.ini in the current folder;
-    without one, the addresses in the key file, or else the file that the environment variable
-    DYNAMO_CONFIG names. Commands prefer DYNAMO_CONFIG, so a program warns if the two differ. Raises
-    `ConfigError` if the file is not valid or has no master.
+    Args:
+        path: The cluster's configuration file. Defaults to cluster.ini in the current folder,
+            then to the addresses in the key file, then to the file named by the environment
+            variable DYNAMO_CONFIG. Commands prefer DYNAMO_CONFIG, so a program warns if the two
+            files differ.
+        key: The path of a key file. Defaults to the file named by the environment variable
+            DYNAMO_KEY, or to the servers' own key if it is on this machine.
 
-    `key` is the path of a key file. The default is the one that the environment variable DYNAMO_KEY
-    names, or that of the cluster's servers if it is on this machine.
+    Raises:
+        ConfigError: The file is not valid, or lists no master.
 
-    Without `close` or a `with` block, the connections are closed when the cluster, its `store` and
-    all its handles and results are garbage-collected. A notebook shows a cluster as a table of its
-    jobs.
+    Examples:
+        The examples of the methods use this `cluster`, `job` and input file.
+
+        >>> import io
+        >>> from dynamo import files
+        >>> from mapreduce import Cluster, Job
+        >>> cluster = Cluster("cluster.ini")
+        >>> _ = files.write(cluster.store, "/towns.txt", io.BytesIO(b"Oslo\\nRome\\nOslo\\n"))
+        >>> job = Job("visits", mapper=lambda town: [(town, 1)], reducer="sum")
+        >>> handle = cluster.submit(job, "/towns.txt", name="visits-monday")
+        >>> dict(handle.results())
+        {'Oslo': 2, 'Rome': 1}
     """
 
     def __init__(
@@ -79,7 +89,12 @@ class Cluster:
         """A `dynamo.Client` of the cluster's store, for inputs and outputs."""
 
     def close(self) -> None:
-        """Close the connections. Jobs continue."""
+        """Close the connections. Running jobs continue.
+
+        Examples:
+            >>> cluster = Cluster("cluster.ini")
+            >>> cluster.close()
+        """
         self._to.close()
 
     def __enter__(self) -> "Cluster":
@@ -101,20 +116,30 @@ class Cluster:
     ) -> JobHandle:
         """Start a job, and return its handle without waiting.
 
-        - `inputs` that begin with / are paths in the store. Relative paths are local files, folders
-          or globs. Their new and changed files are uploaded first, with a bar if `progress` is
-          true. The copies stay until `mapreduce rm --uploads`.
-        - `output` is a folder in the store. Without it, the pairs are stored as objects in
-          /tmp/mapreduce/NAME.
-        - `name` is by default a unique name that begins with `job.name`, so you can run the cell of
-          a notebook again.
-        - `first_bytes` is for `Dataset.take`: only about so much is uploaded for each step with
-          `max_splits`, and its mapper gets `NotUploaded` if it reads further.
+        The job's code is sent as a pickle, which only the same minor version of Python can load.
+        `mapreduce status` shows each worker's version. A source file sent by `mapreduce submit`
+        has no such restriction.
 
-        The job's code travels as a pickle, which only the same minor version of Python loads.
-        `mapreduce status` shows the version of each worker; a source file that `mapreduce submit`
-        sends needs no such match. Raises `JobError` if no worker has this version, or the job is
-        not valid. Then no job was created.
+        Args:
+            job: The `Job`. For a dataset, pass `dataset.to_job()`.
+            *inputs: As for `Job.run`. Paths that begin with / are in the store. Relative paths
+                are local files, folders or globs, whose new and changed files are uploaded
+                first. The copies are kept until `mapreduce rm --uploads`.
+            output: A folder in the store. Without it, the pairs are stored as objects in
+                /tmp/mapreduce/NAME.
+            name: The job's name on the cluster. Defaults to a unique name that begins with
+                `job.name`, so you can run a notebook cell again.
+            progress: Show a progress bar for the upload.
+            first_bytes: Used by `Dataset.take`. Only about this many bytes are uploaded for each
+                step with `max_splits`, and reading further raises `NotUploaded` in its mapper.
+
+        Raises:
+            JobError: The job is not valid, or no worker has this Python version. No job is created.
+
+        Examples:
+            >>> handle = cluster.submit(job, "/towns.txt", output="/visits")
+            >>> print(handle.wait().state)
+            succeeded
         """
         spec = self._start(job, inputs, output, name, progress, first_bytes)
         return self._handle(spec.name)
@@ -137,7 +162,8 @@ class Cluster:
         edits.warn(spec.code.compared.modules)
         spec = msgspec.structs.replace(spec, name=name, series=series, is_attached=is_attached)
         local = {one.path for one in spec.inputs if is_uploaded(one.path)}
-        if local or spec.files or spec.modules:  # the master checks this only after the upload
+        # Check the Python version before uploading; the master would only check it afterwards.
+        if local or spec.files or spec.modules:
             workers = self._master.workers([worker.name for worker in self.config.workers])
             check_python(spec, {worker["python"] for worker in workers})
         with _noting_local_inputs(spec):
@@ -155,13 +181,27 @@ class Cluster:
         progress: Progress | bool | None = None,
         first_bytes: int = 0,
     ) -> RunResult:
-        """Run a job, wait for its end, and return its result. The arguments are as for `submit`,
-        but `progress` may also be a function that is called with each `JobStatus`.
+        """Run a job, wait until it ends, and return its result.
 
-        Without an `output`, the pairs are deleted when the result is garbage-collected, and the job
-        ends when nobody has waited for it for eleven minutes. If the wait is interrupted, the job
-        is killed; if only the connection is lost, it continues. Raises `JobFailed` if the job
-        fails.
+        If the wait is interrupted, the job is killed. If only the connection is lost, the job
+        continues.
+
+        Args:
+            job: The `Job`. For a dataset, pass `cluster=` to an action instead.
+            *inputs: Paths in the store, or local inputs to upload, as for `submit`.
+            output: A folder in the store. Without it, the pairs are deleted when the result is
+                garbage-collected, and the job ends when nobody has waited for it for eleven
+                minutes.
+            progress: True, False, or a function that receives each `JobStatus`, as for `Job.run`.
+            first_bytes: Limits the upload, as for `submit`.
+
+        Raises:
+            JobError: The job can't start.
+            JobFailed: The job failed or was killed.
+
+        Examples:
+            >>> dict(cluster.run(job, "/towns.txt"))
+            {'Oslo': 2, 'Rome': 1}
         """
         spec = self._start(
             job, inputs, output, None, progress is True, first_bytes, is_attached=output is None
@@ -171,7 +211,7 @@ class Cluster:
         return result
 
     def _result_of(self, spec: JobSpec, progress: Progress | bool | None) -> RunResult:
-        """Wait for a job that has started, as `run` does."""
+        """Wait for a started job and return its result. Kill the job if the wait is interrupted."""
         running = self._handle(spec.name)
         try:
             with display.opened(progress) as tell:
@@ -184,7 +224,7 @@ class Cluster:
             outages.note_how_to_attach(error, running.name)
             raise
         except KeyboardInterrupt:
-            # A new one: the old one says that the job is still running.
+            # Raise a new exception, because the original's note says that the job is still running.
             raise KeyboardInterrupt(self._interrupt(running)) from None
         except BaseException:
             self._interrupt(running)
@@ -198,10 +238,10 @@ class Cluster:
         return result
 
     def _interrupt(self, running: JobHandle) -> str:
-        """Kill a job and delete its side files. Returns what has become of it."""
+        """Kill a job, delete its side files, and return a message that reports the outcome."""
         kept = ""
         try:
-            with contextlib.suppress(RequestError):  # it has ended already
+            with contextlib.suppress(RequestError):  # the job has already ended
                 if self._master.interrupt_job(running.name)["has_kept_work"]:
                     kept = "; its finished work is kept: to continue, run it with reuse=True"
         except DynamoError as error:
@@ -211,8 +251,18 @@ class Cluster:
         return f"job {running.name} was killed{kept}"
 
     def job(self, name: str) -> JobHandle:
-        """The handle of the job `name`, whoever started it. Raises `JobError` if it does not
-        exist."""
+        """Return the handle of an existing job, whoever started it.
+
+        Args:
+            name: The job's name on the cluster, as in `JobHandle.name`.
+
+        Raises:
+            JobError: There is no such job.
+
+        Examples:
+            >>> cluster.job("visits-monday")
+            <JobHandle visits-monday>
+        """
         self._master.job_status(name)
         return self._handle(name)
 
@@ -223,12 +273,19 @@ class Cluster:
         *,
         labels: Mapping[str, str | None] | None = None,
     ) -> list[JobHandle]:
-        """The handles of the jobs whose names match the pattern `name`, such as "wc-*", the oldest
-        first.
+        """Return the handles of the matching jobs, oldest first.
 
-        `state` selects the jobs in one state, such as "failed". `labels` selects those that have
-        all these labels; the value None matches any value. Raises `JobError` for a state or a label
-        that no job can have.
+        Args:
+            name: A glob pattern for the job's name.
+            state: Select only jobs in this state, such as "running" or "failed".
+            labels: Select only jobs that have all these labels. The value None matches any value.
+
+        Raises:
+            JobError: The state or a label is not valid.
+
+        Examples:
+            >>> cluster.jobs("*-monday", state="succeeded")
+            [<JobHandle visits-monday>]
         """
         if not isinstance(labels, Mapping | None):
             raise JobError(f'labels must be a dict such as {{"team": "ads"}}, not {labels!r:.80}')
@@ -236,17 +293,36 @@ class Cluster:
         return [self._handle(record.name) for record in self._records() if matches(record)]
 
     def workers(self) -> list[dict[str, Any]]:
-        """The live workers, each as a dict with its name, slots, tasks and version of Python."""
+        """Return a dict for each live worker, with its name, slots, tasks and Python version.
+
+        Examples:
+            >>> sorted(worker["name"] for worker in cluster.workers())
+            ['w1', 'w2']
+        """
         return self._master.workers()
 
     def scoreboard(self) -> dict[str, Any]:
-        """All workers that the leader knows, with their tasks, last reports and strikes, as plain
-        data."""
+        """Return the leader's view of all workers, as plain data.
+
+        It includes each worker's tasks, last report and missed heartbeats ("strikes").
+
+        Examples:
+            >>> len(cluster.scoreboard()["workers"])
+            2
+        """
         return self._master.scoreboard()
 
     def drain(self, worker: str, undo: bool = False) -> None:
-        """Assign no further tasks to a worker, for example before its machine is stopped. `undo`
-        reverses this."""
+        """Stop assigning tasks to a worker, for example before its machine is shut down.
+
+        Args:
+            worker: The worker's name.
+            undo: Assign tasks to the worker again.
+
+        Examples:
+            >>> cluster.drain("w1")
+            >>> cluster.drain("w1", undo=True)
+        """
         self._master.drain_worker(worker, not undo)
 
     def _records(self) -> list[JobRecord]:
@@ -263,8 +339,10 @@ class Cluster:
 
 
 def cluster_of(given: Cluster | str | os.PathLike[str] | None) -> Cluster:
-    """The cluster that the option `cluster` stands for. Don't close it: it is the caller's, or has
-    the connections that this program keeps."""
+    """Return the `Cluster` for the value of a `cluster` option.
+
+    Don't close the result: it belongs to the user, or uses the program's shared connections.
+    """
     if isinstance(given, Cluster):
         return given
     cluster = Cluster.__new__(Cluster)
@@ -274,7 +352,7 @@ def cluster_of(given: Cluster | str | os.PathLike[str] | None) -> Cluster:
 
 @contextlib.contextmanager
 def _noting_local_inputs(spec: JobSpec) -> Iterator[None]:
-    """Explain an input that the store lacks and this machine has."""
+    """Add advice to the error for an input that is not in the store but exists locally."""
     try:
         yield
     except DynamoError as error:
@@ -292,13 +370,15 @@ def _is_local(path: str) -> bool:
 
 
 def _forget_files(ended: JobHandle) -> None:
-    with contextlib.suppress(DynamoError):  # they go with the job
+    with contextlib.suppress(DynamoError):  # otherwise they are deleted when the job is removed
         ended.forget_files()
 
 
 def _remove_files(to: Connections, folder: str, owner_pid: int) -> None:
-    """Delete a temporary output. If the connections are closed, it is kept. A fork inherits this
-    finalizer, and must leave the output to the program that made it."""
+    """Delete a temporary output from the store, unless the connections are already closed.
+
+    A forked child inherits this finalizer, so only the process `owner_pid` deletes the output.
+    """
     if os.getpid() != owner_pid:
         return
     with contextlib.suppress(DynamoError):

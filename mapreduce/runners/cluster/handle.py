@@ -37,11 +37,27 @@ from mapreduce.terminal import safe_name
 
 
 class JobHandle:
-    """A job on a cluster, as `Cluster.submit`, `Cluster.job` and `Cluster.jobs` return it.
+    """A job on a cluster, as returned by `Cluster.submit`, `Cluster.job` and `Cluster.jobs`.
 
     Every call asks the master, so a handle is never out of date, and several programs can have
-    handles for the same job. Calls raise `JobError` if the state of the job does not allow them,
-    and `Unreachable` if no master answers. A notebook shows a handle as a table.
+    handles for the same job. Calls raise `JobError` if the job's state does not allow them, and
+    `Unreachable` if no master answers. A notebook shows a handle as a table.
+
+    Examples:
+        The examples of the methods use the finished job `handle` and the running job `slow`.
+
+        >>> import time
+        >>> from mapreduce import Cluster, Items, Job
+        >>> cluster = Cluster("cluster.ini")
+        >>> def measure(word):
+        ...     print("measuring", word)
+        ...     yield word, len(word)
+        >>> job = Job("lengths", mapper=measure)
+        >>> handle = cluster.submit(job, Items(["sleep"]))
+        >>> list(handle.results())
+        [('sleep', 5)]
+        >>> sleeper = Job("slow", mapper=lambda seconds: time.sleep(seconds))
+        >>> slow = cluster.submit(sleeper, Items([600]))
     """
 
     def __init__(self, name: str, to: Connections) -> None:
@@ -53,17 +69,29 @@ class JobHandle:
         self._store = to.store
 
     def record(self) -> Record:
-        """The master's complete record of the job, as in `mapreduce status --json`."""
+        """Return the master's complete record of the job, as in `mapreduce status --json`.
+
+        Examples:
+            >>> handle.record()["state"]
+            'succeeded'
+        """
         return self._master.job_status(self.name)
 
     def status(self) -> JobStatus:
-        """The status of the job. Times are in seconds since 1970."""
+        """Return the job's current state and progress, without waiting.
+
+        Times are Unix timestamps.
+
+        Examples:
+            >>> status = handle.status()
+            >>> print(status.state, status.map.done, "of", status.map.total)
+            succeeded 1 of 1
+        """
         return as_status(of_reply(self.record()))
 
     @property
     def counters(self) -> dict[str, int]:
-        """The total counters of all finished tasks, including those of the user. Each task counts
-        once."""
+        """The built-in and user counters, summed over one attempt of each finished task."""
         return of_reply(self.record()).counters
 
     def wait(
@@ -73,13 +101,23 @@ class JobHandle:
         *,
         printed: bool = False,
     ) -> JobStatus:
-        """Wait until the job has ended, or for `timeout_s` seconds, and return its status.
+        """Wait until the job ends, and return its status.
 
-        `progress` is as for `Job.run`. `printed` shows on stderr what the tasks print. Ctrl-C stops
+        A failed job raises no exception here: check the state, or call `results`. Ctrl-C stops
         the wait, but not the job.
 
-        If no master answers, the call says so on stderr and retries for ten minutes, or until
-        `timeout_s` is over, but at least for ten seconds. Then it raises `Unreachable`.
+        Args:
+            timeout_s: Return after this many seconds even if the job is still running.
+            progress: True, False, or a function that receives each `JobStatus`, as for `Job.run`.
+            printed: Show on stderr what the tasks print.
+
+        Raises:
+            Unreachable: No master answered. The call first reports this on stderr, and retries
+                for ten minutes or until the timeout, but for at least ten seconds.
+
+        Examples:
+            >>> print(handle.wait(timeout_s=60).state)
+            succeeded
         """
         limit_s = math.inf if timeout_s is None else timeout_s
         return as_status(self._awaited(progress, printed, limit_s))
@@ -98,52 +136,111 @@ class JobHandle:
             raise
 
     def run(self, *, reuse: bool = False) -> JobStatus:
-        """Start the job again after it has failed or was killed. With `reuse`, the finished work
-        that was kept does not run again."""
+        """Start the job again after it has failed or was killed, and return its status.
+
+        The call does not wait for the job to end.
+
+        Args:
+            reuse: Skip the finished tasks whose results were kept.
+
+        Examples:
+            >>> _ = slow.kill()
+            >>> print(slow.wait().state)
+            killed
+            >>> print(slow.run().state)
+            running
+        """
         return as_status(of_reply(self._master.run_job(self.name, ["reuse"] if reuse else [])))
 
     def kill(self, task: str | None = None) -> JobStatus:
-        """Kill the job: end its processes and delete its intermediate data. With `task`, such as
-        "map-00003", kill only the running attempts of that task, which then starts again."""
+        """Kill the job's processes, delete its intermediate data, and return its status.
+
+        Args:
+            task: A task such as "map-00003". Only the running attempts of that task are killed,
+                and the task then starts again.
+
+        Examples:
+            >>> unwanted = cluster.submit(sleeper, Items([600]))
+            >>> _ = unwanted.kill()
+            >>> print(unwanted.wait().state)
+            killed
+        """
         if task is None:
             return as_status(of_reply(self._master.kill_job(self.name)))
         return as_status(of_reply(self._master.kill_task(self.name, task)))
 
     def pause(self) -> JobStatus:
-        """Start no further tasks of the job. Running tasks continue."""
+        """Stop starting the job's tasks, and return its status. Running tasks continue.
+
+        Examples:
+            >>> slow.pause().paused
+            True
+        """
         return as_status(of_reply(self._master.pause_job(self.name)))
 
     def resume(self) -> JobStatus:
-        """Continue a paused job."""
+        """Continue a paused job, and return its status.
+
+        Examples:
+            >>> slow.resume().paused
+            False
+        """
         return as_status(of_reply(self._master.resume_job(self.name)))
 
     def remove(self, output: bool = False) -> None:
-        """Delete everything about the job, including its logs and history, and with `output` also
-        its output. A running job can't be removed."""
+        """Delete the job from the cluster, including its logs and history.
+
+        Args:
+            output: Also delete the job's output.
+
+        Raises:
+            JobError: The job is still running.
+
+        Examples:
+            >>> trial = cluster.submit(job, Items(["dream"]), name="trial")
+            >>> _ = trial.wait()
+            >>> trial.remove(output=True)
+            >>> cluster.jobs("trial")
+            []
+        """
         self._master.remove_job(self.name, output)
 
     def results(self, *, trust: bool = False) -> RunResult:
-        """Wait for the end of the job and return its output. If the job has no `output`, the pairs
-        are the objects that it yielded. Raises `JobFailed` with the task's traceback if the job has
-        not succeeded. If its folder in the store has lost files, or another job has written there
-        since, the call warns or reading raises.
+        """Wait until the job ends, and return its output.
 
-        Pickled pairs of another person's job load only if they are plain data. `trust` loads any
-        objects, and so lets that person run code in this process. Pickled files that the job did
-        not write never load: reading them raises `OutputChanged`.
+        If the output folder in the store has lost files, or another job has written there since,
+        this call warns or reading raises an error. Pickled files that the job did not write are
+        never loaded: reading them raises `OutputChanged`.
+
+        Args:
+            trust: Load any pickled objects from another user's job, which lets that user run
+                code in this process. By default only plain data is loaded from such jobs.
+
+        Returns:
+            The result. If the job has no `output`, its pairs are the objects that the job yielded.
+
+        Raises:
+            JobFailed: The job did not succeed. The message includes the task's traceback.
+
+        Examples:
+            >>> dict(handle.results())
+            {'sleep': 5}
         """
         record = self._awaited(progress=False)
         result = self._results(record, trust)
         if record.output.startswith("/") and not record.has_inline_output:
-            with contextlib.suppress(DynamoError):  # counters need no access to the files
+            # A user who can't access the output files can still read the result's counters.
+            with contextlib.suppress(DynamoError):
                 self._warn_of_changes(record)
         return result
 
     def _warn_of_changes(self, record: JobRecord) -> None:
         folder = outputs.open_output("store", record.output, self._store)
-        # Jobs that update a table share its folder, and never use the same names.
+        # Jobs that update a table share its folder but use distinct file names, so a later
+        # writer is no reason for a warning.
         change = "" if record.updates_table else output_changes.later_writer(record, folder)
-        if not change and not record.output_parts:  # a missing part with a known name raises
+        # If the record lists the parts, reading a missing part raises, so no warning is needed.
+        if not change and not record.output_parts:
             change = output_changes.missing_files(record, folder.files())
         if change:
             print(f"warning: {safe_name(change)}", file=sys.stderr)
@@ -168,7 +265,7 @@ class JobHandle:
             msgspec.to_builtins(as_summary(record)),
             parts,
             functools.partial(_read, self._to, record.output),
-            # The record counts the pairs of named outputs too.
+            # `output_records` includes named outputs, so then the result must count its own pairs.
             None if record.counters.get("named_output_records") else record.output_records,
             decoder,
         )
@@ -187,28 +284,60 @@ class JobHandle:
         )
 
     def logs(self, task: str | None = None) -> list[Log]:
-        """What the attempts of the latest run printed, as named tuples `(step, attempt, text)`.
-        `task` selects a kind, a task or an attempt, such as "map", "map-00003" or "map-00003.1"."""
+        """Return what the attempts of the latest run printed.
+
+        Args:
+            task: Select a stage, a task or an attempt, such as "map", "map-00003" or "map-00003.1".
+
+        Returns:
+            Named tuples `(step, attempt, text)`.
+
+        Examples:
+            >>> handle.logs("map")[0].text.strip()
+            'measuring sleep'
+        """
         run = of_reply(self.record()).run
         return list(logs.read(self._store, run, task)) if run else []
 
     def history(self) -> list[JobRecord]:
-        """The records of the job's finished runs, the newest first. Their attributes are the keys
-        of `record`; `told` and `skipped` hold dicts, as they do there."""
+        """Return the records of the job's finished runs, newest first.
+
+        A record's attributes are the keys of `record`. As there, `told` and `skipped` contain
+        dicts.
+
+        Examples:
+            >>> print(handle.history()[0].state)
+            succeeded
+        """
         return [
             replace(one, told=to_builtins(one.told), skipped=to_builtins(one.skipped))
             for one in history.runs(self._store, self.name)
         ]
 
     def past_tasks(self, run: str | None = None) -> list[PastTask]:
-        """The tasks of a finished run, each with its `step`, `task`, `state` and `attempts`: when
-        and where these ran, and how they ended. `run` is the `run` of a record in `history`; the
-        default is the latest."""
+        """Return the tasks of a finished run.
+
+        Args:
+            run: The `run` attribute of a record from `history`. Defaults to the latest run.
+
+        Returns:
+            Each task's `step`, `task`, `state` and `attempts`. An attempt records when and where
+            it ran, and how it ended.
+
+        Examples:
+            >>> for past in handle.past_tasks():
+            ...     print(past.task, past.state)
+            map-00000 done
+        """
         chosen = run or next((record.run for record in self.history()), None)
         return list(history.tasks(self._store, self.name, chosen)) if chosen else []
 
     def forget_files(self) -> None:
-        """Delete the side files and modules of the job. It can't run again without them."""
+        """Delete the job's side files and modules. The job can't run again without them.
+
+        Examples:
+            >>> handle.forget_files()
+        """
         sidefiles.remove(self._store, records.read_spec(self._store, self.name)[0])
 
     def __repr__(self) -> str:
@@ -219,8 +348,9 @@ class JobHandle:
 
 
 def _read(to: Connections, folder: str, part: str) -> Iterator[bytes]:
-    """The blocks of a part of the output. The reference to `to` keeps the connections open."""
-    if is_url(folder) or folder.startswith(KEYS):  # the latter says how to read the keys
+    """Yield the blocks of an output file. The reference to `to` keeps the connections open."""
+    # For a "keys:" output, `read` raises an error that explains how to read the keys.
+    if is_url(folder) or folder.startswith(KEYS):
         yield from outputs.open_output("store", folder, to.store).read(part)
     else:
         yield from transfers.blocks_of(to.store, files.stat(to.store, posixpath.join(folder, part)))
