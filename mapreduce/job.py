@@ -195,7 +195,7 @@ class Job:
         backups: bool | None = _DEFAULT.backups,
         **unknown: Never,
     ) -> None:
-        _refuse(unknown)
+        _refuse_unknown(unknown)
         one_step = {
             "mapper": mapper,
             "reducer": reducer,
@@ -232,10 +232,10 @@ class Job:
         self.params = {key: str(value) for key, value in (params or {}).items()}
         self.merged = merged
         self.overwrite_partitions = overwrite == "partitions"
-        self.overwrite = not self.overwrite_partitions and _is_on(
+        self.overwrite = not self.overwrite_partitions and _parse_flag(
             overwrite, 'overwrite must be True, False or "partitions"'
         )
-        self.append = _is_on(append, "append must be True or False")
+        self.append = _parse_flag(append, "append must be True or False")
         self.partition_by = (
             partition_by if isinstance(partition_by, str) else ",".join(partition_by)
         )
@@ -258,7 +258,7 @@ class Job:
         self.max_running = max_running
         self.slow_start = slow_start
         self.backups = backups
-        check_spec(self._described(Code(), self.inputs, "", input_format, output_format))
+        check_spec(self._build_spec(Code(), self.inputs, "", input_format, output_format))
 
     def run(
         self,
@@ -317,20 +317,25 @@ class Job:
         runner = runner or (None if cluster is None else "cluster")
         if runner and runner not in get_args(Runner):
             raise JobError(f"no runner {runner!r}; there are {', '.join(get_args(Runner))}")
-        lists = [one for one in inputs if isinstance(one, list)]
+        lists = [source for source in inputs if isinstance(source, list)]
         inputs = inputs_in(inputs)
         if runner == "cluster":
             # Imported lazily, because it loads gevent and zerorpc.
             from mapreduce.runners.cluster.client import cluster_of
 
             return cluster_of(cluster).run(self, *inputs, output=output, progress=progress)
-        kept = None
+        temp_folder = None
         if output is None:
-            kept = Path(tempfile.mkdtemp(prefix="mapreduce-out-", dir=inheritance.allocation()))
+            temp_folder = Path(
+                tempfile.mkdtemp(prefix="mapreduce-out-", dir=inheritance.allocation())
+            )
         try:
-            there = str(kept or output)
+            output_path = str(temp_folder or output)
             spec, code = self.pickled(
-                *inputs, output=there, as_objects=output is None, same_machine=runner != "spark"
+                *inputs,
+                output=output_path,
+                as_objects=output is None,
+                same_machine=runner != "spark",
             )
             streaming.check_installed(self.steps, spec.files)
             program = self._program(inputs)
@@ -338,13 +343,13 @@ class Job:
                 runner, spec, code, progress, processes=processes, program=program
             )
         except BaseException as error:
-            if isinstance(error, InputMissing) and any(error.path in one for one in lists):
+            if isinstance(error, InputMissing) and any(error.path in paths for paths in lists):
                 error.add_note("texts in a list are paths; to map the texts, write Items([...])")
-            if kept is not None and kept.exists():
-                kept.rmdir()
+            if temp_folder is not None and temp_folder.exists():
+                temp_folder.rmdir()
             raise
-        if kept is not None:
-            result.remove_with_me(kept)
+        if temp_folder is not None:
+            result.remove_with_me(temp_folder)
         warn_of_modules(result)
         return result
 
@@ -356,16 +361,16 @@ class Job:
         If `inputs` is empty, the job's own inputs are used. `input_format` overrides both the
         job's format and the formats of these inputs.
         """
-        given = self._inputs(inputs)
+        sources = self._inputs(inputs)
         if input_format is not None:
-            given = tuple(
-                one
-                if isinstance(one.path, Items)
-                else dataclasses.replace(one, format=input_format)
-                for one in given
+            sources = tuple(
+                source
+                if isinstance(source.path, Items)
+                else dataclasses.replace(source, format=input_format)
+                for source in sources
             )
         names = input_format or self.input_format, self.output_format
-        return self._with_files(self._described(code, given, output, *names), given)
+        return self._with_files(self._build_spec(code, sources, output, *names), sources)
 
     def pickled(
         self, *inputs: Given, output: str, as_objects: bool, same_machine: bool = False
@@ -374,13 +379,13 @@ class Job:
 
         With `as_objects`, the job writes pickled pairs, whatever its own output format is.
         """
-        given = self._inputs(inputs)
+        sources = self._inputs(inputs)
         env = variables.resolved(self.env)
         imports_all = same_machine and not self.modules_by_value
-        code, data = self._pickle(given, env, imports_all=imports_all)
+        code, data = self._pickle(sources, env, imports_all=imports_all)
         code = msgspec.structs.replace(code, libraries=preloading.of_program())
         names = self.input_format, "pickle" if as_objects else self.output_format
-        spec = self._with_files(self._described(code, given, output, *names), given)
+        spec = self._with_files(self._build_spec(code, sources, output, *names), sources)
         if env:
             from mapreduce.features.own_modules import env_reads  # lazy: few jobs need it
 
@@ -400,13 +405,17 @@ class Job:
         With `imports_all`, tasks import all of the program's modules except `__main__`, instead
         of receiving them in the pickle.
         """
-        given = self._inputs(inputs)
+        sources = self._inputs(inputs)
         sent = self._sent_modules()
         return pickling.pickle_program(
-            self._program(given),
+            self._program(sources),
             same_machine=imports_all,
             sent_as_files=sent,
-            needed={name for one in items.paths_of(self.steps, given) for name in one.names},
+            needed={
+                name
+                for sent_items in items.paths_of(self.steps, sources)
+                for name in sent_items.names
+            },
             is_strict=self.modules_by_value,
             compare=functools.partial(_compared, sent=sent, env=env),
         )
@@ -416,11 +425,11 @@ class Job:
 
     def _inputs(self, inputs: Iterable[Given]) -> tuple[Input, ...]:
         """Return the inputs passed to a run, or the job's own inputs if none were passed."""
-        given = inputs_in(inputs) or self.inputs
+        sources = inputs_in(inputs) or self.inputs
         # A runner could not detect missing job inputs if some steps name files of their own.
-        if not given and _is_graph(self.steps) and graph.reads_job_inputs(self.steps):
+        if not sources and _is_graph(self.steps) and graph.reads_job_inputs(self.steps):
             raise JobError("a job needs an input: name a file or a folder")
-        return given
+        return sources
 
     def _program(self, inputs: Iterable[Given]) -> loading.Program:
         return loading.program_of(self.steps, self._inputs(inputs))
@@ -445,7 +454,7 @@ class Job:
             depends_on=_dependencies(self.depends_on),
         )
 
-    def _described(
+    def _build_spec(
         self,
         code: Code,
         inputs: Sequence[Input],
@@ -455,7 +464,7 @@ class Job:
     ) -> JobSpec:
         """Build the `JobSpec` from the job's steps and options, without reading any file."""
         streaming.check_output(self.steps[-1], output_format)
-        files, steps = _compiled(self.steps, inputs, input_format)
+        files, steps = _compile_steps(self.steps, inputs, input_format)
         values = {option: getattr(self, option) for option in options.names(JobOptions)}
         return JobSpec(
             name=self.name,
@@ -475,26 +484,26 @@ class Job:
         return msgspec.structs.replace(spec, reduce_hints=StageHints(is_chosen=self._has_reducers))
 
 
-def _is_on(given: object, rule: str) -> bool:
+def _parse_flag(value: object, rule: str) -> bool:
     """Convert an option to a bool, accepting strings such as "yes" from environment variables.
 
     An unknown string raises `JobError`. If it were treated as True, a misspelled
     `overwrite="partitions"` would delete the other partitions.
     """
-    if not isinstance(given, str):
-        return bool(given)
-    is_yes = given.lower() in ("1", "true", "yes", "y", "on")
-    if not is_yes and given.lower() not in ("", "0", "false", "no", "n", "off"):
-        raise JobError(f"{rule}, not {given!r}")
+    if not isinstance(value, str):
+        return bool(value)
+    is_yes = value.lower() in ("1", "true", "yes", "y", "on")
+    if not is_yes and value.lower() not in ("", "0", "false", "no", "n", "off"):
+        raise JobError(f"{rule}, not {value!r}")
     return is_yes
 
 
-def _dependencies(given: object) -> tuple[Dependency, ...]:
-    if isinstance(given, tuple) and not given:
+def _dependencies(depends_on: object) -> tuple[Dependency, ...]:
+    if isinstance(depends_on, tuple) and not depends_on:
         return ()
     from mapreduce.features.reuse.code import dependencies  # lazy: few jobs need it
 
-    return dependencies.of(given)
+    return dependencies.of(depends_on)
 
 
 def _compared(code: list[Any], by_value: Set[str], **job: Any) -> Compared:
@@ -503,7 +512,7 @@ def _compared(code: list[Any], by_value: Set[str], **job: Any) -> Compared:
     return compared(code, by_value, **job)
 
 
-def _compiled(
+def _compile_steps(
     steps: Sequence[Step], inputs: Sequence[Input], input_format: str
 ) -> tuple[tuple[InputSpec, ...], tuple[StepSpec, ...]]:
     """Return the specs of all input files, and of the steps, which refer to them by index."""
@@ -517,14 +526,15 @@ def _compiled(
     lists = items.paths_of(steps, inputs)
     files: dict[InputSpec, int] = {}
 
-    for index, (step, own) in enumerate(zip(steps, edges)):
-        called = [edge.input.mapper or step.mapper for edge in own]
+    for index, (step, step_edges) in enumerate(zip(steps, edges)):
+        called = [edge.input.mapper or step.mapper for edge in step_edges]
         concurrency = async_mappers.concurrency_of(called, step.concurrency)
         specs[index] = msgspec.structs.replace(specs[index], concurrency=concurrency)
 
     def read(step: Step, edge: graph.Edge) -> Read:
-        own = edge.input.mapper
-        mapper, number = (step.mapper, 0) if own is None else (own, numbers[own])
+        input_mapper = edge.input.mapper
+        mapper = step.mapper if input_mapper is None else input_mapper
+        number = 0 if input_mapper is None else numbers[input_mapper]
         if edge.step is not None:
             _check_tables(mapper, INTERMEDIATE_FORMAT)
             return Read(step=edge.step, mapper=number)
@@ -535,11 +545,15 @@ def _compiled(
         file = InputSpec(path, name, number, is_copy, edge.input._partitions)
         return Read(input=files.setdefault(file, len(files)))
 
-    reads = [tuple(read(step, edge) for edge in own) for step, own in zip(steps, edges)]
+    reads = [
+        tuple(read(step, edge) for edge in step_edges) for step, step_edges in zip(steps, edges)
+    ]
     if _is_graph(steps):
         specs = [
-            msgspec.structs.replace(spec, reads=own, broadcast=graph.broadcast_to(steps, at, label))
-            for at, (spec, own) in enumerate(zip(specs, reads))
+            msgspec.structs.replace(
+                spec, reads=step_reads, broadcast=graph.broadcast_to(steps, at, label)
+            )
+            for at, (spec, step_reads) in enumerate(zip(specs, reads))
         ]
     return tuple(files), tuple(specs)
 
@@ -550,16 +564,16 @@ def _is_graph(steps: Sequence[Step]) -> bool:
 
 
 def _path_and_format(
-    given: Input, input_format: str, lists: Mapping[Items, str]
+    source: Input, input_format: str, lists: Mapping[Items, str]
 ) -> tuple[str, str]:
     """Return the path or glob from which tasks read an input, and the input's format."""
-    result = given.path
+    result = source.path
     if isinstance(result, Items):
         return lists[result], INTERMEDIATE_FORMAT
     if not isinstance(result, Result):
-        return str(given.path), given.format or input_format
+        return str(source.path), source.format or input_format
     if result.output_format == formats.FILES and result.parts:
-        return _folder_of_files(result), given.format or formats.FILES
+        return _folder_of_files(result), source.format or formats.FILES
     # Match only the part files, because the folder may contain named outputs in other formats.
     is_partitioned = any("/" in name for name in result.parts)
     # A folder that jobs append to also contains other jobs' parts, so match this run's tag.
@@ -568,7 +582,7 @@ def _path_and_format(
     name = result.parts[0] if len(result.parts) == 1 else pattern
     is_empty = not result.parts and not result.output.startswith(KEYS)
     path = f"{RANGE}0" if is_empty else f"{glob.escape(result.output)}/{name}"
-    return path, given.format or formats.reading_back(
+    return path, source.format or formats.reading_back(
         result.output_format, is_partitioned=is_partitioned
     )
 
@@ -588,7 +602,7 @@ def _check_tables(mapper: Any, input_format: str) -> None:
         formats.table_reader(formats.reading(input_format))
 
 
-def _refuse(unknown: Iterable[str]) -> None:
+def _refuse_unknown(unknown: Iterable[str]) -> None:
     """Raise `JobError` if there are unknown arguments.
 
     Python would raise `TypeError`, but existing programs catch `JobError`.
@@ -618,19 +632,19 @@ def _check_classes(steps: Sequence[Step], inputs: Sequence[Input], skip_bad_reco
 
     The object that a factory function returns can't be checked until a task calls the factory.
     """
-    made: list[tuple[Any, type[Mapper] | type[Reducer]]] = [
+    code_and_bases: list[tuple[Any, type[Mapper] | type[Reducer]]] = [
         *((step.mapper, Mapper) for step in steps),
         *((mapper, Mapper) for mapper in graph.mappers_of(steps, inputs)[1:]),
         *((step.reducer, Reducer) for step in steps),
     ]
-    for given, base in made:
-        if isinstance(given, type):
-            method_checks.check_class(given, base)
-        elif given is not None:
-            functions.factory(given, base)
-            if not functions.required_parameters(given):
+    for code, base in code_and_bases:
+        if isinstance(code, type):
+            method_checks.check_class(code, base)
+        elif code is not None:
+            functions.factory(code, base)
+            if not functions.required_parameters(code):
                 # A function without parameters is a factory of mappers or reducers.
-                method_checks.check_not_async(given)
+                method_checks.check_not_async(code)
     for step in steps:
         if is_partition_reducer(step.reducer):
             check_partition_reducer(step, skip_bad_records)

@@ -73,11 +73,11 @@ def distinct_types(kinds: Iterable[str]) -> set[str]:
 
     `TEXT` and `UNTYPED` are the same type, so only `UNTYPED` is returned if both occur.
     """
-    found = set(kinds) - {NO_TYPE}
-    return found - {TEXT} if UNTYPED in found else found
+    types = set(kinds) - {NO_TYPE}
+    return types - {TEXT} if UNTYPED in types else types
 
 
-def unite(several: Iterable[Columns]) -> Columns:
+def unite(schemas: Iterable[Columns]) -> Columns:
     """Merge several schemas into one that has all their fields.
 
     A field with conflicting types receives `NO_TYPE`, so the type hints of `KnownTypes` decide.
@@ -87,13 +87,16 @@ def unite(several: Iterable[Columns]) -> Columns:
         {'id': 'null', 'day': 'date32'}
     """
     kinds: dict[str, set[str]] = {}
-    for columns in several:
+    for columns in schemas:
         for name, kind in columns.items():
             kinds.setdefault(name, set()).add(kind)
-    return {
-        name: UNREAD if UNREAD in own else own.pop() if len(own) == 1 else NO_TYPE
-        for name, own in zip(kinds, map(distinct_types, kinds.values()))
-    }
+    return {name: _common_type(distinct_types(types)) for name, types in kinds.items()}
+
+
+def _common_type(types: set[str]) -> str:
+    if UNREAD in types:
+        return UNREAD
+    return types.pop() if len(types) == 1 else NO_TYPE
 
 
 def change_each(text: str, change: Callable[[Columns], Columns], mark: str = ROWS) -> str:

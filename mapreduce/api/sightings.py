@@ -28,9 +28,9 @@ class Sighting(msgspec.Struct, frozen=True):
         return Sighting(False, self.is_ruled_out and other.is_ruled_out, complaint)
 
 
-def merge_all(several: Iterable[Mapping[str, Sighting]]) -> dict[str, Sighting]:
+def merge_all(task_sightings: Iterable[Mapping[str, Sighting]]) -> dict[str, Sighting]:
     merged: dict[str, Sighting] = {}
-    for sightings in several:
-        for subject, one in sightings.items():
-            merged[subject] = merged.get(subject, one).merge(one)
+    for sightings in task_sightings:
+        for subject, sighting in sightings.items():
+            merged[subject] = merged.get(subject, sighting).merge(sighting)
     return merged

@@ -17,7 +17,7 @@ from mapreduce.api.classes import Count, Listed, Max, Mean, Min, PartitionReduce
 from mapreduce.api.items import Items
 from mapreduce.errors import JobError, place_of
 
-_LEAST_MEMORY_BYTES = 1 << 20
+_MIN_MEMORY_BYTES = 1 << 20
 
 
 def memory_bytes(size: int | float | str) -> int:
@@ -30,7 +30,7 @@ def memory_bytes(size: int | float | str) -> int:
     with contextlib.suppress(ValueError):
         size_bytes = sizes.parse(str(size))
         # A tiny size is refused, because the user has probably forgotten the unit.
-        if not 0 < size_bytes < _LEAST_MEMORY_BYTES:
+        if not 0 < size_bytes < _MIN_MEMORY_BYTES:
             return size_bytes
     raise JobError(f"memory must be a size such as 4GiB or 500MB, at least 1 MiB, not {size!r}")
 
@@ -121,14 +121,14 @@ class Step:
                 raise JobError("the inputs of a step are empty: name one, or leave `inputs` out")
         if self.reducers != "auto" and (isinstance(self.reducers, str) or self.reducers < 0):
             raise JobError(f'a step needs 0 or more reduce tasks, or "auto", not {self.reducers!r}')
-        reducer, combiner = _named(self.reducer, self.combiner)
+        reducer, combiner = _resolve_names(self.reducer, self.combiner)
         object.__setattr__(self, "reducer", reducer)
         object.__setattr__(self, "combiner", combiner)
-        for name in _CALLED:
+        for name in _CALLABLE_OPTIONS:
             _check_callable(name, getattr(self, name))
         _check_combiner(self.combiner, self.reducer)
         if self.reducer is None or self.reducers == 0:
-            self._check_has_no_use_for_a_reducer()
+            self._check_map_only_options()
             object.__setattr__(self, "reducers", 0)
             object.__setattr__(self, "reducer", None)
         if self.partitioner is not None and self.do_hash is not None:
@@ -141,10 +141,10 @@ class Step:
         if is_partition_reducer(self.reducer):
             check_partition_reducer(self)
 
-    def _check_has_no_use_for_a_reducer(self) -> None:
+    def _check_map_only_options(self) -> None:
         if self.combiner is not None:
             raise JobError("a combiner without a reducer would change nothing; give it both")
-        for name in _OF_REDUCING:
+        for name in _REDUCE_OPTIONS:
             if getattr(self, name):
                 raise JobError(
                     f"{name} needs a reducer and at least 1 reduce task: without them nothing is "
@@ -162,7 +162,7 @@ If a step pairs such a function with the built-in reducer of the same name, the 
 """
 
 
-def _named(reducer: Any, combiner: Any) -> tuple[Any, Any]:
+def _resolve_names(reducer: Any, combiner: Any) -> tuple[Any, Any]:
     """Resolve names such as "sum", and return the reducer and the combiner as callables.
 
     Raises `JobError` for an unknown name, and for a combiner whose results the reducer can't use.
@@ -188,8 +188,16 @@ def _named(reducer: Any, combiner: Any) -> tuple[Any, Any]:
     return REDUCERS[reducer] if isinstance(reducer, str) else reducer, combiner
 
 
-_CALLED = ("mapper", "reducer", "combiner", "partitioner", "do_hash", "sort_key", "group_key")
-_OF_REDUCING = (
+_CALLABLE_OPTIONS = (
+    "mapper",
+    "reducer",
+    "combiner",
+    "partitioner",
+    "do_hash",
+    "sort_key",
+    "group_key",
+)
+_REDUCE_OPTIONS = (
     *("partitioner", "do_hash", "sort_key", "group_key"),
     *("sort_values", "descending", "total_order"),
 )
@@ -211,7 +219,7 @@ def check_partition_reducer(step: Any, skip_bad_records: int = 0) -> None:
             f"{place_of(step.reducer)} lacks {' and '.join(lacks)}: a PartitionReducer has "
             "reduce(piece) and output()"
         )
-    for name in _OF_KEYS:
+    for name in _KEY_OPTIONS:
         if getattr(step, name):
             raise JobError(
                 f"{name} is about keys and their values, but a PartitionReducer gets whole pieces, "
@@ -225,7 +233,7 @@ def check_partition_reducer(step: Any, skip_bad_records: int = 0) -> None:
         )
 
 
-_OF_KEYS = ("combiner", "sort_key", "group_key", "sort_values", "descending", "total_order")
+_KEY_OPTIONS = ("combiner", "sort_key", "group_key", "sort_values", "descending", "total_order")
 
 
 def _check_combiner(combiner: Any, reducer: Any) -> None:
@@ -322,33 +330,33 @@ Given: TypeAlias = Origin | Input | list[Any]
 """The types that jobs and steps accept as an input; `inputs_in` converts them to `Input`."""
 
 
-def inputs_in(given: Iterable[Given] | Given | None) -> tuple[Input, ...]:
+def inputs_in(inputs: Iterable[Given] | Given | None) -> tuple[Input, ...]:
     """Convert None, a single input or an iterable of inputs to a tuple of `Input`s."""
-    if given is None:
+    if inputs is None:
         return ()
     # A string or a job result is iterable, but is a single input.
-    several: Iterable[Any] = (
-        given if isinstance(given, Iterable) and not _is_origin(given) else [given]
+    arguments: Iterable[Any] = (
+        inputs if isinstance(inputs, Iterable) and not _is_origin(inputs) else [inputs]
     )
-    listed = (one for each in several for one in _in_place_of_one(each))
-    return tuple(one if isinstance(one, Input) else Input(one) for one in listed)
+    listed = (item for argument in arguments for item in _expand_argument(argument))
+    return tuple(item if isinstance(item, Input) else Input(item) for item in listed)
 
 
-def _in_place_of_one(given: Any) -> list[Any]:
+def _expand_argument(argument: Any) -> list[Any]:
     """Return the inputs that one argument stands for.
 
     A list that contains paths (any strings) or other inputs stands for those inputs. Any other
     list is data, and becomes a single `Items`.
     """
-    if not isinstance(given, list):
-        return [given]
-    one_of_each_type = {type(one): one for one in given}.values()
-    has_inputs = any(isinstance(one, Input) or _is_origin(one) for one in one_of_each_type)
-    return given if has_inputs else [Items(given)]
+    if not isinstance(argument, list):
+        return [argument]
+    samples = {type(item): item for item in argument}.values()
+    has_inputs = any(isinstance(item, Input) or _is_origin(item) for item in samples)
+    return argument if has_inputs else [Items(argument)]
 
 
-def _is_origin(given: object) -> bool:
+def _is_origin(value: object) -> bool:
     # Rule out common types first, because `isinstance` is slow for the protocol `Result`.
-    if type(given) in (tuple, list):
+    if type(value) in (tuple, list):
         return False
-    return isinstance(given, (str, os.PathLike, Items, Step, JobInputs, Result))
+    return isinstance(value, (str, os.PathLike, Items, Step, JobInputs, Result))

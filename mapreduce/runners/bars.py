@@ -24,11 +24,18 @@ def in_one_bar(status: "JobStatus") -> tuple[str, float]:
     """
     from mapreduce.features.report.stages import in_progress
 
-    left = (f"{name} {one.done:,} of {one.total:,}" for name, one in in_progress(status).items()
-            if one.done < one.total)  # fmt: skip
-    own = [] if status.sampling else [one for one in (status.map, status.reduce) if one.total]
-    of_step = sum((one.done + one.underway) / one.total / len(own) for one in own)
-    return next(left, "running"), (status.step - 1 + of_step) / status.steps
+    left = (
+        f"{name} {stage.done:,} of {stage.total:,}"
+        for name, stage in in_progress(status).items()
+        if stage.done < stage.total
+    )
+    stages = (
+        [] if status.sampling else [stage for stage in (status.map, status.reduce) if stage.total]
+    )
+    step_fraction = sum(
+        (stage.done + stage.underway) / stage.total / len(stages) for stage in stages
+    )
+    return next(left, "running"), (status.step - 1 + step_fraction) / status.steps
 
 
 @contextmanager
@@ -70,7 +77,7 @@ def job_bars(*, transient: bool = False) -> "Iterator[Progress]":
                 progress.update(bars[name], completed=done, total=stage.total, left=left)
             # Complete the bars of earlier stages, which may have ended between two updates.
             if status.state in ("running", "succeeded"):
-                for past in (one for one in progress.tasks if one.description not in stages):
+                for past in (bar for bar in progress.tasks if bar.description not in stages):
                     progress.update(past.id, completed=past.total, left="", visible=not transient)
 
         yield show

@@ -35,24 +35,24 @@ def run_with(
         _sparing_cleanup(),
         _warning_of_edits(spec.code.compared, runner),
         pipes.copied(spec, progress=progress is True) as spec,
-        display.opened(progress, is_inline=runner == "inline") as tell,
+        display.opened(progress, is_inline=runner == "inline") as on_status,
     ):
-        if not (runner or processes) and (meeting := inheritance.allocation()):
+        if not (runner or processes) and (rendezvous := inheritance.allocation()):
             from mapreduce.runners.cluster import allocation
 
             if allocation.can_run(spec):
-                return allocation.run(meeting, spec, code, tell)
+                return allocation.run(rendezvous, spec, code, on_status)
         if runner == "inline":
             from mapreduce.runners.local import inline
 
-            return inline.run(spec, code, program=program, limit=limit, progress=tell)
+            return inline.run(spec, code, program=program, limit=limit, progress=on_status)
         if runner == "spark":
             from mapreduce.runners.spark import runner as spark
 
-            return spark.run(spec, code, master=master, settings=settings, progress=tell)
+            return spark.run(spec, code, master=master, settings=settings, progress=on_status)
         from mapreduce.runners.local import runner as local
 
-        return local.run(spec, code, processes=processes, progress=tell, program=program)
+        return local.run(spec, code, processes=processes, progress=on_status, program=program)
 
 
 def _sparing_cleanup() -> contextlib.AbstractContextManager[None]:

@@ -103,12 +103,13 @@ class _LogLines:
         if now < self._printed_at + LINE_INTERVAL_S or status.state.ended:
             return
         self._printed_at = now
-        texts = (
-            f"{name} {(one.done + one.underway) / one.total:.0%}, {one.done:,} of {one.total:,} "
-            f"done, {one.running:,} running{left[name] and ', '}{left[name]}"
-            for name, one in stages.items()
+        descriptions = (
+            f"{name} {(stage.done + stage.underway) / stage.total:.0%}, "
+            f"{stage.done:,} of {stage.total:,} done, "
+            f"{stage.running:,} running{left[name] and ', '}{left[name]}"
+            for name, stage in stages.items()
         )
-        state = "; ".join(texts) or "starting"
+        state = "; ".join(descriptions) or "starting"
         _print(f"{status.job} after {roughly(now - self._began_at)}: {state}")
 
 

@@ -33,7 +33,7 @@ class OutputDecoder(NamedTuple):
         written = formats.writing(self.output_format)
         if not isinstance(written, WritePickle):
             return written.decode(content, name)
-        return itertools.chain.from_iterable(one.pairs for one in self.frames(name, content))
+        return itertools.chain.from_iterable(frame.pairs for frame in self.frames(name, content))
 
     def frames(self, name: str, content: Iterable[bytes]) -> Iterator[Batch]:
         """Verify a pickled file, and iterate over its frames as batches."""

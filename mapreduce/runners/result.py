@@ -124,7 +124,7 @@ class RunResult:
         Raises:
             JobError: pandas is not installed.
         """
-        pairs = [one if type(one) is tuple and len(one) == 2 else (None, one) for one in self]
+        pairs = [item if type(item) is tuple and len(item) == 2 else (None, item) for item in self]
         return data_frame(pairs, ["key", "value"])
 
     def __iter__(self) -> Iterator[Pair]:
@@ -210,25 +210,25 @@ def _is_new_warning(note: Note) -> bool:
     return note.topic == "warning"
 
 
-_said: ContextVar[set[str]] = ContextVar("said")
+_printed_lines: ContextVar[set[str]] = ContextVar("printed")
 
 
 @contextlib.contextmanager
 def as_one_action() -> Iterator[None]:
     """Print each warning only once for all runs within the block."""
-    token = _said.set(set())
+    token = _printed_lines.set(set())
     try:
         yield
     finally:
-        _said.reset(token)
+        _printed_lines.reset(token)
 
 
-def _say(lines: Iterable[str]) -> None:
+def _print_once(lines: Iterable[str]) -> None:
     """Print lines to stderr, except those that the current action has already printed."""
-    said = _said.get(set())
+    printed = _printed_lines.get(set())
     for line in lines:
-        if line not in said:
-            said.add(line)
+        if line not in printed:
+            printed.add(line)
             print(safe_name(line), file=sys.stderr)
 
 
@@ -237,7 +237,7 @@ def warn_of_modules(result: RunResult) -> None:
 
     Every run that a program waits for ends with this call, because its output may be wrong.
     """
-    _say(str(note) for note in result.notes if note.subject.startswith(OWN_MODULES))
+    _print_once(str(note) for note in result.notes if note.subject.startswith(OWN_MODULES))
 
 
 def warn(result: RunResult) -> None:
@@ -246,17 +246,19 @@ def warn(result: RunResult) -> None:
     The warnings that `warn_of_modules` prints are not included.
     """
     others = (note for note in result.notes if not note.subject.startswith(OWN_MODULES))
-    _say(str(note) for note in others if _is_new_warning(note) or _is_repeated(note))
-    _say(str(note) for note in result.notes if note.subject == RELOADS)
+    _print_once(str(note) for note in others if _is_new_warning(note) or _is_repeated(note))
+    _print_once(str(note) for note in result.notes if note.subject == RELOADS)
     if count := result.counters.get("skipped_records"):
-        _say([f"warning: skipped records: {count:,}{_origins(result._summary.skipped)}"])
+        _print_once([f"warning: skipped records: {count:,}{_origins(result._summary.skipped)}"])
     if rejected := result.rejected:
-        _say(["rejected: " + ", ".join(f"{why} {n:,}" for why, n in rejected.items())])
+        _print_once(["rejected: " + ", ".join(f"{why} {n:,}" for why, n in rejected.items())])
 
 
 def _origins(skipped: Sequence[SkippedRecord]) -> str:
     """Describe the first error and the input files of skipped records, for a warning."""
-    files = list(dict.fromkeys(one.input for one in skipped if one.input and one.step == 1))
+    files = list(
+        dict.fromkeys(record.input for record in skipped if record.input and record.step == 1)
+    )
     files = [file for file in files if not file.startswith((ITEMS, RANGE))]
     shown = ", ".join(files[:FILES_SHOWN] + ["..."] * (len(files) > FILES_SHOWN))
     error = f"; the first error: {skipped[0].error}" if skipped else ""

@@ -82,7 +82,8 @@ class Cluster:
         self._use(Connections(connections.configuration(path, key), key))
 
     def _use(self, to: Connections) -> None:
-        self._to, self._master = to, to.master
+        self._to = to
+        self._master = to.master
         self.config = to.config
         """The contents of cluster.ini, such as `config.nodes[0].address`."""
         self.store = to.store
@@ -161,15 +162,17 @@ class Cluster:
         spec = recursion.with_import_sites(spec)
         edits.warn(spec.code.compared.modules)
         spec = msgspec.structs.replace(spec, name=name, series=series, is_attached=is_attached)
-        local = {one.path for one in spec.inputs if is_uploaded(one.path)}
+        local = {source.path for source in spec.inputs if is_uploaded(source.path)}
         # Check the Python version before uploading; the master would only check it afterwards.
         if local or spec.files or spec.modules:
             workers = self._master.workers([worker.name for worker in self.config.workers])
             check_python(spec, {worker["python"] for worker in workers})
         with _noting_local_inputs(spec):
-            new = Submission(self._to, spec, code, local, shown=progress, first_bytes=first_bytes)
-            new.upload()
-            new.start()
+            submission = Submission(
+                self._to, spec, code, local, shown=progress, first_bytes=first_bytes
+            )
+            submission.upload()
+            submission.start()
         return spec
 
     @OneLineInterrupt()
@@ -214,8 +217,8 @@ class Cluster:
         """Wait for a started job and return its result. Kill the job if the wait is interrupted."""
         running = self._handle(spec.name)
         try:
-            with display.opened(progress) as tell:
-                record = running._awaited(tell, printed=True)
+            with display.opened(progress) as on_status:
+                record = running._awaited(on_status, printed=True)
                 result = running._results(record)
         except (JobFailed, RequestError):
             self._interrupt(running)
@@ -335,18 +338,18 @@ class Cluster:
         return f"<Cluster {self.config.path}>"
 
     def _repr_html_(self) -> str:
-        return notebook.jobs(one for one in self._records()[::-1] if not unnamed.is_hidden(one))
+        return notebook.jobs(job for job in self._records()[::-1] if not unnamed.is_hidden(job))
 
 
-def cluster_of(given: Cluster | str | os.PathLike[str] | None) -> Cluster:
+def cluster_of(option: Cluster | str | os.PathLike[str] | None) -> Cluster:
     """Return the `Cluster` for the value of a `cluster` option.
 
     Don't close the result: it belongs to the user, or uses the program's shared connections.
     """
-    if isinstance(given, Cluster):
-        return given
+    if isinstance(option, Cluster):
+        return option
     cluster = Cluster.__new__(Cluster)
-    cluster._use(connections.kept(given or None))
+    cluster._use(connections.kept(option or None))
     return cluster
 
 
@@ -356,7 +359,7 @@ def _noting_local_inputs(spec: JobSpec) -> Iterator[None]:
     try:
         yield
     except DynamoError as error:
-        for path in (one.path for one in spec.inputs if one.path.startswith("/")):
+        for path in (source.path for source in spec.inputs if source.path.startswith("/")):
             if f"no input {path!r}" in str(error) and _is_local(path):
                 error.add_note(
                     "on a cluster, paths that begin with / are in the store; to upload the local "

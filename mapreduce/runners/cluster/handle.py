@@ -310,8 +310,8 @@ class JobHandle:
             succeeded
         """
         return [
-            replace(one, told=to_builtins(one.told), skipped=to_builtins(one.skipped))
-            for one in history.runs(self._store, self.name)
+            replace(record, told=to_builtins(record.told), skipped=to_builtins(record.skipped))
+            for record in history.runs(self._store, self.name)
         ]
 
     def past_tasks(self, run: str | None = None) -> list[PastTask]:
