@@ -341,8 +341,8 @@ class Computable(Generic[T_co]):
 
         Examples:
             >>> Dataset.from_items([{"town": "Oslo", "price": 8}]).show()
-            town  price
-            Oslo      8
+            town    price
+            'Oslo'  8
         """
         settings = merge_options(runner, cluster, processes, reuse, options)
         print(frames.text_of(self.take(count, **settings)) or "no items")
@@ -570,8 +570,11 @@ class Computable(Generic[T_co]):
             **options: These, `runner`, `cluster`, `processes` and `reuse` are as for `collect`.
 
         Examples:
-            >>> Dataset.from_items(["to be"]).flat_map(str.split).count_by().explain()
-            EXPLAIN
+            >>> Dataset.from_items(["to be", "or not"]).flat_map(str.split).count_by().explain()
+            step 1
+              map     2 items: flat_map(str.split) > count_by()
+              shuffle combine, reducers=auto
+              reduce  sum
         """
         settings = merge_options(runner, cluster, processes, reuse, options)
         print(actions.explained(self._node, settings))

@@ -757,7 +757,7 @@ class Dataset(Computable[T_co]):
             reducers: Number of reduce tasks; see `Dataset`.
 
         Examples:
-            >>> Dataset.from_items(["not", "to", "be"]).group_by(len).sort().collect()
+            >>> sorted(Dataset.from_items(["not", "to", "be"]).group_by(len).collect())
             [(2, ['to', 'be']), (3, ['not'])]
         """
         before = keying.KeyBy("group_by", function_of(key))
@@ -968,6 +968,7 @@ class Dataset(Computable[T_co]):
     ) -> Dataset[T_co]:
         """Sort the items, as `sorted` does.
 
+        The sort key must be hashable, so pass `key` if the items are dicts or contain lists.
         None is the smallest value. Ordered categories are sorted by their values. Instances of
         your own classes that define no order are sorted by their fields.
 
@@ -995,7 +996,7 @@ class Dataset(Computable[T_co]):
 
         Examples:
             >>> Dataset.range(5).shuffle(seed=1).collect()
-            SHUFFLED
+            [0, 1, 2, 4, 3]
         """
         before = chance.RandomKeys(seed, self._node.depth)
         after = groups.AllValues()
