@@ -164,7 +164,7 @@ class Dataset(Computable[T_co]):
                 spells them, and a date stands for its midnight. A time with a time zone is
                 refused for folders without a zone, and vice versa. The float 12.0 also matches
                 the folder for 12. Other values must be spelled as in the folder's name.
-            **unknown: Any other argument raises `JobError`. Delimiters and encodings are part of
+            **unknown: Any other argument raises `TypeError`. Delimiters and encodings are part of
                 `format`.
 
         Examples:

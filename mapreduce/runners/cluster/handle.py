@@ -306,6 +306,8 @@ class JobHandle:
         dicts.
 
         Examples:
+            >>> while not handle.history():  # a run is added shortly after it ends
+            ...     time.sleep(0.1)
             >>> print(handle.history()[0].state)
             succeeded
         """
