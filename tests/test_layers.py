@@ -78,6 +78,7 @@ USED_ONLY_IN = {
     "pyarrow": (
         *named("mapreduce.data", "columnar formats.arrow formats.parquet sql"),
         "mapreduce.engine.shuffle.tables",
+        "mapreduce.dataset.computable",  # only for annotations: see public/test_signatures.py
     ),
     "duckdb": ("mapreduce.data.sql.database",),
     "pyinstrument": ("mapreduce.features.diagnostics.profiling",),

@@ -18,8 +18,11 @@ from mapreduce import Cluster, Dataset, Job
 pytestmark = pytest.mark.slow
 
 API_MODULES = [
+    "mapreduce.dataset.computable",
     "mapreduce.dataset.dataset",
     "mapreduce.job",
+    "mapreduce.runners.cluster.client",
+    "mapreduce.runners.cluster.handle",
 ]
 
 
@@ -41,5 +44,8 @@ def test_examples_are_true(name, common_cluster, monkeypatch):
             for value in docstring.globs.values():
                 if isinstance(value, Client | Cluster):
                     cleanup.callback(value.close)
+    with Cluster("cluster.ini") as cluster:
+        for handle in cluster.jobs(state="running"):
+            handle.kill()
     assert runner.tries > 0
     assert runner.failures == 0

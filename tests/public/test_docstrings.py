@@ -1,12 +1,17 @@
 """`help()` and the site explain each public name, and the arguments that no signature shows."""
 
+import doctest
 import inspect
 import re
 from functools import cached_property
 
-from mapreduce import Dataset, Job, Step
+import pytest
+
+from mapreduce import Cluster, Dataset, Job, JobHandle, Step
 from mapreduce.dataset.running import actions
 from tests.public import names
+
+MAIN_CLASSES = [Dataset, Job, Step, Cluster, JobHandle]
 
 
 def public_code():
@@ -30,6 +35,39 @@ def quoted(*documented):
     return {word for one in documented for word in re.findall(r"`(\w+)", inspect.getdoc(one))}
 
 
+def section(value, title):
+    """Return the indented lines below a docstring heading such as "Args:"."""
+    match = re.search(rf"(?m)^{title}:\n((?: .*\n?|\n)+)", inspect.getdoc(value))
+    return match[1] if match else ""
+
+
+def argument_entries(value):
+    return set(re.findall(r"(?m)^    \**(\w+):", section(value, "Args")))
+
+
+def documented_arguments(value):
+    """Return the names that have an entry under "Args:", or are quoted in another's entry."""
+    return argument_entries(value) | set(re.findall(r"`(\w+)", section(value, "Args")))
+
+
+def public_methods(cls):
+    members = {name: getattr(cls, name, None) for name in names.members(cls)}
+    return {
+        name: member
+        for name, member in members.items()
+        if is_function(member) and not name.startswith("_") and not is_internal(member)
+    }
+
+
+def is_internal(function):
+    return inspect.getdoc(function).startswith(names.INTERNAL)
+
+
+def has_example(value):
+    examples = doctest.DocTestParser().get_examples(section(value, "Examples"))
+    return any(doctest.SKIP not in example.options for example in examples)
+
+
 def test_each_public_name_has_a_docstring():
     """A class needs its own. A method may have that of the method that it overrides."""
     found = {
@@ -43,7 +81,7 @@ def test_each_public_name_has_a_docstring():
 def test_a_docstring_explains_the_keyword_arguments_that_a_function_collects():
     """The methods of the file system hand theirs to fsspec, which explains them."""
     collecting = [
-        (path, one.name in quoted(value))
+        (path, one.name in quoted(value) | documented_arguments(value))
         for path, value in public_code()
         if is_function(value) and not path.startswith("dynamo.file_system")
         for one in inspect.signature(value).parameters.values()
@@ -53,11 +91,27 @@ def test_a_docstring_explains_the_keyword_arguments_that_a_function_collects():
     assert [path for path, is_explained in collecting if not is_explained] == []
 
 
-def test_the_docstrings_of_job_and_step_name_all_arguments():
-    assert inspect.signature(Job).parameters.keys() - quoted(Job) == {"name"}
-    assert inspect.signature(Step).parameters.keys() - quoted(Step) == set()
+@pytest.mark.parametrize("cls", MAIN_CLASSES)
+def test_each_method_has_an_example(cls):
+    documented = {cls.__name__: cls, **public_methods(cls)}
+    assert [name for name, value in documented.items() if not has_example(value)] == []
+
+
+@pytest.mark.parametrize("cls", MAIN_CLASSES)
+def test_each_method_documents_exactly_its_arguments(cls):
+    documented = public_methods(cls)
+    if not is_internal(cls.__init__):
+        documented[cls.__name__] = cls
+    problems = []
+    for name, value in documented.items():
+        parameters = inspect.signature(value).parameters
+        public = {word for word in parameters if word != "self" and not word.startswith("_")}
+        problems += [f"{name} omits {word}" for word in public - documented_arguments(value)]
+        problems += [f"{name} takes no {word}" for word in argument_entries(value) - public]
+    assert problems == []
 
 
 def test_the_docstrings_of_actions_name_all_options():
     options = {*actions._OF_JOB, *actions._OF_RUN, *actions._OF_WRITE, "times"}
+    options -= argument_entries(Dataset.collect) | argument_entries(Dataset.write)
     assert options - quoted(Dataset.collect, Dataset.write) == {"inputs"}  # the sources name them

@@ -47,6 +47,12 @@ Dataset.range(3).map(str.lower)  # type: ignore[arg-type]
 words.group_by_key()  # type: ignore[misc]
 counts.join(words)  # type: ignore[arg-type]
 words.collect(runner="remote")  # type: ignore[arg-type]
+words.write("out", overwite=True)  # type: ignore[call-arg]
+words.count(max_attempts="2")  # type: ignore[arg-type]
+words.map(len, memroy="1GiB")  # type: ignore[call-overload]
+words.map(len, memory="1GiB").write("out", overwrite=True, reuse=True, max_attempts=2)
+options: dict[str, Any] = {"processes": 2, "name": "words"}
+words.collect(**options)
 Job("words", mapper=Mapper, reducer="sum", reducers="auto")
 Job("words", mapper="sum")  # type: ignore[arg-type]
 Job("words", maper=Mapper)  # type: ignore[arg-type]
