@@ -51,10 +51,10 @@ def check_spec(spec: JobSpec) -> None:
 
 def check_scans(spec: JobSpec) -> None:
     """Raise `JobError` if a cluster job combines a `scan:` input with `skip_bad_records`."""
-    for input_spec in spec.inputs:
-        if spec.skip_bad_records and source_for("store", input_spec) == "scan":
+    for each in spec.inputs:
+        if spec.skip_bad_records and source_for("store", each) == "scan":
             raise JobError(
-                f"skip_bad_records finds records by their position, which changes in {input_spec.path}: "
+                f"skip_bad_records finds records by their position, which changes in {each.path}: "
                 "leave it out, and catch the error in the mapper"
             )
 

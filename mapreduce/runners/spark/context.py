@@ -105,9 +105,9 @@ def _check_not_connect(master: str | None, settings: Settings) -> None:
         "this program uses it": "SPARK_CONNECT_MODE_ENABLED" in os.environ,
         "only its client is installed": not hasattr(pyspark, "SparkContext"),
     }
-    if not has_context and (reasons := [sign for sign, holds in signs.items() if holds]):
+    if not has_context and (clues := [sign for sign, holds in signs.items() if holds]):
         raise JobError(
-            f"the runner spark does not support Spark Connect ({reasons[0]}), which has no RDDs: use "
+            f"the runner spark does not support Spark Connect ({clues[0]}), which has no RDDs: use "
             "a master such as spark://host:7077 or yarn, or start the program with spark-submit"
         )
 
@@ -255,9 +255,9 @@ def check_agrees(spec: JobSpec, conf: "SparkConf") -> None:
 
 def _no_java() -> str:
     java = os.environ.get("JAVA_HOME") or shutil.which("java")
-    problem = f"the Java in {java} did not start it" if java else "there is none on this machine"
+    cause = f"the Java in {java} did not start it" if java else "there is none on this machine"
     return (
-        f"Spark needs Java 17 or newer, and {problem}: install it, for example with `apt-get install "
+        f"Spark needs Java 17 or newer, and {cause}: install it, for example with `apt-get install "
         "default-jre-headless`, or set JAVA_HOME"
     )
 
