@@ -447,8 +447,8 @@ class Job:
         listed = items.side_files(items.paths_of(self.steps, inputs))
         return msgspec.structs.replace(
             spec,
-            files=sidefiles.joined(sidefiles.given(sent), listed),
-            modules=sidefiles.given(self.modules),
+            files=sidefiles.joined(sidefiles.from_paths(sent), listed),
+            modules=sidefiles.from_paths(self.modules),
             env=variables.resolved(self.env),
             requirements=required,
             depends_on=_dependencies(self.depends_on),
@@ -503,7 +503,7 @@ def _dependencies(depends_on: object) -> tuple[Dependency, ...]:
         return ()
     from mapreduce.features.reuse.code import dependencies  # lazy: few jobs need it
 
-    return dependencies.of(depends_on)
+    return dependencies.current_dependencies(depends_on)
 
 
 def _compared(code: list[Any], by_value: Set[str], **job: Any) -> Compared:

@@ -157,7 +157,7 @@ def _serve(
     become_server(config)
     place = f" next to node {me.node}" if joined_from is None else ""
     ready = say_ready(f"worker {name}{place} is connected to the master", ready_fd)
-    with worker_sandbox.tasks_of(me, open_store, config.workers) as inside:
+    with worker_sandbox.task_environment(me, open_store, config.workers) as inside:
         server.serve(
             name,
             node,

@@ -85,7 +85,7 @@ def executables(inputs: Sequence[str], output: str, options: Mapping[str, Any]) 
         output=output,
         code=Code(kind="executables", lines=lines),
         steps=(step,),
-        files=sidefiles.given(streaming.files_of([programs])),
+        files=sidefiles.from_paths(streaming.files_of([programs])),
     )
 
 

@@ -27,7 +27,7 @@ from mapreduce.data.locations import is_scan
 from mapreduce.engine.plan.options import JobOptions, StepOptions, names
 from mapreduce.engine.plan.specs import Code, JobSpec, StageHints, StepSpec
 from mapreduce.engine.usercode.shipping import loading, modules, sidefiles, source_check
-from mapreduce.engine.usercode.shipping.modules import importable_here, with_beside
+from mapreduce.engine.usercode.shipping.modules import importable_here, with_sibling_modules
 from mapreduce.errors import NO_MODULE, SourceError
 from mapreduce.features.environments import masking, requirements, variables
 from mapreduce.features.environments.masked_output import masked_output
@@ -77,7 +77,9 @@ def describe(
     else:
         spec = _one_step(code, source, inputs, output, flags)
     spec = _with_job_options(spec, name, flags)
-    spec = msgspec.structs.replace(spec, modules=modules.with_beside(spec.modules, code, source))
+    spec = msgspec.structs.replace(
+        spec, modules=modules.with_sibling_modules(spec.modules, code, source)
+    )
     source_check.check_classes(code, spec)
     return spec, code
 
@@ -150,8 +152,8 @@ def _complete_job(
             "leave it out, or make `job` a function with parameters and use --set"
         )
     try:
-        included = with_beside(
-            sidefiles.given(flags.get("modules", ())), source, Path(code.filename)
+        included = with_sibling_modules(
+            sidefiles.from_paths(flags.get("modules", ())), source, Path(code.filename)
         )
         with importable_here(included):
             return _with_requirements(
@@ -232,6 +234,8 @@ def _with_job_options(spec: JobSpec, name: str, flags: dict[str, Any]) -> JobSpe
     if "requirements" in flags:
         changes["requirements"] = requirements.read(flags["requirements"])
         files = (*files, *requirements.sent_files(changes["requirements"]))
-    changes["files"] = sidefiles.joined(spec.files, sidefiles.given(files))
-    changes["modules"] = sidefiles.joined(spec.modules, sidefiles.given(flags.get("modules", ())))
+    changes["files"] = sidefiles.joined(spec.files, sidefiles.from_paths(files))
+    changes["modules"] = sidefiles.joined(
+        spec.modules, sidefiles.from_paths(flags.get("modules", ()))
+    )
     return msgspec.structs.replace(spec, **changes)

@@ -166,7 +166,7 @@ def _merged(
     else:
         texts = spec.output_format.partition(":")[0] in merging.TEXTS
         with copy_bar("detecting the sort order", sum(parts.values())) as looked:
-            way = merging.way_of(files(looked), step.descending, texts=texts)
+            way = merging.detect_sort_key(files(looked), step.descending, texts=texts)
         in_order = merging.merged(files(moved), way, step.descending)
     kept = ("key_fields=", "none=")
     options = [option for option in spec.output_format.split(":") if option.startswith(kept)]

@@ -347,7 +347,7 @@ def submit(
     if dry_run and isinstance(resolved, stored_source.StoredSource):
         raise stored_source.refusal(resolved.path, "--dry-run")
     inputs = words if source is None else words[1:]
-    local = local_inputs.among(
+    local = local_inputs.select_local(
         cluster.store, [*inputs, *(path for _, path in options["own_inputs"])]
     )
     job = job_creation.described(

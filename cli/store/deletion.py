@@ -22,7 +22,7 @@ from dynamo.files import paths
 from dynamo.files.catalog import calls, keys, moves, naming, trash
 from dynamo.files.catalog.folders import check as check_rules
 from dynamo.files.catalog.spool import ByPath, Spool, batches_of
-from dynamo.files.manifest import Manifest, among
+from dynamo.files.manifest import Manifest, manifests_among
 from dynamo.files.outputs import successes_first
 from dynamo.store import Reading, Store
 from dynamo.values.wording import listed
@@ -42,7 +42,7 @@ def delete_files(
     with open_store(config) as store:
         plain: dict[str, Reading] = {}
         readings = Spool(_files_at(store, path, recursive, plain))
-        kept = trash.under(store, path) if purge else ()
+        kept = trash.records_under(store, path) if purge else ()
         older = Spool((key, record) for key, record in kept if recursive or record.path == path)
         if not (readings or older or plain):
             raise _nothing_to_delete(store, path)
@@ -65,7 +65,9 @@ def delete_files(
             trash.drop(store, records)
         purged = _delete(store, readings, purge, path.rstrip("/") + "/" if recursive else "")
         if purge:
-            live = (file for _, reading in readings.items() for file in among(reading.values))
+            live = (
+                file for _, reading in readings.items() for file in manifests_among(reading.values)
+            )
             _report_kept_space(
                 store, config, chain(live, (record.manifest for _, record in older.items()))
             )
@@ -85,7 +87,7 @@ def _files_at(
     folder = path.rstrip("/")
     names = chain(filter(None, [folder]), store.list(folder + "/")) if recursive else [path]
     for name, reading in calls.read_all(store, names):
-        if among(reading.values):
+        if manifests_among(reading.values):
             yield name, reading
         elif not plain:
             plain[name] = reading
@@ -268,7 +270,10 @@ def _present(store: Store, versions: Versions, path: str, replace: bool) -> dict
     prefixes |= {max(table, path.rstrip("/"), key=len) + "/" for table in tables}
     neighbours = (name for prefix in prefixes for name in store.list(prefix))
     readings = calls.read_all(store, sorted({*versions, *neighbours}))
-    return {name: next(iter(among(reading.values)), _PLAIN_VALUE) for name, reading in readings}
+    return {
+        name: next(iter(manifests_among(reading.values)), _PLAIN_VALUE)
+        for name, reading in readings
+    }
 
 
 def _remove_outputs(store: Store, names: list[str]) -> None:

@@ -133,7 +133,7 @@ def du(path: str, summarize: bool, by_user: bool, as_json: bool, config: Cluster
         itself = listing.summaries(store, [(folder, b"")] if folder else [], "none")
         summaries = chain(itself.items(), listing.described(store, folder + "/"))
         sizes = {name: (file.size_bytes, file.writer) for name, file in summaries if file}
-        deleted = [record.manifest.size_bytes for _, record in trash.under(store, path)]
+        deleted = [record.manifest.size_bytes for _, record in trash.records_under(store, path)]
     if folder and not sizes and not deleted:
         raise FileMissing(path)
     groups: dict[str, list[int]] = {}

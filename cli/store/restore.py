@@ -155,7 +155,7 @@ def _check_space(
     all_bytes = new_bytes + plan.stored_bytes[Found.OTHER] * overwrite
     shortage = "; ".join(
         f"{show.size(disk.needed_bytes(all_bytes))} on the disk of {', '.join(disk.nodes)}, which "
-        f"has {show.size(disk.room_bytes)} free above reserve_mb"
+        f"has {show.size(disk.available_bytes)} free above reserve_mb"
         for disk in space.too_small(volumes, all_bytes)
     )
     if refuse and space.too_small(volumes, new_bytes):

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 
 from dynamo.files.catalog import trash
 from dynamo.files.manifest import Manifest
-from dynamo.files.publishing import above
+from dynamo.files.publishing import enclosing_outputs
 from mapreduce.data.locations import SUCCESS
 from mapreduce.data.outputs.parts import holds_output, tag_in
 
@@ -22,7 +22,7 @@ def table_of(path: str) -> str:
     ('/sales', '')
     """
     folder, name = posixpath.split(path)
-    return [folder, *above(folder)][-1] if holds_output(name) else ""
+    return [folder, *enclosing_outputs(folder)][-1] if holds_output(name) else ""
 
 
 class Tables:

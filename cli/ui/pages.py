@@ -20,7 +20,7 @@ from starlette.staticfiles import StaticFiles
 from dynamo import keyfiles
 from dynamo.cli.cluster import scoreboard
 from dynamo.cli.ui import browsing, cluster_page, job_page, step_graph, timeline
-from dynamo.cli.ui.questions import Answer, Questions, together
+from dynamo.cli.ui.questions import Answer, Questions, ask_in_parallel
 from dynamo.cli.views import explanation, job_view, node_view, show, usage_view
 from dynamo.errors import DynamoError
 from dynamo.keyfiles import Role
@@ -130,7 +130,7 @@ class Pages:
         if record is None:
             status = 404 if answer.error else 200
             return self._page(request, "no_job.html", status, name=name, answer=answer)
-        spec, tasks, logs, result = together(
+        spec, tasks, logs, result = ask_in_parallel(
             lambda: self._ask.spec(record),
             lambda: self._ask.tasks(record),
             lambda: self._ask.logs(record, task),
@@ -158,7 +158,9 @@ class Pages:
         name = request.path_params["name"]
         answer = self._ask.runs(name)
         records = (answer.value or [])[: job_page.RUNS]
-        tasks = together(*(partial(self._ask.past_tasks, name, record.run) for record in records))
+        tasks = ask_in_parallel(
+            *(partial(self._ask.past_tasks, name, record.run) for record in records)
+        )
         return self._page(
             request,
             "runs.html",
@@ -195,7 +197,7 @@ class Pages:
     def cluster(self, request: Request) -> Response:
         ask = self._ask
         config = self._ask.config
-        nodes, board, leaders, ring, load, quotas = together(
+        nodes, board, leaders, ring, load, quotas = ask_in_parallel(
             ask.nodes, ask.scoreboard, ask.leaders, ask.ring, ask.load, ask.quota_warnings
         )
         statuses = nodes.value or {}

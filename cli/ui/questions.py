@@ -74,7 +74,7 @@ class Answer(NamedTuple, Generic[Value]):
     """True if the master knows no such job."""
 
 
-def together(*answers: Callable[[], Answer[Any]]) -> list[Answer[Any]]:
+def ask_in_parallel(*answers: Callable[[], Answer[Any]]) -> list[Answer[Any]]:
     """Get several answers at the same time, so that a page waits only for the slowest."""
     with ThreadPoolExecutor(max(1, len(answers)), thread_name_prefix="page") as threads:
         return list(threads.map(lambda answer: answer(), answers))

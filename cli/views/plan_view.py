@@ -8,7 +8,7 @@ from dynamo.cli.store.planning import Plan
 from dynamo.cli.views import show, tolerance_view
 from dynamo.cli.views.node_view import answered, in_natural_order, seen_as_down_by
 from dynamo.config import ClusterConfig
-from dynamo.config.model import LEAST_SIZE
+from dynamo.config.model import MIN_SIZE_BYTES
 from dynamo.net import layout
 from dynamo.values import changes, moves
 from dynamo.values.cluster import ClusterState, RingState, sites_of
@@ -22,7 +22,9 @@ SITE_CELLS: show.Cells = {
     "zone": lambda node: node["zone"],
     "host": lambda node: node["host"],
     "capacity": lambda node: (
-        show.size(node["capacity"]) if node["capacity"] >= LEAST_SIZE else f"{node['capacity']:g}"
+        show.size(node["capacity"])
+        if node["capacity"] >= MIN_SIZE_BYTES
+        else f"{node['capacity']:g}"
     ),
 }
 
@@ -82,7 +84,7 @@ def usable_space(ring: Ring, sites: Collection[Site]) -> dict[str, Any]:
     held = holders(ring)
     usable, node = min((s.capacity * len(ring.owners) / held[s.node], s.node) for s in sites)
     return {
-        "bytes": int(usable) if all(site.capacity >= LEAST_SIZE for site in sites) else None,
+        "bytes": int(usable) if all(site.capacity >= MIN_SIZE_BYTES for site in sites) else None,
         "percent": round(100 * usable * ring.replicas / sum(site.capacity for site in sites), 1),
         "first_full": node,
     }

@@ -15,7 +15,7 @@ import msgspec
 from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import Backup, SavedKey, Segment, Value
 from dynamo.files import of_small_file
-from dynamo.files.publishing import PUBLISHING, SUCCESS, Marks, is_unfinished
+from dynamo.files.publishing import PUBLISHING, SUCCESS, Markers, is_unfinished
 
 
 class Incomplete(NamedTuple):
@@ -30,8 +30,8 @@ class Incomplete(NamedTuple):
 def incomplete(
     folder: Folder,
     segments: Sequence[Segment],
-    before: Marks,
-    after: Marks,
+    before: Markers,
+    after: Markers,
     changed: Collection[str],
 ) -> list[Incomplete]:
     """Return the job outputs in `segments` that were not saved consistently.

@@ -28,7 +28,7 @@ from dynamo.backup.saving import JOBS, SUCCESS, is_saved
 from dynamo.backup.writing import Writer
 from dynamo.errors import DynamoError
 from dynamo.files.catalog import moves
-from dynamo.files.manifest import Manifest, among
+from dynamo.files.manifest import Manifest, manifests_among
 from dynamo.files.paths import check_writable, parents
 from dynamo.store import Reading, Store
 
@@ -254,7 +254,7 @@ class Restore:
             entry.key: entry
             for entry in entries
             if entry.key in originals
-            if len(among(before[entry.key].values)) == len(before[entry.key].values)
+            if len(manifests_among(before[entry.key].values)) == len(before[entry.key].values)
         }
         sources = {originals[path]: entry for path, entry in copies.items()}
         verdicts, readings = self._comparison.by_manifests(

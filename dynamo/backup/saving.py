@@ -159,13 +159,13 @@ class _Saver:
         added = (entry for output in incomplete for entry in output.added)
         return segments + [self._write_segment([entry])[0] for entry in added], incomplete
 
-    def _read_markers(self) -> publishing.Marks:
+    def _read_markers(self) -> publishing.Markers:
         """Read all `_SUCCESS` and `_PUBLISHING` files, waiting briefly for commits in progress."""
         folders = publishing.marked(self._list(FILES), *_MARKERS)
-        markers = publishing.Marks(self._store, folders, self._r)
+        markers = publishing.Markers(self._store, folders, self._r)
         if markers.unfinished:
             publishing.await_commits(self._store, markers)
-            markers = publishing.Marks(self._store, folders, self._r)
+            markers = publishing.Markers(self._store, folders, self._r)
         return markers
 
     def other_keys(self) -> list[Segment]:
@@ -184,7 +184,7 @@ class _Saver:
             for segment, keys in self._save(self._list(prefix)):
                 segments.append(segment)
                 saved.write(msgspec.json.encode(keys) + b"\n")
-            new = _without(self._list(prefix), _keys_in(saved))
+            new = _sorted_difference(self._list(prefix), _keys_in(saved))
             return segments + [segment for segment, _ in self._save(filter(may_be_late, new))]
 
     def _list(self, prefix: str, after: str = "") -> Iterator[str]:
@@ -337,10 +337,10 @@ def _keys_in(file: IO[bytes]) -> Iterator[str]:
         yield from msgspec.json.decode(line)
 
 
-def _without(keys: Iterable[str], known: Iterator[str]) -> Iterator[str]:
+def _sorted_difference(keys: Iterable[str], known: Iterator[str]) -> Iterator[str]:
     """Yield the `keys` that are not in `known`. Both must be sorted.
 
-    >>> list(_without("abde", iter("bcd")))
+    >>> list(_sorted_difference("abde", iter("bcd")))
     ['a', 'e']
     """
     other: str | None = ""

@@ -15,7 +15,7 @@ class Volume(NamedTuple):
     nodes: tuple[str, ...]
     copies: float
     """The bytes that this volume stores for each byte written to the cluster."""
-    room_bytes: int
+    available_bytes: int
     """The volume's free space, minus the reserve that nodes keep free."""
 
     def needed_bytes(self, new_bytes: int) -> int:
@@ -44,4 +44,4 @@ def volumes(
 
 
 def too_small(volumes: Iterable[Volume], new_bytes: int) -> list[Volume]:
-    return sorted(v for v in volumes if v.needed_bytes(new_bytes) > v.room_bytes)
+    return sorted(v for v in volumes if v.needed_bytes(new_bytes) > v.available_bytes)

@@ -14,7 +14,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from dynamo import addresses, sizes
-from dynamo.config.model import CACHE_DAYS, CACHE_MB, DEFAULT_NAME, LEAST_SIZE
+from dynamo.config.model import CACHE_DAYS, CACHE_MB, DEFAULT_NAME, MIN_SIZE_BYTES
 
 
 def name_of(text: str) -> str:
@@ -89,7 +89,7 @@ def capacity(text: str) -> float:
         # distributed their data by this interpretation.
         size_bytes = sizes.parse(text, letter_base=1000)
         value = float(text if is_weight else size_bytes)
-        if value > 0 and (value < LEAST_SIZE) == is_weight:
+        if value > 0 and (value < MIN_SIZE_BYTES) == is_weight:
             return value
     raise ValueError("expected a size from 1 MB, such as 500 GB, or a weight above 0, such as 2")
 
@@ -97,7 +97,7 @@ def capacity(text: str) -> float:
 def size(text: str) -> int:
     """Parse a memory size into bytes. Less than 1 MB is rejected, as it suggests a missing unit."""
     with contextlib.suppress(ValueError):
-        if (size_bytes := sizes.parse(text)) >= LEAST_SIZE:
+        if (size_bytes := sizes.parse(text)) >= MIN_SIZE_BYTES:
             return size_bytes
     raise ValueError("expected a size from 1 MB, such as 64 GiB")
 

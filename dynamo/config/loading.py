@@ -9,7 +9,13 @@ from dynamo import addresses
 from dynamo.config.keys import CLUSTER_KEYS, check_open, check_reach
 from dynamo.config.layout import hosts as hosts_of
 from dynamo.config.layout import workers as workers_of
-from dynamo.config.model import LEAST_SIZE, ClusterConfig, GatewayConfig, MasterConfig, NodeConfig
+from dynamo.config.model import (
+    MIN_SIZE_BYTES,
+    ClusterConfig,
+    GatewayConfig,
+    MasterConfig,
+    NodeConfig,
+)
 from dynamo.config.sections import Section, read_sections
 from dynamo.errors import ConfigError
 
@@ -130,7 +136,7 @@ def _nodes(path: Path, cluster: Section, sections: list[Section]) -> tuple[NodeC
 
 def _check_capacities(sections: list[Section]) -> None:
     """Check that either all or no node capacities are sizes rather than relative weights."""
-    sized = [section for section in sections if (section.get("capacity") or 1) >= LEAST_SIZE]
+    sized = [section for section in sections if (section.get("capacity") or 1) >= MIN_SIZE_BYTES]
     for section in sections:
         if sized and section not in sized:
             raise section.error(

@@ -11,7 +11,7 @@ from dynamo.errors import ConfigError
 CACHE_MB = 10240
 CACHE_DAYS = 30
 DEFAULT_NAME = "dynamo"
-LEAST_SIZE = 1_000_000
+MIN_SIZE_BYTES = 1_000_000
 """The smallest node capacity that is a size in bytes. Smaller values are relative weights."""
 
 

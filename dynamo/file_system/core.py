@@ -33,7 +33,7 @@ from dynamo.files.catalog import calls, moves
 from dynamo.files.catalog.folders import check as check_rules
 from dynamo.files.catalog.folders import rules_left_behind
 from dynamo.files.catalog.spool import Spool
-from dynamo.files.publishing import Marks, outputs_of, successes_last
+from dynamo.files.publishing import Markers, outputs_of, successes_last
 from dynamo.files.streams import CompressedWriter, FileReader, FileWriter
 from dynamo.net.client import Client
 from dynamo.store import Reading, Store
@@ -401,7 +401,7 @@ class DynamoFileSystem(FileTree):
         if selected is None and (selector.recursive or any(map(glob.has_magic, named))):
             with suppress(FileNotFoundError):  # `Selector.plan` decides if that is an error
                 selected = selector.select(source)
-        before = Marks(self.store, outputs_of(set(selected or ()) - named))
+        before = Markers(self.store, outputs_of(set(selected or ()) - named))
         before.check()
         planned: list[Pair] = []
         yield planned

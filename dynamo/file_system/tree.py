@@ -191,7 +191,7 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
             self.store,
             lambda: self._listing(prefix, delimiter),
             lambda result: result[0],
-            publishing.above(prefix[:-1]),
+            publishing.enclosing_outputs(prefix[:-1]),
             is_strict=self._is_strict,
         )
 

@@ -41,7 +41,7 @@ def concatenated(store: Store, manifests: Iterable[Manifest]) -> Iterator[Manife
         builder = index.Builder(keep)
         for file in manifests:
             for extent, digests in extents_between(store, file, 0, file.size_bytes):
-                builder.add(_within(extent, file), digests)
+                builder.add(_inner_extent(extent, file), digests)
         joined = builder.finish(store.person)
         if waiting:
             store.multi_put(waiting)
@@ -67,7 +67,7 @@ def concatenate(manifests: Iterable[Manifest]) -> Manifest:
     extents: list[Extent] = []
     size_bytes = 0
     for file in manifests:
-        within = (_within(extent, file) for extent in file.extents)
+        within = (_inner_extent(extent, file) for extent in file.extents)
         extents += (
             msgspec.structs.replace(extent, offset=size_bytes + extent.offset) for extent in within
         )
@@ -78,7 +78,7 @@ def concatenate(manifests: Iterable[Manifest]) -> Manifest:
     return of_extents(extents, digests, manifests[0].writer if manifests else "")
 
 
-def _within(extent: Extent, file: Manifest) -> Extent:
+def _inner_extent(extent: Extent, file: Manifest) -> Extent:
     """Return `extent` for use inside a concatenation, clearing `ends_record` if it ends `file`.
 
     A file's last extent has that flag even without a final newline.

@@ -232,7 +232,7 @@ def manifests_in(path: str, reading: Reading) -> list[Manifest]:
         ) from error
 
 
-def among(values: Iterable[bytes]) -> list[Manifest]:
+def manifests_among(values: Iterable[bytes]) -> list[Manifest]:
     """Decode those of `values` that are manifests, and skip the rest."""
     manifests = []
     for value in values:

@@ -81,10 +81,10 @@ def refusal(folder: str) -> str:
     )
 
 
-def above(folder: str) -> Iterator[str]:
+def enclosing_outputs(folder: str) -> Iterator[str]:
     """Yield the ancestors of a partition folder that may be the job's output folder.
 
-    >>> list(above("/out/y=1/m=2")), list(above("/out/other"))
+    >>> list(enclosing_outputs("/out/y=1/m=2")), list(enclosing_outputs("/out/other"))
     (['/out/y=1', '/out'], [])
     """
     while "=" in posixpath.basename(folder):
@@ -95,7 +95,7 @@ def above(folder: str) -> Iterator[str]:
 def outputs_of(paths: Iterable[str]) -> set[str]:
     """Return the job output folders that these files may belong to."""
     folders = set(map(posixpath.dirname, paths))
-    return folders.union(*map(above, folders))
+    return folders.union(*map(enclosing_outputs, folders))
 
 
 def marked(paths: Iterable[str], *names: str) -> set[str]:
@@ -108,7 +108,7 @@ def marked(paths: Iterable[str], *names: str) -> set[str]:
 # In a store --------------------------------------------------------------------------------------
 
 
-class Marks:
+class Markers:
     """A snapshot of the `_PUBLISHING` and `_SUCCESS` files in `folders`.
 
     The root is skipped because no job writes to it.
@@ -130,7 +130,7 @@ class Marks:
     def unfinished(self) -> set[str]:
         return {path for path in self.folders if is_unfinished(path, self.values.__contains__)}
 
-    def changed_since(self, earlier: "Marks") -> set[str]:
+    def changed_since(self, earlier: "Markers") -> set[str]:
         """Return the folders whose `_SUCCESS` was added, replaced or removed since `earlier`."""
         differing = (path for path, _ in self.values.items() ^ earlier.values.items())
         return marked(differing, SUCCESS)
@@ -145,7 +145,7 @@ class Marks:
 
         Both `folders` and the snapshot's own folders are checked.
         """
-        now = Marks(store, self.folders.union(folders))
+        now = Markers(store, self.folders.union(folders))
         now.check()
         if changed := now.changed_since(self):
             raise BeingPublished(
@@ -157,7 +157,7 @@ def _may_be_output(folder: str) -> bool:
     return is_path(folder) and len(f"{folder}/{PUBLISHING}".encode()) <= KEY_LIMIT_BYTES
 
 
-def await_commits(store: Store, markers: Marks) -> None:
+def await_commits(store: Store, markers: Markers) -> None:
     """Wait up to `WAIT_S` for the job commits in progress in the snapshot's folders to end."""
     seen_at = (
         _first_seen_at(markers.values[f"{folder}/{PUBLISHING}"]) for folder in markers.unfinished
@@ -165,7 +165,7 @@ def await_commits(store: Store, markers: Marks) -> None:
     deadline = max(seen_at, default=0.0) + WAIT_S
     while markers.unfinished and time.monotonic() < deadline:
         time.sleep(POLL_S)
-        markers = Marks(store, markers.unfinished)
+        markers = Markers(store, markers.unfinished)
 
 
 @functools.lru_cache(1000)
@@ -191,7 +191,7 @@ def listed(
     outside = set(outside)
     listing = list_once()
     marked_folders = marked(paths_in(listing), PUBLISHING)
-    markers = Marks(store, marked_folders | outside)
+    markers = Markers(store, marked_folders | outside)
     if marked_folders or markers.unfinished:
         await_commits(store, markers)
         listing = list_once()
@@ -207,4 +207,4 @@ def _check_listing(store: Store, paths: Collection[str], outside: set[str]) -> N
     """
     if unfinished := marked(paths, PUBLISHING) - marked(paths, SUCCESS):
         raise BeingPublished(refusal(min(unfinished)))
-    Marks(store, outside).check()
+    Markers(store, outside).check()

@@ -6,7 +6,7 @@ from weakref import WeakKeyDictionary
 
 from dynamo import files
 from dynamo.files.catalog import calls, parts
-from dynamo.files.manifest import among
+from dynamo.files.manifest import manifests_among
 from dynamo.s3 import documents, keys, names
 from dynamo.s3.bodies import Steps
 from dynamo.s3.call import Call
@@ -71,7 +71,7 @@ def list_all(call: Call) -> Reply:
     created_at = {
         path: manifest.modified_at
         for path, reading in calls.read_all(call.store, markers.values())
-        for manifest in among(reading.values[:1])
+        for manifest in manifests_among(reading.values[:1])
     }
     buckets = [
         elements(Name=name, CreationDate=documents.timestamp(created_at.get(path, 0.0)))

@@ -99,7 +99,7 @@ def asked_for(headers: Mapping[str, str]) -> str:
     return header
 
 
-def among(headers: Iterable[tuple[str, str]]) -> dict[str, str]:
+def checksum_headers(headers: Iterable[tuple[str, str]]) -> dict[str, str]:
     """Return only the checksum headers among `headers`."""
     return {name: value for name, value in headers if name in BY_HEADER}
 

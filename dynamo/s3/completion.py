@@ -11,7 +11,7 @@ from dynamo import files
 from dynamo.errors import DynamoError
 from dynamo.files.catalog import calls, conditional, moves, parts
 from dynamo.files.catalog.conditional import Condition
-from dynamo.files.manifest import Manifest, among, newest
+from dynamo.files.manifest import Manifest, manifests_among, newest
 from dynamo.s3 import checksums, descriptions, documents, joining, multipart, names
 from dynamo.s3.bodies import Steps
 from dynamo.s3.call import Call
@@ -48,7 +48,7 @@ def complete(call: Call) -> Steps[Reply]:
         Bucket=request.bucket,
         Key=request.key,
         ETag=f'"{etag}"',
-        **checksums.as_elements(checksums.among(file.headers)),
+        **checksums.as_elements(checksums.checksum_headers(file.headers)),
     )
 
 
@@ -83,7 +83,7 @@ def _published_before(call: Call, path: str, etag: str) -> Manifest:
 
     A client repeats its request when the reply is lost.
     """
-    for file in among(call.store.get(path).values[:1]):
+    for file in manifests_among(call.store.get(path).values[:1]):
         if file.etag == etag:
             return file
     raise multipart.missing(call)
@@ -190,7 +190,7 @@ def _checksums(
     If the request contains checksums, verify and return them. Otherwise return the checksum
     that CreateMultipartUpload asked for, provided that the parts' checksums determine it.
     """
-    if sent := checksums.among(call.request.headers.items()):
+    if sent := checksums.checksum_headers(call.request.headers.items()):
         return {
             name: _verify_checksum(call, name, value, manifests, file)
             for name, value in sent.items()

@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 from dynamo.files import publishing
 from dynamo.files.listing import summaries
-from dynamo.files.manifest import Manifest, among
+from dynamo.files.manifest import Manifest, manifests_among
 from dynamo.files.paths import MARKER
 from dynamo.s3 import buckets, documents, keys
 from dynamo.s3.call import Call
@@ -86,7 +86,7 @@ def manifests_at(store: Store, paths: Iterable[str]) -> Iterator[tuple[str, Mani
     rest = iter(paths)
     while batch := list(islice(rest, BATCH_FILES)):
         for path, reading in store.multi_get(batch).items():
-            yield from ((path, manifest) for manifest in among(reading.values[:1]))
+            yield from ((path, manifest) for manifest in manifests_among(reading.values[:1]))
 
 
 def _page(call: Call, after: str, with_owners: bool) -> tuple[dict[str, object], int, str]:

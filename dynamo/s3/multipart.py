@@ -16,7 +16,7 @@ import msgspec
 
 from dynamo import files
 from dynamo.files.catalog import moves, parts
-from dynamo.files.manifest import Headers, Manifest, among
+from dynamo.files.manifest import Headers, Manifest, manifests_among
 from dynamo.s3 import buckets, checksums, descriptions, documents, joining, names, objects
 from dynamo.s3.bodies import Steps
 from dynamo.s3.call import Call
@@ -120,7 +120,7 @@ def list_parts(call: Call) -> Reply:
             Size=len(range_of(part)),
             **{
                 checksums.tag_of(name): value
-                for name, value in checksums.among(part.headers).items()
+                for name, value in checksums.checksum_headers(part.headers).items()
             },
         )
         for path, part in manifests_at(call.store, paths[:limit])
@@ -213,7 +213,7 @@ def find(call: Call) -> Upload | None:
     request = call.request
     folder = _folder_of(request.bucket, request.query["uploadId"])
     if names.marker_of(request.bucket) and parts.folder_of(folder + parts.RECORD):
-        for record in among(call.store.get(folder + parts.RECORD).values[:1]):
+        for record in manifests_among(call.store.get(folder + parts.RECORD).values[:1]):
             if record.headers[:1] == ((KEY, request.key),):
                 return Upload(folder, dict(record.headers))
     return None

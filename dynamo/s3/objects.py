@@ -12,7 +12,7 @@ from dynamo import files
 from dynamo.errors import DynamoError
 from dynamo.files.catalog import calls, moves, naming
 from dynamo.files.catalog.conditional import Condition
-from dynamo.files.manifest import Headers, Manifest, among
+from dynamo.files.manifest import Headers, Manifest, manifests_among
 from dynamo.s3 import buckets, checksums, conditions, descriptions, documents, names
 from dynamo.s3.bodies import Steps
 from dynamo.s3.call import Call
@@ -34,7 +34,7 @@ def find(store: Store, bucket: str, key: str) -> moves.Link:
     """Return the path, stored value and manifest of an object, or raise if it does not exist."""
     if path := names.path_of(bucket, key):
         reading = store.get(path)
-        for manifest in among(reading.values[:1]):
+        for manifest in manifests_among(reading.values[:1]):
             return moves.Link(path, reading, manifest)
     buckets.require(store, bucket)
     raise S3Error("NoSuchKey", f"the bucket {bucket!r} has no key {key!r}")
@@ -58,7 +58,7 @@ def get(call: Call) -> Reply:
         (start, stop) = conditions.range_of(request.headers["range"], file.size_bytes)
         headers["content-range"] = f"bytes {start}-{stop - 1}/{file.size_bytes}"
     elif request.headers.get(checksums.MODE, "").upper() == "ENABLED":
-        headers |= checksums.as_headers(checksums.among(file.headers))
+        headers |= checksums.as_headers(checksums.checksum_headers(file.headers))
     headers["content-length"] = str(stop - start)
     if request.method == "HEAD":
         return Reply(status, headers)
@@ -73,7 +73,8 @@ def attributes(call: Call) -> Reply:
     file = find(call.store, request.bucket, request.key).manifest
     known = {
         "ETag": etag_of(file).strip('"'),
-        "Checksum": elements(**checksums.as_elements(checksums.among(file.headers))) or None,
+        "Checksum": elements(**checksums.as_elements(checksums.checksum_headers(file.headers)))
+        or None,
         "StorageClass": "STANDARD",
         "ObjectSize": file.size_bytes,
     }
@@ -156,7 +157,7 @@ def _checksums_of_copy(call: Call, source: Manifest) -> dict[str, str]:
 
     If the request asks for another algorithm, read the source to compute that checksum.
     """
-    kept = checksums.among(source.headers)
+    kept = checksums.checksum_headers(source.headers)
     wanted = checksums.asked_for(call.request.headers)
     if not wanted or wanted in kept:
         return kept
@@ -223,7 +224,9 @@ def _remove(call: Call, keys: Iterable[str]) -> dict[str, S3Error]:
         buckets.require(store, bucket)
     key_at = {path: key for key in keys if (path := names.path_of(bucket, key))}
     readings = {
-        path: reading for path, reading in calls.read_all(store, key_at) if among(reading.values)
+        path: reading
+        for path, reading in calls.read_all(store, key_at)
+        if manifests_among(reading.values)
     }
     if readings and not has_marker:
         # Write the bucket's marker first, or the bucket would vanish with its last file.

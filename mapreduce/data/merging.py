@@ -5,8 +5,8 @@ string. The order is therefore detected from the files: if all of them are sorte
 the keys were numbers, otherwise strings. For tuples this applies to each field. Other formats
 preserve the keys, which are in the order of `portable_hash.order`.
 
-At most `AT_ONCE` files are read at a time. If there are more, groups of them are first merged into
-temporary files on the local disk, in as many passes as needed.
+At most `MAX_OPEN_FILES` files are read at a time. If there are more, groups of them are first
+merged into temporary files on the local disk, in as many passes as needed.
 """
 
 import heapq
@@ -28,7 +28,7 @@ from mapreduce.values.portable_hash import order
 TEXTS = frozenset(["text", "tsv", "csv"])
 """The output formats whose keys are read back as strings."""
 
-AT_ONCE = 32
+MAX_OPEN_FILES = 32
 """The maximum number of files to read at once. Each needs memory and up to two threads."""
 _BATCH = 1000
 """The number of pairs that are written to the local disk together."""
@@ -47,23 +47,25 @@ class Sorted(NamedTuple):
 def merged(files: Sequence[Sorted], way: Way, descending: bool = False) -> Iterator[Pair]:
     """Yield the pairs of all files in key order; equal keys keep the order of the files.
 
-    `way` is the sort key function of the files, as detected by `way_of`.
+    `way` is the sort key function of the files, as detected by `detect_sort_key`.
 
     Raises `JobError` at the first key that is out of order in its file, and if the local disk is
-    full (it is used for more than `AT_ONCE` files).
+    full (it is used for more than `MAX_OPEN_FILES` files).
 
     >>> first = Sorted("part-00000", lambda: iter([("2", "a"), ("10", "b")]))
     >>> other = Sorted("part-00001", lambda: iter([("1", "c"), ("9", "d")]))
-    >>> [key for key, _ in merged([first, other], way_of([first, other]))]
+    >>> [key for key, _ in merged([first, other], detect_sort_key([first, other]))]
     ['1', '2', '9', '10']
     """
-    if len(files) <= AT_ONCE:
+    if len(files) <= MAX_OPEN_FILES:
         yield from _merged(files, way, descending)
         return
     with tempfile.TemporaryDirectory(prefix="mapreduce-merged-") as folder:
         paths = (Path(folder, str(number)) for number in count())
         files = merge_in_passes(
-            list(files), AT_ONCE, lambda group: _merged_file(group, way, descending, next(paths))
+            list(files),
+            MAX_OPEN_FILES,
+            lambda group: _merged_file(group, way, descending, next(paths)),
         )
         yield from _merged(files, way, descending)
 
@@ -79,11 +81,11 @@ def _merged_file(files: Sequence[Sorted], way: Way, descending: bool, path: Path
     pairs = _merged(files, way, descending)
     try:
         with path.open("wb") as file:
-            for batch in batches(pairs, _BATCH, BATCH_BYTES // AT_ONCE):
+            for batch in batches(pairs, _BATCH, BATCH_BYTES // MAX_OPEN_FILES):
                 pickle.dump(batch, file)
     except OSError as error:
         raise JobError(
-            f"more than {AT_ONCE} files are merged by way of the local disk, and writing to "
+            f"more than {MAX_OPEN_FILES} files are merged by way of the local disk, and writing to "
             f"{path.parent} failed: {error.strerror}; free space there, or set TMPDIR to a folder "
             "on a larger disk"
         ) from error
@@ -98,7 +100,9 @@ def _read(path: Path) -> Iterator[Pair]:
     path.unlink()
 
 
-def way_of(files: Sequence[Sorted], descending: bool = False, *, texts: bool = True) -> Way:
+def detect_sort_key(
+    files: Sequence[Sorted], descending: bool = False, *, texts: bool = True
+) -> Way:
     """Detect the sort key function by which the files are sorted.
 
     `texts` is False if their format preserves the types of keys.

@@ -166,7 +166,7 @@ class Child:
             for message in self._next():
                 match message:
                     case SubjobSpec():
-                        self._subjob = within(self._config.allowance, message)
+                        self._subjob = with_memory_cap(self._config.allowance, message)
                         people.act_for(message.spec.owner)
                     case Task():
                         assert self._subjob is not None
@@ -303,7 +303,7 @@ class Child:
         return text
 
 
-def within(allowed: worker_limits.WorkerLimits, subjob: SubjobSpec) -> SubjobSpec:
+def with_memory_cap(allowed: worker_limits.WorkerLimits, subjob: SubjobSpec) -> SubjobSpec:
     """Return the subjob with `memory_bytes` capped at half the worker's limit for one task.
 
     This makes tasks spill before they reach the limit.

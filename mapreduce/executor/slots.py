@@ -285,7 +285,7 @@ class Slots:
     def _evict_for(self, claim: Claim) -> None:
         """Kill idle processes until enough memory and GPUs are free for `claim`."""
         for slot in self._idle:
-            lack = claim.lacks(_without(self._free, (idle.claim for idle in self._idle)))
+            lack = claim.lacks(_subtract_claims(self._free, (idle.claim for idle in self._idle)))
             if (lack.gpus and slot.claim.gpus) or (lack.memory_bytes and slot.claim.memory_bytes):
                 slot.change(PLAIN)
 
@@ -298,7 +298,7 @@ def _last(slots: Sequence[Slot], setup: Setup) -> Slot | None:
     return next((slot for slot in reversed(slots) if slot.setup == setup), None)
 
 
-def _without(free: Claim, claims: Iterable[Claim]) -> Claim:
+def _subtract_claims(free: Claim, claims: Iterable[Claim]) -> Claim:
     for claim in claims:
         free = free.minus(claim)
     return free

@@ -3,13 +3,13 @@
 from collections.abc import Collection, Iterator, Mapping
 
 from mapreduce.data import formats, outputs
-from mapreduce.data.inputs.split_sizes import MOST_BYTES
+from mapreduce.data.inputs.split_sizes import MAX_SPLIT_BYTES
 from mapreduce.data.locations import KEYS, SCAN, is_url, paths_in_store, source_for
 from mapreduce.data.outputs import partitions
 from mapreduce.engine.plan import options, store_keys
 from mapreduce.engine.plan.plan import Plan
 from mapreduce.engine.plan.specs import JobSpec
-from mapreduce.engine.scheduling.resources import Capacity, what_they_have
+from mapreduce.engine.scheduling.resources import Capacity, describe_capacities
 from mapreduce.engine.usercode.current import REJECTED
 from mapreduce.errors import JobError
 from mapreduce.features.diagnostics import profiles
@@ -73,7 +73,7 @@ def check_requests(spec: JobSpec, capacities: Mapping[str, Capacity], remedy: st
         if not any(worker.meets(step.request, worker.cpus or 1) for worker in capacities.values()):
             raise JobError(
                 f"each task of {step.label(index)} asks for {step.request}, but "
-                f"{what_they_have(capacities)}: ask for less, or {remedy}"
+                f"{describe_capacities(capacities)}: ask for less, or {remedy}"
             )
 
 
@@ -88,7 +88,7 @@ def request_warnings(spec: JobSpec, capacities: Mapping[str, Capacity]) -> Itera
         if small:
             yield (
                 f"each task of {step.label(index)} asks for {step.request}, but from Slurm "
-                f"{what_they_have(small)}; such a task runs alone there: ask Slurm for more"
+                f"{describe_capacities(small)}; such a task runs alone there: ask Slurm for more"
             )
 
 
@@ -123,7 +123,7 @@ def _check_numbers(spec: JobSpec) -> None:
                 raise JobError(f"{name} must be a whole number, not {count!r}")
     options.check(options.JobOptions, spec)
     options.check(options.LineOptions, spec.code.lines)
-    max_bytes = spec.split_bytes or MOST_BYTES
+    max_bytes = spec.split_bytes or MAX_SPLIT_BYTES
     options.check_range("least_split_bytes", spec.least_split_bytes, 0, max_bytes)
     if 0 < spec.memory_limit_bytes < spec.memory_bytes:
         raise JobError(

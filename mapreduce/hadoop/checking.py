@@ -80,7 +80,7 @@ def _faults(kind: type, base: type) -> Iterable[str]:
     if fault := _fault_of(check, kind):
         yield fault
     for name, arguments in _CALLS[base].items():
-        method = method_checks.as_of_object(kind, name)
+        method = method_checks.bound_method(kind, name)
         if getattr(kind, name) in _ABSTRACT and not issubclass(kind, TotalOrderPartitioner):
             yield f"{kind.__qualname__} lacks {name}"
         elif fault := _fault_of(method_checks.check_takes, method, *arguments):

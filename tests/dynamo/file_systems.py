@@ -33,6 +33,6 @@ def collected(store):
 
 def unused_chunks(store):
     """Chunks that neither a file nor a deleted one has."""
-    kept = {key for _, one in trash.under(store) for key in one.manifest.chunk_keys}
+    kept = {key for _, one in trash.records_under(store) for key in one.manifest.chunk_keys}
     manifests = files.stat_many(store, store.list("/")).values()
     return set(store.list("file:")) - kept - {key for one in manifests for key in one.chunk_keys}

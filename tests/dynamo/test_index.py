@@ -121,7 +121,7 @@ def test_the_collector_keeps_what_only_an_index_names_until_the_file_is_gone(sto
     moves.move(store, {"/moved": "/joined"})
     files.remove(store, "/moved")
     collect(store)
-    moves.undelete(store, trash.under(store, "/moved"))
+    moves.undelete(store, trash.records_under(store, "/moved"))
     assert read(store, "/moved") == joined
     files.remove(store, "/moved")
     assert collect(store, keep_deleted_s=0) == []

@@ -152,7 +152,7 @@ class Scene(NamedTuple):
 
 
 def record_of(who, scene):
-    return next(trash.under(who.store, scene.gone))[0]
+    return next(trash.records_under(who.store, scene.gone))[0]
 
 
 def stream(who, path, mode):
@@ -217,7 +217,9 @@ def new_scene(team, local):
 
 def state(store, scene):
     paths = store.multi_get([*store.list(scene.folder), scene.shared])
-    return {path: one.values for path, one in paths.items()}, dict(trash.under(store, scene.folder))
+    return {path: one.values for path, one in paths.items()}, dict(
+        trash.records_under(store, scene.folder)
+    )
 
 
 @pytest.mark.parametrize("write", WRITES)

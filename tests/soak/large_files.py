@@ -93,7 +93,9 @@ class LargeFiles:
         self._delete(path, may_purge=False)
 
         def undelete() -> bool:
-            kept = [one for one in trash.under(self._store, path) if one[1].manifest == manifest]
+            kept = [
+                one for one in trash.records_under(self._store, path) if one[1].manifest == manifest
+            ]
             with suppress(CorruptData):
                 moves.undelete(self._store, kept[:1])
             return bool(self._store.get(path).values)

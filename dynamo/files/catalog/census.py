@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator
 import msgspec
 
 from dynamo.files.catalog import calls, contents, folders, keys, sharing, trash
-from dynamo.files.manifest import among
+from dynamo.files.manifest import manifests_among
 from dynamo.store import Store
 
 
@@ -27,7 +27,7 @@ def take(store: Store, only: Collection[str] | None = None) -> None:
     for folder in before.rules.keys() if only is None else before.rules.keys() & only:
         used_bytes[folder], file_uploads = _count(store, folder)
         if before.is_guarded(folder):
-            deleted = (record.manifest for _, record in trash.under(store, folder))
+            deleted = (record.manifest for _, record in trash.records_under(store, folder))
             uploads |= file_uploads | contents.uploads(store, deleted)
     if used_bytes != before.used_bytes:
         store.put(folders.SIZES, msgspec.json.encode(used_bytes))
@@ -41,7 +41,7 @@ def _count(store: Store, folder: str) -> tuple[int, set[str]]:
     size_bytes = 0
     uploads = set[str]()
     for _, reading in calls.read_all(store, _paths(store, folder)):
-        manifests = among(reading.values)
+        manifests = manifests_among(reading.values)
         size_bytes += max(manifests[0].size_bytes, 0) if manifests else len(reading.values[0])
         uploads |= contents.uploads(store, manifests)
     return size_bytes, uploads

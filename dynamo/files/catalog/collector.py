@@ -100,7 +100,7 @@ class Collector:
         kept_since = time.time() - self._keep_deleted_s
         old = (
             (key, record)
-            for key, record in trash.under(self._store)
+            for key, record in trash.records_under(self._store)
             if is_short_of_space or record.deleted_at <= kept_since
         )
         dropped = 0

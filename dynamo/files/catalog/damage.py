@@ -15,7 +15,7 @@ from dynamo.errors import CorruptData, DynamoError, QuorumFailed
 from dynamo.files import index
 from dynamo.files.catalog import calls, contents, sharing
 from dynamo.files.chunks import Expected, expected_of
-from dynamo.files.manifest import Manifest, among
+from dynamo.files.manifest import Manifest, manifests_among
 from dynamo.store import Reading, Store
 
 BATCH_BYTES = 16 << 20
@@ -139,7 +139,9 @@ def _chunks(store: Store, manifest: Manifest) -> Iterator[Expected]:
 
 def _newest(store: Store, paths: Iterable[str]) -> dict[str, Manifest]:
     readings = calls.read_all(store, paths)
-    return {path: file for path, reading in readings for file in among(reading.values[:1])}
+    return {
+        path: file for path, reading in readings for file in manifests_among(reading.values[:1])
+    }
 
 
 def _in_batches(chunks: Iterable[tuple[str, Expected]]) -> Iterator[list[tuple[str, Expected]]]:

@@ -205,7 +205,7 @@ def _is_named(store: Store, link: Link, now: Reading) -> bool:
     """Return whether the source still refers to the chunks, from its path or from the trash."""
     if not keys.uploads_in([link.manifest]) or set(link.reading.values) <= set(now.values):
         return True
-    kept = trash.under(store, link.source) if link.source.startswith("/") else ()
+    kept = trash.records_under(store, link.source) if link.source.startswith("/") else ()
     return any(record.manifest.extents == link.manifest.extents for _, record in kept)
 
 

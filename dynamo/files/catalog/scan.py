@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 
 from dynamo.files.catalog import calls, contents, jobs, keys, parts, sharing, trash
-from dynamo.files.manifest import Manifest, among
+from dynamo.files.manifest import Manifest, manifests_among
 from dynamo.store import Store, proposed_values
 
 
@@ -102,7 +102,7 @@ class Scan:
         A conditional write with an unknown outcome may complete after its lease has expired.
         """
         for value in () if self._is_report else proposed_values(self._store, "/"):
-            self._findings.in_progress |= contents.uploads(self._store, among([value]))
+            self._findings.in_progress |= contents.uploads(self._store, manifests_among([value]))
 
     def _read_files(self) -> None:
         findings = self._findings
@@ -128,7 +128,7 @@ class Scan:
             self._findings.in_progress |= contents.uploads(self._store, manifests)
 
     def _read_deleted(self) -> None:
-        for _, record in trash.under(self._store, "/", self._r):
+        for _, record in trash.records_under(self._store, "/", self._r):
             self._findings.of_deleted |= contents.uploads(self._store, [record.manifest])
 
     def _compare_marks(self) -> None:
@@ -144,7 +144,7 @@ class Scan:
     def _manifests(self, names: Iterable[str]) -> Iterator[tuple[str, list[Manifest]]]:
         """Yield each key with its manifests, newest first. Values that aren't files are skipped."""
         for key, reading in calls.read_all(self._store, names, self._r):
-            if manifests := among(reading.values):
+            if manifests := manifests_among(reading.values):
                 yield key, manifests
 
     def _list(self, prefix: str) -> Iterator[str]:
@@ -156,7 +156,7 @@ def damaged(store: Store, paths: Iterable[str]) -> dict[str, list[str]]:
     missing_by_path = {}
     r = calls.replicas(store)
     for path, reading in calls.read_all(store, paths, r):
-        missing = sharing.missing_chunks(store, among(reading.values[:1]), r)
+        missing = sharing.missing_chunks(store, manifests_among(reading.values[:1]), r)
         if missing and store.get(path, r=r).value == reading.value:
             missing_by_path[path] = sorted(missing)
     return missing_by_path

@@ -12,7 +12,7 @@ import msgspec
 
 from dynamo.errors import UNDECODABLE
 from dynamo.files.catalog import calls, contents, keys, sharing
-from dynamo.files.manifest import Manifest, among
+from dynamo.files.manifest import Manifest, manifests_among
 from dynamo.files.paths import MARKER, is_below
 from dynamo.store import Store
 
@@ -75,12 +75,14 @@ def drop(store: Store, records: Records) -> None:
         # slow clock may have lost to the file that it meant to replace.
         now = calls.read_all(store, sorted({record.path for record in settled}), r)
         live = contents.uploads(
-            store, (file for _, reading in now for file in among(reading.values))
+            store, (file for _, reading in now for file in manifests_among(reading.values))
         )
         sharing.free_files(store, (record.manifest for record in settled), kept=live)
 
 
-def under(store: Store, path: str = "/", r: int | None = None) -> Iterator[tuple[str, Deleted]]:
+def records_under(
+    store: Store, path: str = "/", r: int | None = None
+) -> Iterator[tuple[str, Deleted]]:
     """Yield (key, record) for each deleted file that was at or below `path`."""
     path = path.rstrip("/")
     for key, reading in calls.read_all(store, store.list(keys.deleted_prefix(path), r=r), r):
@@ -96,7 +98,7 @@ def under(store: Store, path: str = "/", r: int | None = None) -> Iterator[tuple
 def versions(store: Store, path: str) -> dict[str, list[tuple[str, Deleted]]]:
     """Return the trash records at or below `path`, grouped by path, latest deletion first."""
     by_path: dict[str, list[tuple[str, Deleted]]] = {}
-    for key, record in sorted(under(store, path), key=_order):
+    for key, record in sorted(records_under(store, path), key=_order):
         by_path.setdefault(record.path, []).append((key, record))
     return by_path
 

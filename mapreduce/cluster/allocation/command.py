@@ -12,7 +12,7 @@ from dynamo import ending
 from dynamo.config import load
 from dynamo.errors import DynamoError, RequestError
 from mapreduce.cluster.allocation import servers, signals
-from mapreduce.cluster.allocation.meeting import Meeting
+from mapreduce.cluster.allocation.meeting import Rendezvous
 from mapreduce.cluster.allocation.watch import Watch
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch.processes import Process
@@ -20,7 +20,7 @@ from mapreduce.engine.processes import inheritance
 
 
 class Command:
-    def __init__(self, meeting: Meeting, watch: Watch) -> None:
+    def __init__(self, meeting: Rendezvous, watch: Watch) -> None:
         self._meeting = meeting
         self._watch = watch
         addresses = load(meeting.config).master_addresses.values()

@@ -3,12 +3,12 @@
 from pathlib import Path
 
 from dynamo.store import MemoryStore
-from mapreduce.cluster.allocation.meeting import Meeting
+from mapreduce.cluster.allocation.meeting import Rendezvous
 from mapreduce.data.outputs import open_output
 from mapreduce.data.outputs.folder import FolderOutput
 
 
-def note(meeting: Meeting, job: str, output: str, update: str) -> None:
+def note(meeting: Rendezvous, job: str, output: str, update: str) -> None:
     """Record the output of a failed job, so that `remove` can delete its temporary files later.
 
     Running attempts may still create files after the job's program has released the output. The
@@ -17,13 +17,13 @@ def note(meeting: Meeting, job: str, output: str, update: str) -> None:
     meeting.post("leftovers", job, (output, update))
 
 
-def remove(meeting: Meeting) -> None:
+def remove(meeting: Rendezvous) -> None:
     for job in meeting.names("leftovers"):
         output, update = meeting.read("leftovers", job)
         open_output("local", output, MemoryStore(), update=update, writer=job).abandon()
 
 
-def remove_of_dead_programs(meeting: Meeting) -> None:
+def remove_of_dead_programs(meeting: Rendezvous) -> None:
     """Delete the temporary files that programs which have died left in their output folders.
 
     Only this host can tell that they are dead, and a requeued Slurm job may run on other hosts.

@@ -39,7 +39,7 @@ SILENCE_S = 120.0
 """How long to wait for another Slurm task. Shared disks can stall, and slow Python's startup."""
 
 
-class Meeting:
+class Rendezvous:
     """A rendezvous folder, in which processes post and read small messages by topic."""
 
     def __init__(self, folder: Path) -> None:

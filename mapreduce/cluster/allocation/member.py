@@ -21,7 +21,7 @@ from mapreduce.cluster.allocation import leftovers, servers, signals, slurm
 from mapreduce.cluster.allocation.command import Command
 from mapreduce.cluster.allocation.kept import Kept
 from mapreduce.cluster.allocation.layout import MASTER, Card, Layout, Share
-from mapreduce.cluster.allocation.meeting import Meeting, Topic, is_visible, make_private
+from mapreduce.cluster.allocation.meeting import Rendezvous, Topic, is_visible, make_private
 from mapreduce.cluster.allocation.servers import Server
 from mapreduce.cluster.allocation.watch import POLL_S, Ended, Watch
 from mapreduce.cluster.launch import cluster_keys
@@ -38,7 +38,7 @@ def run(command: Sequence[str], keep: Path | None, interface: str | None) -> int
     """
     step = slurm.own_step()
     slurm.complete_variables()
-    meeting = Meeting(Path(f".mapreduce-{step.name}").absolute())
+    meeting = Rendezvous(Path(f".mapreduce-{step.name}").absolute())
     try:
         with ending.handled(lambda *_: None, signals.WARNINGS), contextlib.ExitStack() as stack:
             member = Member(meeting, step, Kept(keep.absolute()) if keep else None, stack)
@@ -62,7 +62,7 @@ class Member:
     """
 
     def __init__(
-        self, meeting: Meeting, step: slurm.Step, kept: Kept | None, stack: contextlib.ExitStack
+        self, meeting: Rendezvous, step: slurm.Step, kept: Kept | None, stack: contextlib.ExitStack
     ) -> None:
         self._meeting = meeting
         self._step = step

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from dynamo.errors import NodeFailed
-from mapreduce.cluster.allocation.meeting import SILENCE_S, Meeting, version_of
+from mapreduce.cluster.allocation.meeting import SILENCE_S, Rendezvous, version_of
 from mapreduce.cluster.allocation.servers import Server
 from mapreduce.cluster.allocation.slurm import Step
 
@@ -23,7 +23,7 @@ class Ended(Exception):
 
 
 class Watch:
-    def __init__(self, meeting: Meeting, step: Step) -> None:
+    def __init__(self, meeting: Rendezvous, step: Step) -> None:
         self._meeting = meeting
         self._step = step
         self.servers: list[Server] = []

@@ -22,7 +22,7 @@ from mapreduce.executor.process import OpenEndpoint
 
 
 @contextmanager
-def tasks_of(
+def task_environment(
     worker: WorkerConfig, open_store: "partial[Any]", workers: Sequence[WorkerConfig] = ()
 ) -> Iterator[tuple[WorkerLimits, Callable[[], Store], OpenEndpoint | None]]:
     """Prepare the limits and the store access for the tasks of `worker`.

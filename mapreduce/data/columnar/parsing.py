@@ -63,7 +63,7 @@ def with_nulls(texts: Column, nulls: Sequence[str]) -> Column:
         is_null = pyarrow.compute.equal(texts, strings.scalar(nulls[0]))
     else:
         is_null = pyarrow.compute.is_in(texts, strings.of_texts(list(nulls)))
-    return _without(texts, is_null) if is_null.true_count else texts
+    return _null_where(texts, is_null) if is_null.true_count else texts
 
 
 def present_values(chunks: Sequence[Column], nulls: Sequence[str]) -> Column:
@@ -105,7 +105,7 @@ def parse(name: str, texts: Column, parser: Parser, grammar: str = "") -> tuple[
         return form.prepare(texts).cast(form.type), []
     is_usual = pyarrow.compute.match_substring_regex(texts, rf"\A(?:{form.grammar})\z")
     is_odd = pyarrow.compute.invert(is_usual)
-    usual = form.prepare(_without(texts, is_odd)).cast(form.type)
+    usual = form.prepare(_null_where(texts, is_odd)).cast(form.type)
     odd = _parse_in_python(name, texts.filter(is_odd), parser, form.type)
     column = pyarrow.compute.replace_with_mask(usual, is_odd, odd)
     return column, _places(pyarrow.compute.and_(is_odd, column.is_null()))
@@ -214,7 +214,7 @@ def _parse_or_none(parser: Parser, text: str) -> Any:
         return None
 
 
-def _without(texts: Column, mask: Column) -> Column:
+def _null_where(texts: Column, mask: Column) -> Column:
     # Pass a null array: with a null scalar, older pyarrow (such as 17) garbles sliced strings.
     return pyarrow.compute.if_else(mask, pyarrow.nulls(len(texts), texts.type), texts)
 

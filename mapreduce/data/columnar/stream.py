@@ -15,7 +15,7 @@ from mapreduce.api import Context
 from mapreduce.data import batching, columnar
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 
-MOST_BYTES = 1 << 30
+MAX_TABLE_BYTES = 1 << 30
 """The size limit of a table regardless of memory, as a string column must stay below 2 GiB."""
 
 Items = Iterator[Any]
@@ -93,7 +93,7 @@ class TableStream(Iterator[Any]):
 
         Larger tables are faster because each kernel call has a fixed cost.
         """
-        budget_bytes = min(MOST_BYTES, self.context.memory_bytes // share)
+        budget_bytes = min(MAX_TABLE_BYTES, self.context.memory_bytes // share)
 
         def cut(table: ItemTable) -> tuple[Iterable[ItemTable], ItemTable | None]:
             return table.divide(2 * budget_bytes), None
@@ -109,7 +109,7 @@ class TableStream(Iterator[Any]):
             whole = table.size - table.size % length
             return table.slice(0, whole).slices(length), table.slice(whole)
 
-        return self._recut(cut, size, budget_bytes or MOST_BYTES)
+        return self._recut(cut, size, budget_bytes or MAX_TABLE_BYTES)
 
     def reduce(self, shrink: Callable[[ItemTable], ItemTable]) -> "TableStream":
         """Fold the stream into one part, calling `shrink` to drop items after each table."""

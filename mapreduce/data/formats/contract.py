@@ -98,7 +98,7 @@ class Batch:
 
     def chosen(self, places: Sequence[int]) -> Iterator[Pair]:
         """Return the records at the indexes `places`, which must be ascending and not empty."""
-        return _at(places, self.pairs)
+        return _items_at(places, self.pairs)
 
     def current(self) -> Pair | None:
         """Return the record most recently taken from `pairs`, or None before the first."""
@@ -147,10 +147,10 @@ class TableBatch(Batch):
         from mapreduce.data.formats.arrow.copies import rows_at  # pyarrow is optional
 
         rows = rows_at(self.table, places)
-        return ((key, rows.slice(at, 1)) for at, key in enumerate(_at(places, self.keys())))
+        return ((key, rows.slice(at, 1)) for at, key in enumerate(_items_at(places, self.keys())))
 
 
-def _at(places: Sequence[int], items: Iterable[Any]) -> Iterator[Any]:
+def _items_at(places: Sequence[int], items: Iterable[Any]) -> Iterator[Any]:
     flags = bytearray(places[-1] + 1)
     for place in places:
         flags[place] = True

@@ -11,7 +11,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import TypeVar
 
-from dynamo.files.publishing import above
+from dynamo.files.publishing import enclosing_outputs
 from mapreduce.data.inputs.naming import WILDCARDS, Fits, fits_as_data, fits_unless_hidden, select
 from mapreduce.data.inputs.publishing import watching
 from mapreduce.errors import JobError
@@ -35,7 +35,7 @@ def files_below(
     if parts[-1] == "**":
         parts += ("*",)
     with watching(input_path) as enter:
-        for output in above(os.path.realpath(root)):
+        for output in enclosing_outputs(os.path.realpath(root)):
             enter(output)
         # If nothing matches, look for hidden files too, so that the error can mention them.
         names = _walk(root, parts, fits_unless_hidden, enter)

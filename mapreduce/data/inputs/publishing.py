@@ -19,7 +19,7 @@ from dynamo.files.publishing import (
     PUBLISHING,
     SUCCESS,
     WAIT_S,
-    above,
+    enclosing_outputs,
     is_unfinished,
     refusal,
 )
@@ -89,7 +89,7 @@ def check_folder(folder: str, exists: Callable[[str], bool]) -> None:
 
 def check_above(folder: str, exists: Callable[[str], bool]) -> None:
     """Raise `JobError` if `folder` is a partition folder of an output that is being published."""
-    for output in above(folder):
+    for output in enclosing_outputs(folder):
         check_folder(output, exists)
 
 

@@ -71,7 +71,7 @@ def _replaced(store: Store, part: Slice) -> Manifest:
 
 
 def _anywhere(store: Store, part: Slice) -> Manifest | None:
-    for _, deleted in trash.under(store, part.path):
+    for _, deleted in trash.records_under(store, part.path):
         if deleted.manifest.version == part.version:
             return deleted.manifest
     return _at_their_paths(store, [part]).get(part.path)

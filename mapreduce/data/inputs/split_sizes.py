@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-MOST_BYTES = 16 << 20
+MAX_SPLIT_BYTES = 16 << 20
 """The maximum default split size for inputs up to `LARGE_INPUT_BYTES`.
 
 It equals the size of an extent, a range of a stored file whose chunks are on the same nodes.
@@ -74,13 +74,13 @@ def doublings(input_bytes: int) -> int:
     return (max(0, input_bytes - 1) // LARGE_INPUT_BYTES).bit_length()
 
 
-def most_bytes(input_bytes: int) -> int:
+def max_split_bytes(input_bytes: int) -> int:
     """Return the maximum default split size, which doubles when a large input grows fourfold.
 
-    >>> [most_bytes(size * 10**9) >> 20 for size in (8, 10, 100, 1000, 5000)]
+    >>> [max_split_bytes(size * 10**9) >> 20 for size in (8, 10, 100, 1000, 5000)]
     [16, 32, 64, 256, 512]
     """
-    return MOST_BYTES << (doublings(input_bytes) + 1) // 2
+    return MAX_SPLIT_BYTES << (doublings(input_bytes) + 1) // 2
 
 
 def rank_of(name: str, position: int) -> float:
@@ -125,15 +125,15 @@ def cut_stably(
     `number` is the file's index in its input, and `offset` the total size of earlier files.
     The ranges grow, so that a small input has several and a large one not too many.
 
-    >>> [start >> 10 for start, _ in cut_stably(0, 0, 1 << 20, Sizes(MOST_BYTES))]
+    >>> [start >> 10 for start, _ in cut_stably(0, 0, 1 << 20, Sizes(MAX_SPLIT_BYTES))]
     [0, 128, 256, 384, 512, 640, 800, 1000]
-    >>> [start >> 10 for start, _ in cut_stably(2, 0, 1 << 20, Sizes(MOST_BYTES))]
+    >>> [start >> 10 for start, _ in cut_stably(2, 0, 1 << 20, Sizes(MAX_SPLIT_BYTES))]
     [0, 512]
     """
     start = 0
     first_bytes = SMALL_BYTES << number
     while start < size_bytes:
-        split_bytes = most_bytes(offset + start) if sizes.is_growing else sizes.split_bytes
+        split_bytes = max_split_bytes(offset + start) if sizes.is_growing else sizes.split_bytes
         stop = start + min(split_bytes, max(first_bytes, start // 4))
         yield start, min(stop, size_bytes)
         start = stop
@@ -145,7 +145,7 @@ def combine_stably(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Siz
     Splits grow as in `cut_stably`. A split that is large enough ends at the next low rank, as
     in content-defined chunking, so the old boundaries resume soon after an inserted slice.
 
-    >>> combine_stably([SMALL_BYTES // 2] * 5, [0.1, 0.1, 0.9, 0.1, 0.1], Sizes(MOST_BYTES))
+    >>> combine_stably([SMALL_BYTES // 2] * 5, [0.1, 0.1, 0.9, 0.1, 0.1], Sizes(MAX_SPLIT_BYTES))
     [range(0, 3), range(3, 5)]
     """
     starts = [0]
@@ -153,7 +153,7 @@ def combine_stably(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Siz
     held_bytes = 0
     for boundary, last_bytes in enumerate(size_bytes[:-1], 1):
         held_bytes += last_bytes
-        split_bytes = most_bytes(offset) if sizes.is_growing else sizes.split_bytes
+        split_bytes = max_split_bytes(offset) if sizes.is_growing else sizes.split_bytes
         enough_bytes = max(SMALL_BYTES, offset // 8)
         is_low = ranks[boundary] < last_bytes / enough_bytes
         if held_bytes >= split_bytes or (held_bytes >= enough_bytes and is_low):
@@ -179,7 +179,7 @@ def combine(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Sizes) -> 
         rank = ranks[boundary]
         limit = sizes.limit(rank)
         alone_bytes = limit / (ALONE[0] + rank * (ALONE[1] - ALONE[0]))
-        is_near_data = sizes.input_bytes is not None and sizes.split_bytes <= MOST_BYTES
+        is_near_data = sizes.input_bytes is not None and sizes.split_bytes <= MAX_SPLIT_BYTES
         may_join = not is_near_data or min(left, right) <= alone_bytes
         return left + right <= limit and (may_join or left + right <= SMALL_BYTES)
 

@@ -21,14 +21,14 @@ from mapreduce.data.inputs.own_outputs import marked
 from mapreduce.data.inputs.reader import Sources
 from mapreduce.data.inputs.sources import SPLITS_LIMIT, InputFile
 from mapreduce.data.inputs.split_sizes import (
-    MOST_BYTES,
+    MAX_SPLIT_BYTES,
     SMALL_BYTES,
     Sizes,
     combine,
     combine_stably,
     cut,
     cut_stably,
-    most_bytes,
+    max_split_bytes,
     rank_of,
 )
 from mapreduce.data.locations import Files, file_name, source_for
@@ -100,7 +100,7 @@ def plan(
     Raises:
         InputMissing: An input names no files.
     """
-    sizes = _check_sizes(MOST_BYTES if split_bytes is None else split_bytes, least_split_bytes)
+    sizes = _check_sizes(MAX_SPLIT_BYTES if split_bytes is None else split_bytes, least_split_bytes)
     if not inputs:
         raise JobError("a job needs an input: name a file or a folder")
     known = listed or {}
@@ -160,7 +160,7 @@ def plan(
     if prefers_small:
         with contextlib.suppress(_TooManySplits):
             return divide(sizes)
-    return divide(sizes._replace(split_bytes=most_bytes(sizes.input_bytes), is_growing=True))
+    return divide(sizes._replace(split_bytes=max_split_bytes(sizes.input_bytes), is_growing=True))
 
 
 def find(

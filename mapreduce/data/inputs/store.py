@@ -9,7 +9,7 @@ from dynamo import files
 from dynamo.errors import DynamoError
 from dynamo.files.catalog import calls
 from dynamo.files.paths import parents
-from dynamo.files.publishing import Marks, marked, outputs_of
+from dynamo.files.publishing import Markers, marked, outputs_of
 from dynamo.store import Reading, Store
 from mapreduce.data.formats.ranges import READ_ON_BYTES
 from mapreduce.data.inputs.naming import select, split_glob
@@ -51,7 +51,7 @@ class StoreSource:
         parts = publishing.parts_among(names)
         if replaced_files.is_temporary(path) or ((exact or names) and not (parts or listed)):
             return self._looked_up(folder, exact, names)
-        markers = Marks(self._store, {folder, *listed, *outputs_of(parts)})
+        markers = Markers(self._store, {folder, *listed, *outputs_of(parts)})
         markers.check()
         try:
             publishing.check_same(path, names, _list_input(self._store, path)[2], listed)

@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dynamo import files
 from dynamo.files.catalog import sharing, trash
 from dynamo.files.catalog.calls import raise_failed
-from dynamo.files.manifest import among
+from dynamo.files.manifest import manifests_among
 from dynamo.store import Reading, Store
 from mapreduce.data.locations import SUCCESS
 from mapreduce.data.outputs.listed import FILES
@@ -73,10 +73,16 @@ class StoreBackup:
         back = {name for name, r in visible.items() if saved[name].value in r.values}
         # The collector scans paths before backups, so it could miss a file that moved from the
         # backup to its path. Marking the restored files protects their chunks.
-        sharing.mark(self._store, (file for name in back for file in among(saved[name].values)))
-        old = {self._folder + name: among(saved[name].values) for name in saved if name not in back}
+        sharing.mark(
+            self._store, (file for name in back for file in manifests_among(saved[name].values))
+        )
+        old = {
+            self._folder + name: manifests_among(saved[name].values)
+            for name in saved
+            if name not in back
+        }
         # Use the commit's time as the deletion time, so every leader writes the same records.
-        new = among(visible[SUCCESS].values) if SUCCESS in visible.keys() - back else []
+        new = manifests_among(visible[SUCCESS].values) if SUCCESS in visible.keys() - back else []
         records, failed = trash.keep(self._store, old, new[0].modified_at if new else 0.0)
         raise_failed("delete", old, failed)
         self._store.delete(self._prefix)

@@ -48,7 +48,7 @@ def begun_in(folder: Output) -> Begun | None:
 
 
 @contextlib.contextmanager
-def alone(folder: Output, run: str) -> Iterator[None]:
+def commit_lock(folder: Output, run: str) -> Iterator[None]:
     """Lock a folder for `run`'s commit, first cleaning up after any dead commit.
 
     Raises `JobError` if the file system has no locks and another commit may be in progress.

@@ -73,7 +73,7 @@ class TableUpdate:
     @contextlib.contextmanager
     def alone(self) -> Iterator[None]:
         """Exclude other commits during the block, and refresh `files`."""
-        with turns.alone(self.folder, self._run):
+        with turns.commit_lock(self.folder, self._run):
             self.files = self._known.sizes_in(self.folder)
             yield
 

@@ -16,7 +16,7 @@ FEW = 8
 """A job gets a reducer per MiB of input up to this count, so small jobs use several cores."""
 LARGE_BYTES = 64 * MIB
 """The input per reducer of larger jobs. More reducers would make every map store more pieces."""
-MOST = 1024
+MAX_REDUCERS = 1024
 
 
 def for_splits(splits: Iterable[Split], spec: JobSpec) -> int:
@@ -35,7 +35,7 @@ def most_for(size_bytes: int) -> int:
     >>> [most_for(size * 10**9) for size in (8, 30, 100, 1000, 5000)]
     [128, 128, 256, 512, 1024]
     """
-    return min(MOST, LARGE_INPUT_BYTES // LARGE_BYTES << doublings(size_bytes) // 3)
+    return min(MAX_REDUCERS, LARGE_INPUT_BYTES // LARGE_BYTES << doublings(size_bytes) // 3)
 
 
 def for_size(size_bytes: int) -> int:
@@ -46,5 +46,5 @@ def for_size(size_bytes: int) -> int:
     """
     small = -(-size_bytes // MIB)
     large = -(-size_bytes // LARGE_BYTES)
-    wanted = min(MOST, max(1, min(small, FEW), large))
+    wanted = min(MAX_REDUCERS, max(1, min(small, FEW), large))
     return 1 << (wanted - 1).bit_length()

@@ -105,10 +105,10 @@ class Capacity(Resources, frozen=True, omit_defaults=True):
         return self.claim(request, slots).fits(self.whole(slots))
 
 
-def what_they_have(capacities: Mapping[str, Capacity]) -> str:
+def describe_capacities(capacities: Mapping[str, Capacity]) -> str:
     """Describe the capacities of the named workers for a message, grouping equal workers.
 
-    >>> what_they_have({"w1": Capacity(2), "w2": Capacity(8, gpus=1), "w3": Capacity(2)})
+    >>> describe_capacities({"w1": Capacity(2), "w2": Capacity(8, gpus=1), "w3": Capacity(2)})
     'w1 and 1 more have 2 CPUs, no GPU; w2 has 8 CPUs, 1 GPU'
     """
     alike: dict[Capacity, list[str]] = {}

@@ -110,7 +110,7 @@ def places(split: Split, partitions: int, number: int, times: int = 1) -> Split:
     # Distances vary, as equal distances could coincide with a period in the data.
     random = Random(number)
     starts = (at * apart + random.randrange(apart - size) for at in range(count))
-    sampled = (_between(split.slices, start, start + size) for start in starts)
+    sampled = (_slices_between(split.slices, start, start + size) for start in starts)
     return msgspec.structs.replace(split, slices=tuple(chain.from_iterable(sampled)))
 
 
@@ -166,7 +166,7 @@ def to_fetch(split: Split, sampled: Split) -> list[Slice]:
     return ranges
 
 
-def _between(slices: Sequence[Slice], start: int, stop: int) -> Iterator[Slice]:
+def _slices_between(slices: Sequence[Slice], start: int, stop: int) -> Iterator[Slice]:
     """Yield the slices that cover bytes `start` to `stop` of the concatenated `slices`."""
     end = 0
     for part in slices:

@@ -177,10 +177,10 @@ class _Task:
             for name, key, value in call.named:
                 context.emit(key, value, to=name)
             yield from (call.pairs, call.returned, calling.take_emitted(context))
-            context.where = functools.partial(_after, call)
+            context.where = functools.partial(_where_without_record, call)
 
 
-def _after(call: _Call, with_record: bool) -> str:
+def _where_without_record(call: _Call, with_record: bool) -> str:
     return call.where(with_record=False)
 
 

@@ -69,14 +69,14 @@ def check_class(kind: type, base: type[Mapper] | type[Reducer]) -> None:
     """
     name = check_methods(kind, base)
     check_takes(kind)
-    method = as_of_object(kind, name)
+    method = bound_method(kind, name)
     if base is Mapper and is_async(method):
         check_async_mapper(name, method)
         return
     check_hooks(kind)
     check_takes(method, *ARGUMENTS[name])
     if issubclass(kind, PartitionReducer):
-        check_takes(as_of_object(kind, "reduce"), "a piece")
+        check_takes(bound_method(kind, "reduce"), "a piece")
         check_not_async(kind.output)
 
 
@@ -87,7 +87,7 @@ def check_async_mapper(name: str, method: Callable[..., Any]) -> None:
     _check_parameters(method, *ARGUMENTS[name])
 
 
-def as_of_object(kind: type, name: str) -> Callable[..., Any]:
+def bound_method(kind: type, name: str) -> Callable[..., Any]:
     """Return a class's method bound to a dummy object, to check it without an instance."""
     raw = inspect.getattr_static(kind, name)
     method: Callable[..., Any] = getattr(kind, name)

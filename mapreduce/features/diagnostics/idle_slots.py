@@ -1,7 +1,7 @@
 """Notices that a running job has too few tasks for its slots, and says once how to get more.
 
 A job is *narrow* while none of its tasks is waiting and it uses at most half of the slots
-available to it. The job receives a note if it has been narrow for `LEAST_S` and for most of a
+available to it. The job receives a note if it has been narrow for `MIN_S` and for most of a
 stage, and if there is a remedy. So the last few tasks of a long stage cause no note.
 """
 
@@ -20,7 +20,7 @@ from mapreduce.engine.scheduling.status import RunningAttempt, StatusViews, Work
 from mapreduce.engine.tasks.progress import AttemptProgress
 from mapreduce.terminal import safe_name
 
-LEAST_S = 20.0
+MIN_S = 20.0
 INTERVAL_S = 1.0
 TOPIC = "idle"
 """The topic of the note about idle slots. The note's subject is "map" or "reduce"."""
@@ -74,7 +74,7 @@ class IdleWatch:
             for stage, used, possible in self._narrow_stages(run, workers):
                 key = stage.subjob.name, stage.kind
                 since = self._narrow_since[key] = before.get(key, now)
-                is_due = now - since >= max(LEAST_S, since - stage.began_at)
+                is_due = now - since >= max(MIN_S, since - stage.began_at)
                 if is_due and (remedy := _remedy(run, stage, reports, possible)):
                     run.driver_notes.append(_note(run, stage, used, possible, remedy))
                     break

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 from mapreduce.engine.plan.notes import Note
 from mapreduce.features.outcomes import FullResult
 
-LEAST_S = 1.0
-LEAST_SHARE = 0.1
-"""Isolation is reported if it takes `LEAST_S` in total, and this fraction of the tasks' time."""
+MIN_S = 1.0
+MIN_SHARE = 0.1
+"""Isolation is reported if it takes `MIN_S` in total, and this fraction of the tasks' time."""
 
 
 def notes(results: Sequence[FullResult]) -> Iterator[Note]:
@@ -23,7 +23,7 @@ function with @mapreduce.per_process, which tasks share without checks.
     costs = [result.isolation for result in results if result.isolation]
     seconds = sum(cost.seconds for cost in costs)
     total_s = seconds + sum(result.seconds for result in results)
-    if seconds < max(LEAST_S, LEAST_SHARE * total_s):
+    if seconds < max(MIN_S, MIN_SHARE * total_s):
         return
     causes: Counter[tuple[bool, tuple[str, ...]]] = Counter()
     for cost in costs:

@@ -45,7 +45,7 @@ _GENERATED = "<frozen ", "<string>", "<built-in>", "<thread>"
 _OUTSIDE = HotLine()
 _AWAITED = HotLine(function="awaited")
 """A placeholder for the time spent awaiting async functions, later divided among their lines."""
-_LONGEST_QUEUE_S = 0.1
+_MAX_QUEUE_S = 0.1
 Stack = list[FrameType]
 """A call stack, with the innermost frame first."""
 
@@ -191,7 +191,7 @@ class _Clock:
             # `blocked_s` steps back when the kernel accounts for a wait in the run queue, and
             # that should offset the time already added. It also runs backwards while several
             # threads compute, which must not offset later waits. So the offset is capped.
-            added_s = min(max(added_s, blocked_s), blocked_s + _LONGEST_QUEUE_S)
+            added_s = min(max(added_s, blocked_s), blocked_s + _MAX_QUEUE_S)
 
 
 def _can_use_signal() -> bool:

@@ -1,7 +1,7 @@
 """Judges whether one key, one file or one reducer has held a step up, and says what to do.
 
 A task has held its step up if it took `FACTOR` times as long as the typical task of its stage, and
-the difference is at least `LEAST_S` and `LEAST_SHARE` of the step's time. The cause is
+the difference is at least `MIN_S` and `MIN_SHARE` of the step's time. The cause is
 inferred from the task's input.
 """
 
@@ -17,9 +17,9 @@ from mapreduce.features.outcomes import FullResult
 from mapreduce.terminal import safe_name
 
 FACTOR = 3.0
-LEAST_S = 5.0
-LEAST_SHARE = 0.25
-LEAST_RECORDS = 100
+MIN_S = 5.0
+MIN_SHARE = 0.25
+MIN_RECORDS = 100
 """Dividing a task's input is suggested only if the task has at least this many records."""
 MORE_INPUT = 2.0
 """A task with this many times the typical input is slow because of its size."""
@@ -45,9 +45,9 @@ def notes(
             continue
         took = _took(f"{kind}-{index:05d}", tasks, index)
         if kind == "map":
-            text = _of_map(maps, index, took, splits, inputs)
+            text = _explain_map(maps, index, took, splits, inputs)
         else:
-            text = _of_reduce(tasks, index, took)
+            text = _explain_reduce(tasks, index, took)
         if text:
             yield Note(topic="slow", text=text, subject=kind)
 
@@ -57,16 +57,16 @@ def _straggler(tasks: Sequence[FullResult], step_seconds: float) -> int | None:
 
     A stage with reused tasks is not judged, because their times come from another run.
     """
-    if not tasks or step_seconds < LEAST_S or any(task.reused_as for task in tasks):
+    if not tasks or step_seconds < MIN_S or any(task.reused_as for task in tasks):
         return None
     times = [task.busy_seconds for task in tasks]
     index = times.index(max(times))
     typical_s = _typical(times, index)
-    is_costly = times[index] - typical_s >= max(LEAST_S, LEAST_SHARE * step_seconds)
+    is_costly = times[index] - typical_s >= max(MIN_S, MIN_SHARE * step_seconds)
     return index if is_costly and times[index] >= FACTOR * typical_s else None
 
 
-def _of_map(
+def _explain_map(
     maps: Sequence[FullResult],
     index: int,
     took: str,
@@ -85,7 +85,7 @@ def _of_map(
         return f"{held_up}: {took}; {_PROFILE}" if _is_alone(maps, index) else ""
     is_one_file = 2 * (largest.stop - largest.start) > split.size_bytes
     sizes = [other.size_bytes for other in splits]
-    if records >= LEAST_RECORDS and is_one_file and _has_more(maps, index, sizes):
+    if records >= MIN_RECORDS and is_one_file and _has_more(maps, index, sizes):
         csv = _csv_format(largest, inputs)
         if csv and not largest.file_bytes:
             return (
@@ -122,13 +122,13 @@ def _csv_format(part: Slice, inputs: Sequence[InputSpec]) -> str:
     return name if divided.divides(part.size_bytes) else ""
 
 
-def _of_reduce(reduces: Sequence[FullResult], index: int, took: str) -> str:
+def _explain_reduce(reduces: Sequence[FullResult], index: int, took: str) -> str:
     """Explain why the reduce task at `index` was slow, or return "" if there is no advice."""
     pairs = reduces[index].usage.records
     key = reduces[index].largest_key
     all_pairs = sum(task.usage.records for task in reduces)
-    has_more = pairs >= LEAST_RECORDS and _has_more(reduces, index)
-    if key and key.values >= LEAST_RECORDS and _is_hot(reduces, index, has_more):
+    has_more = pairs >= MIN_RECORDS and _has_more(reduces, index)
+    if key and key.values >= MIN_RECORDS and _is_hot(reduces, index, has_more):
         return (
             f"the key {key.key} held the job up with {key.values:,} of {all_pairs:,} pairs: "
             f"{took}. More reducers won't help: use a combiner, or a finer key such as "

@@ -16,7 +16,7 @@ FIRST_S = 0.1
 """The delay before the first measurement, which spares short attempts its cost."""
 EVERY_S = 0.5
 """The interval between measurements doubles until it reaches this value."""
-_MOST_PROCESSES = 100
+_MAX_PROCESSES = 100
 """At most this many processes are measured, so that a fork bomb can't delay being killed."""
 
 
@@ -75,7 +75,7 @@ class UsageWatch:
 
     def _tree(self) -> list[int]:
         pid = self._process.pid
-        return process_tree.processes_of(pid)[:_MOST_PROCESSES] if pid else []
+        return process_tree.processes_of(pid)[:_MAX_PROCESSES] if pid else []
 
     def _add(self, process_cpu_s: float, peak_bytes: int) -> None:
         self._cpu_s = max(self._cpu_s, process_cpu_s - self._cpu_before_s)

@@ -34,7 +34,7 @@ def warnings(run: Run, subjob: Subjob, results: Sequence[TaskResult]) -> Iterato
         if has_read_all and not counters["map_input_records"]:
             hint = ", in which * is not a wildcard" if "*" in path else ""
             yield f"{path} is empty: no key of an application begins with this prefix{hint}"
-        yield from _of_scan(run, path, counters)
+        yield from _scan_warnings(run, path, counters)
 
 
 def rewrite_warnings(spec: JobSpec) -> Iterator[str]:
@@ -51,7 +51,7 @@ def _begins_key(part: Slice) -> bool:
     return part.source == "key" and not part.start
 
 
-def _of_scan(run: Run, path: str, counters: Counter[str]) -> Iterator[str]:
+def _scan_warnings(run: Run, path: str, counters: Counter[str]) -> Iterator[str]:
     if count := counters[SIBLINGS_COUNTER]:
         yield (
             f"{count:,} of the keys in {path} had siblings, and the job got only the newest value "

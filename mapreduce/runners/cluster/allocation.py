@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
 from mapreduce.cluster.allocation import leftovers
-from mapreduce.cluster.allocation.meeting import Meeting
+from mapreduce.cluster.allocation.meeting import Rendezvous
 from mapreduce.cluster.launch.processes import start_time
 from mapreduce.data import inputs, outputs
 from mapreduce.data.locations import KEYS, anchored, is_url, source_of
@@ -53,7 +53,7 @@ def can_run(spec: JobSpec) -> bool:
 @OneLineInterrupt()
 def run(folder: str, spec: JobSpec, code: bytes, progress: Progress | None) -> RunResult:
     """Run a job over local files on the cluster whose rendezvous folder is `folder`."""
-    meeting = Meeting(Path(folder))
+    meeting = Rendezvous(Path(folder))
     if (start := meeting.read("stages", "command")) is None:
         raise JobError(f"the cluster of {folder} has ended: unset {inheritance.ALLOCATION}")
     if spec.reuses and not start["is_kept"]:
@@ -86,11 +86,11 @@ def run(folder: str, spec: JobSpec, code: bytes, progress: Progress | None) -> R
 @functools.cache
 def _cluster(folder: str, pid: int) -> Cluster:
     """Return a cached client. `pid` is in the cache key, as a fork needs its own connections."""
-    meeting = Meeting(Path(folder))
+    meeting = Rendezvous(Path(folder))
     return Cluster(meeting.config, key=meeting.key)
 
 
-def _caller(meeting: Meeting, at_start: Mapping[str, str], is_kept: bool) -> Caller:
+def _caller(meeting: Rendezvous, at_start: Mapping[str, str], is_kept: bool) -> Caller:
     """Describe the calling program, so that tasks can inherit its folder and environment."""
     # The file is named by a hash, so jobs with equal environments share template processes.
     name = hashlib.sha256(ascii(launching.here()).encode()).hexdigest()
@@ -135,7 +135,7 @@ def _checked_output(spec: JobSpec, name: str) -> outputs.Output:
 
 
 @contextlib.contextmanager
-def _waiting_for(meeting: Meeting, spec: JobSpec) -> Iterator[None]:
+def _waiting_for(meeting: Rendezvous, spec: JobSpec) -> Iterator[None]:
     """Register this program as waiting for a job, for the duration of the block.
 
     If the program dies, the allocation's first member kills the job and cleans up.

@@ -66,7 +66,7 @@ class Reading(NamedTuple):
     first_bytes: int = 0
 
 
-def of_job(
+def plan_copies(
     store: Store, spec: JobSpec, local: Collection[str], shown: bool = True, first_bytes: int = 0
 ) -> tuple[JobSpec, Inputs]:
     """Return a spec that reads copies of the `local` inputs, and the copies to upload.
@@ -93,7 +93,7 @@ def find(
     Local files are hashed to name their copies, with a progress bar if `shown`. The copies
     contain the bytes that `readings` need, by default all.
     """
-    groups = local_inputs.groups(local_inputs.among(store, given))
+    groups = local_inputs.groups(local_inputs.select_local(store, given))
     unnamed = _unnamed_copies(groups, readings or [Reading(given)])
     digests = _digests(
         [copy for copy in unnamed.values() if uploads.is_stored(copy.missing)], shown

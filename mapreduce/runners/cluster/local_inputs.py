@@ -33,7 +33,7 @@ class Group(NamedTuple):
     """The metadata of each file, under the same names as in `files`."""
 
 
-def among(store: Store, paths: Iterable[str]) -> list[str]:
+def select_local(store: Store, paths: Iterable[str]) -> list[str]:
     """Return the inputs that are on this machine rather than in the store.
 
     Raises `InputMissing` if an input is in neither place, and `RequestError` if it is in both.

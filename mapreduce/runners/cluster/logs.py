@@ -156,15 +156,15 @@ def current_keys(store: Store, record: JobRecord, task: str = "") -> Iterator[st
     current = (store_keys.subjob(run, s.step - 1, s.sampling) for s in current_steps(record))
     for subjob in [f"{run}.{step}"] if step else current:
         keys = store.list(store_keys.logs(subjob) + start)
-        yield from (key for key in keys if _is_of(key, run, task))
+        yield from (key for key in keys if _matches_task(key, run, task))
 
 
 def _keys(store: Store, run: str, task: str | None = None) -> list[str]:
     keys = store.list(store_keys.run_keys(run))
-    return [key for key in keys if ":log:" in key and _is_of(key, run, task or "")]
+    return [key for key in keys if ":log:" in key and _matches_task(key, run, task or "")]
 
 
-def _is_of(key: str, run: str, task: str) -> bool:
+def _matches_task(key: str, run: str, task: str) -> bool:
     step, _, attempt = key.removeprefix(store_keys.run_keys(run)).partition(":log:")
     wanted_step, _, wanted = task.rpartition("/")
     names = "", attempt.partition("-")[0], attempt.partition(".")[0], attempt

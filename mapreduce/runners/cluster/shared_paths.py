@@ -7,7 +7,7 @@ import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from mapreduce.cluster.allocation.meeting import SILENCE_S, Meeting, version_of
+from mapreduce.cluster.allocation.meeting import SILENCE_S, Rendezvous, version_of
 from mapreduce.cluster.launch.processes import wait_for
 from mapreduce.data.inputs.local_files import LocalSource
 from mapreduce.data.inputs.naming import split_glob
@@ -22,7 +22,7 @@ _View = dict[Path, str | None]
 """The version of each path as one host sees it, or None if the path is missing there."""
 
 
-def check(meeting: Meeting, spec: JobSpec) -> list[str]:
+def check(meeting: Rendezvous, spec: JobSpec) -> list[str]:
     """Raise `JobError` unless all hosts see the job's folders.
 
     Return warnings about inputs that differ between hosts. Only the first file of each input
@@ -92,7 +92,7 @@ def _marked(output: str) -> Iterator[dict[Path, str]]:
         yield {Path(marker.name): f"the output {folder}"}
 
 
-def _ask(meeting: Meeting, paths: Sequence[Path]) -> list[tuple[str, _View]]:
+def _ask(meeting: Rendezvous, paths: Sequence[Path]) -> list[tuple[str, _View]]:
     """Ask every member for the versions of `paths`, and return `(host, versions)` pairs."""
     question = secrets.token_hex(8)
     answers = [f"{question}-{rank}" for rank in range(len(meeting.names("hosts")))]

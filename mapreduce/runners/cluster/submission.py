@@ -46,7 +46,9 @@ class Submission:
         self._code = code
         self._replace = replace
         self._shown = shown and bool(local)
-        self.spec, self.local = input_copies.of_job(to.store, spec, local, self._shown, first_bytes)
+        self.spec, self.local = input_copies.plan_copies(
+            to.store, spec, local, self._shown, first_bytes
+        )
 
     def check(self) -> None:
         """Run those of the master's checks that are possible before the inputs are uploaded."""

@@ -24,20 +24,20 @@ def in_a_process(subjob: SubjobSpec, task_spec: Task) -> FullResult:
     """
     done: SimpleQueue[Outcome] = SimpleQueue()
     with Executor(1, MemoryStore, done.put, files="local") as executor:
-        return alone(executor, done, subjob, task_spec)
+        return run_single(executor, done, subjob, task_spec)
 
 
-def alone(
+def run_single(
     executor: Executor, done: "SimpleQueue[Outcome]", subjob: SubjobSpec, task_spec: Task
 ) -> FullResult:
     """Run an auxiliary task in an idle executor that reports its outcomes to `done`.
 
     The job's code remains loaded for later tasks.
     """
-    return together(executor, done, subjob, [task_spec], slots=1, max_attempts=1)[0]
+    return run_all(executor, done, subjob, [task_spec], slots=1, max_attempts=1)[0]
 
 
-def together(
+def run_all(
     executor: Executor,
     done: "SimpleQueue[Outcome]",
     subjob: SubjobSpec,

@@ -80,8 +80,8 @@ def run(
         tables = scheduler()
         idle = IdleWatch(tables, slots=max_processes)
         with Driver(spec, code, store, Path(folder), tables, progress=progress) as driver:
-            slots = slots_that_fit(_useful(max_processes, driver.run))
-            if max_processes < _useful(processes or here.cpus, driver.run):
+            slots = slots_that_fit(_usable_processes(max_processes, driver.run))
+            if max_processes < _usable_processes(processes or here.cpus, driver.run):
                 warn_once(process_count.warning(spec, here.cpus, here.memory_bytes))
             _warn_of_environment(spec, here, slots)
             with (
@@ -126,7 +126,7 @@ def preview(spec: JobSpec, code: bytes, *, can_skip_tasks: bool = True) -> list[
         return driver.preview()
 
 
-def _useful(processes: int, run: Run) -> int:
+def _usable_processes(processes: int, run: Run) -> int:
     """Return the number of processes that a job can keep busy, at most `processes`.
 
     A job with several subjobs receives all, because the later inputs are not known yet.
@@ -151,12 +151,12 @@ def _run_tasks(
 
     driver.start, driver.kill = executor.start, executor.kill
     driver.run_errand = functools.partial(
-        errands.together, executor, done, slots=worker.slots, max_attempts=driver.spec.max_attempts
+        errands.run_all, executor, done, slots=worker.slots, max_attempts=driver.spec.max_attempts
     )
     # A run without reuse needs fingerprints only at times when this executor is not idle,
     # so it keeps the driver's default of a separate process.
     if driver.spec.reuses:
-        driver.fingerprint = functools.partial(errands.alone, executor, done)
+        driver.fingerprint = functools.partial(errands.run_single, executor, done)
     driver.handle(worker)
     driver.begin()
     while not driver.ended:

@@ -15,7 +15,7 @@ from dynamo.cli.mapreduce import main
 from dynamo.errors import NodeFailed
 from mapreduce.cluster.allocation import servers, signals, slurm, watch
 from mapreduce.cluster.allocation.kept import Kept
-from mapreduce.cluster.allocation.meeting import Meeting
+from mapreduce.cluster.allocation.meeting import Rendezvous
 from mapreduce.engine.processes import inheritance
 from tests.integration import releases
 from tests.integration.slurm.scripts import HELD, contents, write
@@ -78,7 +78,7 @@ def test_members_of_a_host_divide_gpus_unless_slurm_has(monkeypatch, visible, ow
 def test_a_silent_member_ends_the_cluster(tmp_path, monkeypatch, rank):
     for name in ("POLL_S", "HEARTBEAT_S", "SILENCE_S"):
         monkeypatch.setattr(watch, name, 0.001)
-    (meeting := Meeting(tmp_path)).post("heartbeats", 1 - rank, 1.0)
+    (meeting := Rendezvous(tmp_path)).post("heartbeats", 1 - rank, 1.0)
     with pytest.raises(NodeFailed, match=f"task {1 - rank} .* silent"):
         watch.Watch(meeting, slurm.Step("7", rank, 2)).until(lambda: False)
 

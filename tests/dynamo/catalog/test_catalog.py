@@ -211,7 +211,7 @@ def test_a_move_whose_target_another_writer_takes_can_be_undone(store, monkeypat
 
     monkeypatch.setattr(naming, "put", put_first)
     moves.move(store, {"/b": "/a"})
-    moves.undelete(store, trash.under(store, "/b"))
+    moves.undelete(store, trash.records_under(store, "/b"))
     assert contents(store) == {"/b": ONE}
 
 
@@ -258,7 +258,7 @@ def test_the_longest_path_can_be_deleted_and_restored(store):
     for path in paths:
         write(store, path, ONE)
         files.remove(store, path)
-    moves.undelete(store, trash.under(store, paths[0]))
+    moves.undelete(store, trash.records_under(store, paths[0]))
     assert contents(store) == {paths[0]: ONE}
 
 
@@ -300,5 +300,5 @@ def test_an_output_that_a_job_has_replaced_can_be_restored(store):
     for run, data in (("job-1", ONE), ("job-2", TWO)):
         output = StoreOutput(store, "/out", run)
         output.replace(run, [output.write("part-00000", "", [(data, 1)])], {"job": "job"})
-    moves.undelete(store, trash.under(store, "/out"))
+    moves.undelete(store, trash.records_under(store, "/out"))
     assert contents(collected(store))["/out/part-00000"] == ONE

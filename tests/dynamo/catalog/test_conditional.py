@@ -71,7 +71,7 @@ def join(store, condition):
 
 
 def deleted(store):
-    kept = (record.manifest for _, record in trash.under(store))
+    kept = (record.manifest for _, record in trash.records_under(store))
     return sorted(b"".join(files.read_range(store, one, 0, one.size_bytes)) for one in kept)
 
 

@@ -50,10 +50,10 @@ def peaks(store, count):
     found["rm"] = peak_bytes(lambda: fs.rm("/a", recursive=True, purge=True))
     options = {"recursive": True, "purge": False, "ask": False}
     found["delete"] = peak_bytes(lambda: deletion.delete_files(None, "/b", **options))
-    times = [record.deleted_at for _, record in trash.under(store)]
+    times = [record.deleted_at for _, record in trash.records_under(store)]
     assert times == times[:1] * len(contents)
     found["collector"] = peak_bytes(Collector(store, lease_s=3600, keep_deleted_s=0).collect)
-    assert not files.paths_under(store, "/") and not list(trash.under(store))
+    assert not files.paths_under(store, "/") and not list(trash.records_under(store))
     return found
 
 

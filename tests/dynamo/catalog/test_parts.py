@@ -114,7 +114,7 @@ def test_a_description_outlasts_copy_move_undelete_and_backup(data, tmp_path):
     moves.copy(store, {"/b": "/a"})
     moves.move(store, {"/c": "/a"})
     files.remove(store, "/c")
-    moves.undelete(store, trash.under(store, "/c"))
+    moves.undelete(store, trash.records_under(store, "/c"))
     back_up(store, folder)
     restore(folder, restored)
     assert description(restored, "/c") == DESCRIBED

@@ -11,7 +11,7 @@ from dynamo import files
 from dynamo.errors import NotPermitted, OutcomeUnknown, RequestError, Unreachable
 from dynamo.files.catalog import folders, trash
 from dynamo.files.catalog.scan import Scan
-from dynamo.files.manifest import among
+from dynamo.files.manifest import manifests_among
 from dynamo.net.client import Client
 from dynamo.s3 import bodies, routes, signatures
 from dynamo.s3.call import Call, Running
@@ -72,7 +72,7 @@ def test_of_racing_writers_one_wins_and_the_others_get_412(cluster, s3, store, b
             write(s3, bucket, b"", IfMatch="*")
         first = race("If-None-Match", IfNoneMatch="*")
         race("If-Match", IfMatch=first)
-        kept = [one.manifest.etag for _, one in trash.under(store, f"/{bucket}")]
+        kept = [one.manifest.etag for _, one in trash.records_under(store, f"/{bucket}")]
         assert kept == [first.strip('"')]
         assert list(store.list("/_s3/.s3-uploads/")) == []
         s3.delete_object(Bucket=bucket, Key="a")
@@ -154,4 +154,6 @@ def test_an_outcome_that_stays_unknown_is_503_and_keeps_the_chunks():
     with pytest.raises(OutcomeUnknown) as caught:
         Running(routes.route_of(request).run, call).take(bodies.Arrival(bytes(9000), is_last=True))
     assert translated(caught.value).status == 503
-    assert b"".join(files.read_range(store, *among([store.proposed]), 0, 9000)) == bytes(9000)
+    assert b"".join(files.read_range(store, *manifests_among([store.proposed]), 0, 9000)) == bytes(
+        9000
+    )

@@ -34,7 +34,9 @@ def in_order(parts: Sequence[Sequence[Pair]], output_format: str, descending: bo
     for number, part in enumerate(parts):
         name, data = f"part-{number:05d}", written(part, output_format)
         files.append(Sorted(name, partial(formats.decode_output, output_format, [data], name)))
-    way = merging.way_of(files, descending, texts=output_format.partition(":")[0] in merging.TEXTS)
+    way = merging.detect_sort_key(
+        files, descending, texts=output_format.partition(":")[0] in merging.TEXTS
+    )
     return list(merging.merged(files, way, descending))
 
 
@@ -99,7 +101,7 @@ def test_no_more_than_one_pair_of_each_part_is_read_ahead() -> None:
         return Sorted(name, pairs)
 
     files = [part("a"), part("b")]
-    found = merging.merged(files, merging.way_of(files))
+    found = merging.merged(files, merging.detect_sort_key(files))
     read.clear()
     assert [next(found)[0] for _ in range(3)] == [("a", 0), ("a", 1), ("a", 2)]
     assert (operator.countOf(read, "a"), operator.countOf(read, "b")) == (3, 1)
@@ -118,11 +120,11 @@ def test_of_many_files_few_are_read_at_once(
         yield from [(f"{number % 7}", number), (f"{number % 7 + 10}", number)]
         read_now -= 1
 
-    numbers = range(2 * merging.AT_ONCE * merging.AT_ONCE)
+    numbers = range(2 * merging.MAX_OPEN_FILES * merging.MAX_OPEN_FILES)
     files = [Sorted(f"part-{number:05d}", partial(pairs, number)) for number in numbers]
-    found = list(merging.merged(files, merging.way_of(files[:1])))
+    found = list(merging.merged(files, merging.detect_sort_key(files[:1])))
     assert found == sorted((key for n in numbers for key in pairs(n)), key=lambda p: int(p[0]))
-    assert most <= merging.AT_ONCE
+    assert most <= merging.MAX_OPEN_FILES
     assert list(tmp_path.iterdir()) == []
 
 
@@ -134,7 +136,7 @@ def test_a_local_disk_without_room_for_many_files_is_told(
 
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setattr(merging.pickle, "dump", full)
-    files = [Sorted("part", lambda: iter([("a", 1)]))] * (merging.AT_ONCE + 1)
+    files = [Sorted("part", lambda: iter([("a", 1)]))] * (merging.MAX_OPEN_FILES + 1)
     with pytest.raises(JobError, match=r"No space left on device.*TMPDIR"):
-        list(merging.merged(files, merging.way_of(files)))
+        list(merging.merged(files, merging.detect_sort_key(files)))
     assert list(tmp_path.iterdir()) == []

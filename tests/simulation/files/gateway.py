@@ -26,7 +26,7 @@ from dynamo import files
 from dynamo.errors import DynamoError
 from dynamo.files import ranges, writing
 from dynamo.files.catalog import parts
-from dynamo.files.manifest import among
+from dynamo.files.manifest import manifests_among
 from dynamo.s3 import bodies, completion, documents, objects, routes, signatures
 from dynamo.s3.call import Call, Running
 from dynamo.s3.errors import S3Error
@@ -152,7 +152,7 @@ class GatewayRun(Run):
     def _some_source(self):
         """The headers that copy a file as it is now, and its contents."""
         path = self.random.choice(PATHS)
-        etag = min((one.etag for one in among(self.store.truth(path))), default="") or "-"
+        etag = min((one.etag for one in manifests_among(self.store.truth(path))), default="") or "-"
         headers = {objects.SOURCE: path, f"{objects.SOURCE}-if-match": etag}
         return headers, self._contents_of.get(self._state_of(path), b"")
 
@@ -221,7 +221,7 @@ class GatewayRun(Run):
     # Checks --------------------------------------------------------------------------------------
 
     def _state_of(self, path):
-        for file in among(self.store.truth(path)[:1]):
+        for file in manifests_among(self.store.truth(path)[:1]):
             return dict(file.headers).get(NAME, "") if self._is_whole(file) else BROKEN
         return ABSENT
 

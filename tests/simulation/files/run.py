@@ -25,7 +25,7 @@ from dynamo.errors import DynamoError
 from dynamo.files import smallfiles
 from dynamo.files.catalog import keys, leases, moves, trash
 from dynamo.files.catalog.collector import Collector
-from dynamo.files.manifest import among
+from dynamo.files.manifest import manifests_among
 from mapreduce.data.outputs.store import StoreOutput, sweep
 from mapreduce.engine.plan import store_keys
 from tests.simulation.files.processes import CHUNK_BYTES, Process, current, virtual
@@ -207,7 +207,7 @@ class Run:
     def _copy(self):
         source, target = self._some_file(also=["/out/part-00000"]), self._new_path()
         links = dict(moves.copies_of(self.store, {target: source}).items())
-        is_sound = self._promised.get(source) in among(links[target].reading.values)
+        is_sound = self._promised.get(source) in manifests_among(links[target].reading.values)
         moves.link(self.store, links)
         if is_sound:
             self._promise(target, links[target].manifest)
@@ -225,18 +225,18 @@ class Run:
         promised = self._promised.get(path)
         self._give_up(path, before)
         files.remove(self.store, path, before)
-        if promised in among(before.values):
+        if promised in manifests_among(before.values):
             self._kept.append((promised, began_at + KEEP_S))
 
     def _purge(self):
         path = self._some_file()
         before = self.store.get(path)
         self._give_up(path, before)
-        self._purged |= self._uploads(among(before.values))
+        self._purged |= self._uploads(manifests_among(before.values))
         files.remove(self.store, path, before, purge=True)
 
     def _undelete(self):
-        key, record = self.random.choice(list(trash.under(self.store)) or [("", None)])
+        key, record = self.random.choice(list(trash.records_under(self.store)) or [("", None)])
         if record and record.path in self._paths:
             self._give_up(record.path, self.store.get(record.path))
             if not self.store.truth(record.path):  # an undelete that fails may fill it for a moment
@@ -246,7 +246,7 @@ class Run:
                 self._promise(record.path, record.manifest)
 
     def _give_up(self, path, before):
-        self._given_up |= self._uploads(among([*before.values, *self.store.truth(path)]))
+        self._given_up |= self._uploads(manifests_among([*before.values, *self.store.truth(path)]))
 
     # A job ---------------------------------------------------------------------------------------
 
@@ -306,7 +306,7 @@ class Run:
 
     def _check_file(self, path, manifest):
         """A commit gives its parts another time, so a file is recognized by its chunks."""
-        stored = [list(one.chunk_keys) for one in among(self.store.truth(path))]
+        stored = [list(one.chunk_keys) for one in manifests_among(self.store.truth(path))]
         if list(manifest.chunk_keys) in stored and not self._is_whole(manifest):
             self._violated(f"{path} has lost a chunk")
 

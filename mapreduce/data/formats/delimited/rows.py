@@ -531,14 +531,14 @@ def _with_header_apart(blocks: Iterator[TextBlock]) -> Iterator[TextBlock]:
     """
     for block in itertools.islice(blocks, 1):
         rest = _without_line(block)
-        yield whole_rows.between(block, 0, rest.position - block.position)
+        yield whole_rows.slice_block(block, 0, rest.position - block.position)
         yield rest
     yield from blocks
 
 
 def _without_line(block: TextBlock) -> TextBlock:
     """Return a block without its first line."""
-    return whole_rows.between(block, block.data.find(b"\n") + 1 or len(block.data))
+    return whole_rows.slice_block(block, block.data.find(b"\n") + 1 or len(block.data))
 
 
 def _without_header(header: int, rows: Sequence[Row], positions: list[int]) -> Rows:

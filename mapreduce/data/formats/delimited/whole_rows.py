@@ -27,11 +27,11 @@ def cut(
             position = block.position - len(rest.data)
             block = block._replace(position=position, data=rest.data + block.data)
         end = 0
-        while size := end_of_rows(between(block, end, end + row_bytes)):
+        while size := end_of_rows(slice_block(block, end, end + row_bytes)):
             end += size
         if end:
-            yield between(block, 0, end)
-        rest = between(block, end) if end < len(block.data) else None
+            yield slice_block(block, 0, end)
+        rest = slice_block(block, end) if end < len(block.data) else None
         if rest and len(rest.data) >= row_bytes:
             break
     if rest:
@@ -44,5 +44,5 @@ def first(blocks: Iterator[TextBlock], end_of_rows: EndOfRows) -> Iterator[TextB
     return iter([piece]) if isinstance(piece, TextBlock) else piece
 
 
-def between(block: TextBlock, start: int, stop: int | None = None) -> TextBlock:
+def slice_block(block: TextBlock, start: int, stop: int | None = None) -> TextBlock:
     return block._replace(position=block.position + start, data=block.data[start:stop])

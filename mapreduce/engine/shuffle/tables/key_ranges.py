@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from mapreduce.data import batching, columnar
-from mapreduce.data.columnar.stream import MOST_BYTES
+from mapreduce.data.columnar.stream import MAX_TABLE_BYTES
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.engine.shuffle.blocks import BLOCK_BYTES, Block, spilled_content, unpacked
 from mapreduce.engine.shuffle.contract import GroupingOptions
@@ -121,7 +121,7 @@ class KeyRange:
 
 def key_ranges(tables: Iterable[ItemTable], options: GroupingOptions) -> Iterator[KeyRange]:
     """Yield a partition's pairs as key ranges, in order. Consume each range before the next."""
-    limit_bytes = min(MOST_BYTES, options.memory_bytes // HELD_SHARE)
+    limit_bytes = min(MAX_TABLE_BYTES, options.memory_bytes // HELD_SHARE)
     held_bytes = 0
     stretches: list[_Stretch] = []
     with contextlib.ExitStack() as stack:

@@ -21,7 +21,9 @@ _ARCHIVES = (".zip", ".whl", ".egg")
 _CODE = (*SOURCE_SUFFIXES, *EXTENSION_SUFFIXES)
 
 
-def with_beside(explicit: Iterable[SideFile], source: bytes, path: Path) -> tuple[SideFile, ...]:
+def with_sibling_modules(
+    explicit: Iterable[SideFile], source: bytes, path: Path
+) -> tuple[SideFile, ...]:
     """Return a job's explicit modules, plus those next to its source file that it imports."""
     explicit = tuple(explicit)
     names = {_import_name(module.name) for module in explicit}

@@ -36,7 +36,7 @@ FOLDER = f"/{JOBS}"
 # Where the job is submitted ----------------------------------------------------------------------
 
 
-def given(paths: Iterable[str | Path]) -> tuple[SideFile, ...]:
+def from_paths(paths: Iterable[str | Path]) -> tuple[SideFile, ...]:
     """Return a `SideFile` for each local file or module in `paths`.
 
     Raises:

@@ -17,7 +17,7 @@ from mapreduce.features.reuse.code import files, named
 from mapreduce.features.reuse.code.values import Digests
 
 
-def of(depends_on: Any) -> tuple[Dependency, ...]:
+def current_dependencies(depends_on: Any) -> tuple[Dependency, ...]:
     """Return the current versions of `depends_on`, which is a single value, a list or a dict."""
     if not isinstance(depends_on, Mapping):
         listed = depends_on if isinstance(depends_on, list | tuple) else [depends_on]

@@ -187,8 +187,11 @@ def test_a_task_that_may_take_less_memory_than_its_job_assumes_spills_earlier(
     limited: Bench,
 ) -> None:
     phase, _ = limited.order("pass", memory_bytes=1 << 30)
-    assert child.within(WorkerLimits(memory_mb=256, slots=2), phase).spec.memory_bytes == 64 << 20
-    assert child.within(WorkerLimits(), phase) == phase
+    assert (
+        child.with_memory_cap(WorkerLimits(memory_mb=256, slots=2), phase).spec.memory_bytes
+        == 64 << 20
+    )
+    assert child.with_memory_cap(WorkerLimits(), phase) == phase
 
 
 @pytest.mark.parametrize(

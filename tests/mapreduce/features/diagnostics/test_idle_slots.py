@@ -182,8 +182,8 @@ def until_advised(data: Dataset, output: str = "out", **options):
 @pytest.mark.slow
 @pytest.mark.parametrize("data", [LINES, LINES.limit(50)], ids=["map", "reduce"])
 def test_a_local_job_says_it_while_it_runs_and_in_its_notes(data, monkeypatch, capsys):
-    monkeypatch.setattr(idle_slots, "LEAST_S", 0.0)
-    monkeypatch.setattr(stragglers, "LEAST_S", float("inf"))
+    monkeypatch.setattr(idle_slots, "MIN_S", 0.0)
+    monkeypatch.setattr(stragglers, "MIN_S", float("inf"))
     monkeypatch.setattr(idle_slots, "_smaller_splits", lambda *_: "")  # for a slow first stage
     [note] = until_advised(data, processes=4).notes
     assert "on 1 of 4 slots. If map(held) is the slow part" in note.text
@@ -192,9 +192,9 @@ def test_a_local_job_says_it_while_it_runs_and_in_its_notes(data, monkeypatch, c
 
 @pytest.mark.slow
 def test_the_note_on_a_straggler_replaces_it(monkeypatch):
-    monkeypatch.setattr(idle_slots, "LEAST_S", 0.0)
-    monkeypatch.setattr(stragglers, "LEAST_S", 0.0)
-    monkeypatch.setattr(stragglers, "LEAST_SHARE", 0.0)
+    monkeypatch.setattr(idle_slots, "MIN_S", 0.0)
+    monkeypatch.setattr(stragglers, "MIN_S", 0.0)
+    monkeypatch.setattr(stragglers, "MIN_SHARE", 0.0)
     [note] = until_advised(Dataset.read("lines.gz"), processes=4).notes
     assert "can't be split" in note.text
 

@@ -150,7 +150,7 @@ def sandboxes(folder: Path, slots: int = 1, **limits):
 
 def needs(*lines: str) -> dict:
     text = requirements.read(lines or ["--find-links sent", "greet"])
-    return {"requirements": text, "files": sidefiles.given(requirements.sent_files(text))}
+    return {"requirements": text, "files": sidefiles.from_paths(requirements.sent_files(text))}
 
 
 @slow

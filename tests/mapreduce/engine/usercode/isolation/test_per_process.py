@@ -223,8 +223,8 @@ TABLE = "{number: [number] for number in range(30_000)}"
     ids=["large", "uncopyable", "per_process", "small"],
 )
 def test_the_summary_names_globals_that_cost_time(source, use, said, tmp_path, monkeypatch):
-    monkeypatch.setattr(isolation_cost, "LEAST_S", 1e-9)
-    monkeypatch.setattr(isolation_cost, "LEAST_SHARE", 0)
+    monkeypatch.setattr(isolation_cost, "MIN_S", 1e-9)
+    monkeypatch.setattr(isolation_cost, "MIN_SHARE", 0)
     result = run_source(tmp_path, source + mapper(use), run=local.run if said else inline.run)
     notes = [note.text for note in result.notes if "per_process" in note.text]
     assert [said in text for text in notes] == ([True] if said else [])

@@ -14,7 +14,7 @@ from mapreduce.errors import JobError
 
 
 def brought(folder: Path, source: bytes, *given: Path) -> tuple[SideFile, ...]:
-    return modules.with_beside(sidefiles.given(given), source, folder / "job.py")
+    return modules.with_sibling_modules(sidefiles.from_paths(given), source, folder / "job.py")
 
 
 def test_a_module_that_is_given_comes_before_the_one_beside(tmp_path: Path) -> None:
@@ -65,6 +65,6 @@ def test_what_is_no_module_is_refused(tmp_path: Path) -> None:
         (tmp_path / name).write_text("no module")
         with (
             pytest.raises(JobError, match="is not a module: give"),
-            modules.importable_here(sidefiles.given([tmp_path / name])),
+            modules.importable_here(sidefiles.from_paths([tmp_path / name])),
         ):
             pass

@@ -26,9 +26,9 @@ def packages(tmp_path, monkeypatch):
 
 def test_an_imported_package_is_replaced_only_by_another_version(tmp_path):
     installed = importlib.import_module("tariffs")
-    with modules.importable_here(sidefiles.given([tmp_path / "sent/tariffs"])):
+    with modules.importable_here(sidefiles.from_paths([tmp_path / "sent/tariffs"])):
         assert importlib.import_module("tariffs").ORIGIN == "sent"
-    with modules.importable_here(sidefiles.given([tmp_path / "site-packages/tariffs"])):
+    with modules.importable_here(sidefiles.from_paths([tmp_path / "site-packages/tariffs"])):
         assert importlib.import_module("tariffs") is installed
 
 

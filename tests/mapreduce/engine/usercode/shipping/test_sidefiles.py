@@ -25,7 +25,7 @@ class InterruptedOnce(MemoryStore):
 def test_none_stays_in_the_store_when_their_upload_is_interrupted(tmp_path: Path) -> None:
     for name in ("stop.txt", "names.txt"):
         (tmp_path / name).write_text("the\n")
-    sent = sidefiles.given([tmp_path / "stop.txt", tmp_path / "names.txt"])
+    sent = sidefiles.from_paths([tmp_path / "stop.txt", tmp_path / "names.txt"])
     spec = JobSpec(name="job", inputs=(), output="/out", code=Code(), files=sent)
     store = InterruptedOnce()
     with pytest.raises(KeyboardInterrupt):
@@ -40,7 +40,10 @@ def test_a_side_file_that_another_user_has_changed_is_refused(tmp_path: Path) ->
     (tmp_path / "stopwords.txt").write_text("the\n")
     store = MemoryStore()
     spec = JobSpec(
-        name="wc", inputs=(), output="/out", files=sidefiles.given([tmp_path / "stopwords.txt"])
+        name="wc",
+        inputs=(),
+        output="/out",
+        files=sidefiles.from_paths([tmp_path / "stopwords.txt"]),
     )
     spec = sidefiles.uploaded(spec, store)
     [side] = spec.files
