@@ -1,4 +1,4 @@
-"""The client of the masters: it calls the one that leads, and raises errors of one clear line.
+"""The client of the masters, which finds the leader and turns failures into one-line errors.
 
 >>> master = Connection("127.0.0.1:1")
 >>> master.jobs()
@@ -34,10 +34,9 @@ if TYPE_CHECKING:  # slow to import, for commands that only ask
     from mapreduce.engine.plan.specs import JobSpec
 
 PATIENCE_S = 600.0
-"""How long a client that waits for a job tries to reach a cluster that it has lost."""
+"""How long a client that is waiting for a job keeps trying to reach an unreachable cluster."""
 PLANNING_TIMEOUT_S = 120.0
-"""For `SLOW_CALLS`: creating or starting a job looks up every input, `remove_job` every key of the
-job."""
+"""The timeout for `SLOW_CALLS`, which may have to look up every input file or key of a job."""
 SLOW_CALLS = (
     "submit_job",
     "new_job",
@@ -52,10 +51,10 @@ SLOW_CALLS = (
     "clear_cache",
 )
 READ_TIMEOUT_S = 3.0
-"""For `READ_ONLY_CALLS` if there are several masters. Then the next one is asked, as this one may
-be paused."""
+"""The timeout for `READ_ONLY_CALLS` if there are several masters. It is short so that a client
+soon moves on from a paused master."""
 LEADER_TIMEOUT_S = 1.0
-"""For the call `leader`."""
+"""The timeout for asking a master whether it is the leader."""
 READ_ONLY_CALLS = (
     "job_status", "await_job", "jobs", "await_workers", "scoreboard", "output", "history",
     "latest_tasks",
@@ -66,18 +65,25 @@ Record = dict[str, Any]
 
 
 class Unanswered(Unreachable):
-    """A master got a call that changes something, and may have carried it out."""
+    """A call that changes state got no answer, so the master may or may not have carried it out."""
 
 
 class Connection:
-    """The masters at `addresses` ("host:port", one or several), for any number of threads. Each
-    call goes to the current leader, through a standby if the leader can't be reached. `key` and
-    `cluster` are as for `dynamo.net.client.Client`. Raises `RequestError` for an invalid address.
+    """A thread-safe connection to a cluster's masters.
 
-    The calls are those of `mapreduce.cluster.master.calls.client_service.ClientService`; plain
-    dicts have the fields of its results. They raise `Unreachable` if no leader answers within
-    `timeout_s`. Errors of the master are raised as `JobError` if the request is wrong, else as
-    `DynamoError`.
+    Each call goes to the current leader, through a standby if the leader can't be reached.
+    The methods mirror `mapreduce.cluster.master.calls.client_service.ClientService`, and return
+    its results as plain dicts. They raise `JobError` if the request is wrong, and `DynamoError`
+    for the master's other errors.
+
+    Args:
+        addresses: The "host:port" of one or several masters.
+        timeout_s: How long a call looks for a leader before it raises `Unreachable`.
+        key: The path of a key file, as for `dynamo.net.client.Client`.
+        cluster: The cluster's name, as for `dynamo.net.client.Client`.
+
+    Raises:
+        RequestError: An address is not valid.
     """
 
     def __init__(
@@ -91,7 +97,7 @@ class Connection:
         self.addresses = check_all(addresses)
         self._timeout_s = timeout_s
         self._route: _Route | None = None
-        """The way of the last call that had an answer."""
+        """The route of the last successful call, which the next call tries first."""
         self._hub = SocketThread(self.addresses, keyfiles.chosen(key), Identity(cluster))
         weakref.finalize(self, self._hub.close)
 
@@ -103,8 +109,11 @@ class Connection:
         return self._record("submit_job", _with_login(spec), _small(code))
 
     def new_job(self, spec: "JobSpec", code: bytes, *, replace: bool = False) -> Record:
-        """Store a job without starting it. With `replace` it may replace a job of the same name
-        that is not running, and that job's output."""
+        """Store a job without starting it.
+
+        With `replace`, it may replace a job of the same name that is not running, and later
+        that job's output.
+        """
         method = "replace_job" if replace else "new_job"
         return self._record(method, _with_login(spec), _small(code))
 
@@ -161,7 +170,7 @@ class Connection:
         return records
 
     def workers(self, expected: Sequence[str] = ()) -> list[dict[str, Any]]:
-        """The workers that are up. A new leader waits a moment for those that are `expected`."""
+        """Return the live workers. A new leader first waits briefly for the `expected` names."""
         workers: list[dict[str, Any]] = self._call("await_workers", list(expected))
         return workers
 
@@ -176,18 +185,21 @@ class Connection:
         return record
 
     def leader_infos(self) -> dict[str, dict[str, Any]]:
-        """The answers of all reachable masters to the call `leader`, by address: "master" is its
-        name, "leads" whether it leads itself, "term", and "leader" the name of the leading one."""
+        """Ask every reachable master who leads, and return the answers by address.
+
+        `MasterService.leader` describes the fields of an answer.
+        """
         return self._hub.call(lambda sockets: sockets.ask_all("leader", LEADER_TIMEOUT_S))
 
     def hand_over(self, address: str, successor: str) -> None:
-        """Ask the leader at `address` to make the master `successor` the leader. It may not
-        succeed: see `leader_infos`."""
+        """Ask the leader at `address` to make the master `successor` the leader.
+
+        This can fail without an error, so check the outcome with `leader_infos`.
+        """
         self._call_one(_Route(address), "hand_over", (successor,), self._timeout_s)
 
     def describe(self) -> tuple[str, Record]:
-        """The address of the first master that answers, leading or not, and its description of the
-        cluster (`mapreduce.cluster.description`)."""
+        """Return the address of the first master that answers, and its cluster `Description`."""
         for address in self.addresses:
             with contextlib.suppress(NotListening, _TimedOut, _Disconnected):
                 return address, self._call_one(_Route(address), "describe", (), self._timeout_s)
@@ -200,6 +212,7 @@ class Connection:
 
     @OneLineInterrupt()
     def _call(self, method: str, *args: object) -> Any:
+        """Call the leader, trying all routes in rounds until one works or the timeout passes."""
         deadline = time.monotonic() + self._timeout_s
         failure = Unreachable
         while True:
@@ -232,7 +245,7 @@ class Connection:
                 raise failure(
                     refusal or f"no master answers at {', '.join(self.addresses)} ({remedy})"
                 )
-            self._hub.call(MasterSockets.close)  # a name may lead to another master by now
+            self._hub.call(MasterSockets.close)  # reconnect, in case a host name has a new address
             if time.monotonic() > deadline:
                 raise failure(
                     f"none of the masters at {', '.join(self.addresses)} became leader within "
@@ -242,7 +255,11 @@ class Connection:
             time.sleep(RETRY_S)
 
     def _routes(self, standbys: set[str]) -> Iterator["_Route"]:
-        """The ways to try in one round. The caller adds to `standbys` as they say what they are."""
+        """Yield the routes to try in one round of looking for the leader.
+
+        While iterating, the caller adds to `standbys` each master that says it does not lead.
+        If all reachable masters are standbys, the last route is forwarded through one of them.
+        """
         if last := self._route:
             yield last
         reachable = self._hub.call(MasterSockets.reachable)
@@ -251,8 +268,11 @@ class Connection:
             yield _Route(min(standbys), is_forwarded=True)
 
     def _call_leader(self, route: "_Route", method: str, args: tuple[object, ...]) -> Any:
-        """Call a master if it leads. A call that changes something is sent only once, so with
-        several masters this first checks that the master is up and leads."""
+        """Make a call over one route, raising `_NotLeading` if it does not reach the leader.
+
+        A call that changes state is sent only once, so with several masters this first checks
+        that the master is up and leads.
+        """
         leader = ""
         if len(self.addresses) > 1 or route.is_forwarded:
             if method in READ_ONLY_CALLS:
@@ -287,7 +307,11 @@ class Connection:
         timeout_s: float,
         leader: str = "",
     ) -> Any:
-        """With the name of the `leader`, raises `Replaced` instead of waiting for a frozen one."""
+        """Make a single call and translate its errors.
+
+        If `leader` names the called master, raise `Replaced` as soon as that master hangs and
+        another takes over, instead of waiting for the timeout.
+        """
         address = route.address
         call = MasterSockets.forward if route.is_forwarded else MasterSockets.call
 
@@ -308,14 +332,14 @@ class Connection:
 
 
 class _Route(NamedTuple):
-    """A way to the leader: it is the master at `address`, or that one forwards the calls."""
+    """A way to reach the leader: directly at `address`, or forwarded by the standby there."""
 
     address: str
     is_forwarded: bool = False
 
 
 class _NotLeading(DynamoError):
-    """Another master leads."""
+    """The called master is not the leader."""
 
 
 class _TermOver(_NotLeading):
@@ -335,7 +359,7 @@ class _Disconnected(DynamoError):
 
 
 def _with_login(spec: "JobSpec") -> Record:
-    """The fields of a new job, with the name of this account."""
+    """Return a job's spec as a dict, with the current user's login name added."""
     try:
         login = getpass.getuser().encode(errors="replace").decode()
     except (KeyError, OSError):  # in a container the account may have no name
@@ -344,8 +368,10 @@ def _with_login(spec: "JobSpec") -> Record:
 
 
 def _small(code: bytes) -> bytes:
-    """Check the size of `code` before sending it: a master closes the connection on far larger
-    calls, without an error message."""
+    """Return `code`, or raise `JobError` if it is too large to store.
+
+    The client checks this because a master drops a much larger call without an error message.
+    """
     try:
         check_value(code)
     except store_errors.RequestError as error:
@@ -354,7 +380,7 @@ def _small(code: bytes) -> bytes:
 
 
 def _translated(error: zerorpc.RemoteError) -> DynamoError:
-    """The master's error as one of this package; an unexpected error keeps its name."""
+    """Convert a master's zerorpc error to our own type. Unexpected errors are quoted by name."""
     if error.name == "NotLeader":
         return _NotLeading(error.msg)
     if error.name == "TermOver":

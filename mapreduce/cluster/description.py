@@ -1,4 +1,4 @@
-"""What a master tells a worker that joins: all that the worker would else read in cluster.ini."""
+"""The cluster settings that a master sends to a worker that joins without a cluster.ini."""
 
 import msgspec
 
@@ -7,7 +7,7 @@ from dynamo.config import ClusterConfig
 
 
 class Description(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer to the master's call `describe`. Servers are name -> host:port."""
+    """The answer to the master's call `describe`. The dicts map server names to "host:port"."""
 
     protocol: int
     """The number of the worker protocol."""

@@ -1,8 +1,8 @@
 """The history of a job: the record of each run that has ended, and the times of its tasks.
 
-It is written when a run ends, at keys of `mapreduce.engine.plan.store_keys`: the record as JSON,
-the tasks as lines of JSON, one for each task, over several keys. Further runs of the job keep it; a
-job that replaces it keeps the last `RUNS_KEPT` runs. Everything here blocks on the store.
+The history is stored when a run ends: the record as JSON, and the tasks as JSON lines spread over
+several keys. Running the job again keeps the history, and replacing the job keeps the last
+`RUNS_KEPT` runs. Functions that take a store block on it.
 """
 
 import heapq
@@ -19,16 +19,18 @@ from mapreduce.features.report.record import JobRecord, TaskRecord
 PART_BYTES = 1 << 20
 SLOWEST_LIMIT = 5
 RUNS_KEPT = 20
-"""How many past runs a job has at most after it was replaced, which may happen every day."""
+"""The number of past runs that are kept when a job is replaced, which may happen every day."""
 
 
 PastAttempt = AttemptStatus
-"""Its times are seconds since 1970; `ended_at` is None if it was running when its job ended."""
+"""An attempt with Unix timestamps. `ended_at` is None if it was running when its job ended."""
 
 
 class PastTask(msgspec.Struct, frozen=True, kw_only=True):
-    """A task of a run that has ended. `step` counts from "1"; "2.sample" is the sampling before the
-    second step."""
+    """A task in a job's history.
+
+    `step` counts from "1", and "2.sample" is the sampling before the second step.
+    """
 
     step: str
     task: str
@@ -37,6 +39,7 @@ class PastTask(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def of_subjob(subjob: str, run: str, tasks: Iterable[TaskStatus]) -> list[PastTask]:
+    """Convert the scheduler's task statuses for one subjob into history entries."""
     step = subjob.removeprefix(f"{run}.")
     return [
         PastTask(
@@ -50,7 +53,7 @@ def of_subjob(subjob: str, run: str, tasks: Iterable[TaskStatus]) -> list[PastTa
 
 
 def with_slowest(record: JobRecord, tasks: Iterable[PastTask]) -> JobRecord:
-    """`record` with its slowest tasks updated by those of a step that has ended."""
+    """Return `record` with its list of slowest tasks updated to take `tasks` into account."""
     done = dict.fromkeys((*record.slowest, *_winners(record, tasks)))
     slowest = heapq.nlargest(SLOWEST_LIMIT, done, key=lambda task: task.seconds)
     return msgspec.structs.replace(record, slowest=tuple(slowest))
@@ -74,17 +77,21 @@ def _winners(record: JobRecord, tasks: Iterable[PastTask]) -> Iterator[TaskRecor
 
 
 def keep_tasks(store: Store, job: str, run: str, subjob: str, tasks: Sequence[PastTask]) -> None:
-    """Store the tasks of one subjob. A master that was paused may do so after the removal of the
-    job. Then it deletes them again, because nothing else would."""
+    """Store the tasks of one subjob in the job's history."""
     items = _of_tasks(job, run, subjob, tasks)
     store.multi_put(items)
+    # The job may have been removed while this master was paused. Nothing else would delete
+    # these keys then.
     if not store.get(store_keys.status(job)).values:
         store.multi_delete(items)
 
 
 def of_end(record: JobRecord, subjobs: Mapping[str, Sequence[PastTask]]) -> dict[str, bytes]:
-    """The tasks of a run's last subjobs and the run's final record, by key. To be deleted again if
-    the job was removed meanwhile."""
+    """Return the keys and values to add to the history when a run ends.
+
+    They hold the tasks of `subjobs` and the final record. The caller must delete them again if
+    the job was removed in the meantime.
+    """
     items: dict[str, bytes] = {}
     for subjob, tasks in subjobs.items():
         items |= _of_tasks(record.name, record.run, subjob, tasks)
@@ -98,7 +105,7 @@ def _of_tasks(job: str, run: str, subjob: str, tasks: Sequence[PastTask]) -> dic
 
 
 def _cut(lines: Iterable[bytes]) -> Iterator[bytes]:
-    """Lines joined into values of slightly more than `PART_BYTES`."""
+    """Join lines into store values, starting a new value after `PART_BYTES`."""
     part: list[bytes] = []
     size = 0
     for line in lines:
@@ -123,7 +130,7 @@ def forget_old_runs(store: Store, job: str) -> None:
 
 
 def runs(store: Store, job: str) -> list[JobRecord]:
-    """The records of the runs of a job that have ended, the newest first."""
+    """Return the records of a job's ended runs, newest first."""
     keys = [key for key in store.list(store_keys.past_run(job)) if key.endswith(":record")]
     readings = store.multi_get(keys).values()
     records = [msgspec.json.decode(r.value, type=JobRecord) for r in readings if r.value]
@@ -131,6 +138,6 @@ def runs(store: Store, job: str) -> list[JobRecord]:
 
 
 def tasks(store: Store, job: str, run: str) -> Iterator[PastTask]:
-    """The tasks of a run, in order of step, kind and number."""
+    """Yield the tasks of a run, in order of step, kind and number."""
     for key in store.list(store_keys.past_tasks(job, run)):
         yield from msgspec.json.Decoder(PastTask).decode_lines(store.get(key).value or b"")

@@ -1,11 +1,11 @@
-"""The small output of an action such as `collect`, for which no folder is published.
+"""Inline output: a small result, as of `collect`, that goes to the program without a folder.
 
 A small part has its contents in its manifest, so the master gets all of it with the task's result.
-The answer to `await_job` carries these parts to the program. They survive the leader throughout:
+The answer to `await_job` carries these parts to the program. They survive a change of leader:
 
-    until the final record is stored   the decision to commit and the journal have them, and a new
-                                       leader ends the run again
-    from then on, for `KEPT_S`         the store has them, for a program whose answer was lost
+- Until the final record is stored, they are in the journal and the decision to commit, and a new
+  leader ends the run again.
+- For `KEPT_S` after that, they are in the store, for a program whose answer was lost.
 
 Everyone may read them, like any output. Only servers can write them, so the digests in the parts
 prove who wrote the pickles (`mapreduce.engine.plan.provenance`).
@@ -24,20 +24,22 @@ from mapreduce.errors import JobError
 from mapreduce.features.report.record import JobRecord
 
 LIMIT_BYTES = 256 << 10
-"""For all parts as they are sent: enough for a `count` over a thousand tasks."""
+"""The maximum encoded size of an inline output: enough for a `count` over a thousand tasks."""
 KEPT_S = 24 * 3600.0
-"""Longer than a program retries, as its machine may have slept meanwhile."""
+"""How long an inline output is stored. This is long because the client's machine may sleep."""
 
 
 def is_allowed(spec: JobSpec) -> bool:
-    """True if a job needs no folder in the run for which its program waits."""
+    """Return whether the job may send a small output to its waiting program, without a folder."""
     is_plain = spec.output.startswith("/") and not (spec.merged or spec.changes_output)
     return spec.accepts_inline_output and spec.is_attached and is_plain
 
 
 def fits(parts: Sequence[Part]) -> bool:
-    """True if these parts can be an inline output. Chunks would need a file that names them, or the
-    collector deletes them."""
+    """Return whether these parts are small and simple enough to be an inline output.
+
+    Parts with chunks don't qualify, because the collector deletes chunks that no file uses.
+    """
     size_bytes = 0
     for part in parts:
         size_bytes += len(msgspec.msgpack.encode(part))
@@ -51,13 +53,12 @@ def encode(parts: Sequence[Part]) -> bytes:
 
 
 def save(store: Store, run: str, parts: Sequence[Part]) -> None:
-    """Call it before the run's final record is stored. Blocks."""
+    """Store a run's inline output. This must happen before the run's final record is stored."""
     store.put(store_keys.inline_output(run), encode(parts), ttl_s=KEPT_S)
 
 
 def read(store: Store, record: JobRecord) -> list[Part]:
-    """The parts of a job that `has_inline_output`, in order of partition. Raises `JobError` if they
-    have expired."""
+    """Return a job's inline output parts in partition order, or raise `JobError` if expired."""
     sent = record.inline_output if isinstance(record.inline_output, bytes) else b""
     data = sent or store.get(store_keys.inline_output(record.run)).value
     if not data:

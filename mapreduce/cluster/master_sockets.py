@@ -23,20 +23,20 @@ from dynamo.net.transport.hub import HubThread
 from dynamo.net.transport.sockets import SocketContext
 
 CONNECT_S = 3.0
-"""How long a master's machine may take to accept a connection, and the master to greet."""
+"""The timeout for connecting to a master, and for receiving its ZeroMQ greeting."""
 LOOKUP_S = 15.0
-"""For a master's name. A resolver asks its next name server only after five seconds."""
+"""The timeout for resolving a master's host name. Each dead name server costs five seconds."""
 LAGGING_S = 0.25
-"""How long the others are awaited after one master has greeted, besides the delay of the link."""
+"""How long to wait for the other masters once one has responded, on top of its latency."""
 HANDSHAKE_ROUND_TRIPS = 3
-"""From a greeting to the first answer."""
+"""The round trips from ZeroMQ's greeting to the first answer. Timeouts are extended by them."""
 FORWARDING_S = 1.0
-"""What a standby gets for a forwarded call, besides the leader's time."""
+"""The time added to a call's timeout when a standby forwards the call to the leader."""
 WATCH_S = 1.0
-"""How often the masters are asked who leads during a long call, and how long they may take."""
+"""The interval, and the timeout, for asking the masters who leads while a long call waits."""
 CALLS_OF_ANY_RELEASE = ("leader", "await_workers", "drain_worker")
-"""These name no protocol, because `status`, `up` and `restart` need them during an upgrade. Like
-all plain zerorpc calls, they keep their arguments and the fields of their results."""
+"""Calls that skip the protocol check, because `status`, `up` and `restart` need them during an
+upgrade. Like all plain zerorpc calls, their arguments and result fields stay compatible."""
 
 Result = TypeVar("Result")
 
@@ -50,10 +50,10 @@ class Replaced(DynamoError):
 
 
 class MasterSockets:
-    """The sockets of a connection. Used in its hub.
+    """The sockets of one `Connection`. Only its `SocketThread` may use them.
 
-    Each call has a zerorpc client of its own, because a client stays blocked after a timeout. For
-    each master, one that is idle is kept for the next call.
+    Each call has a zerorpc client of its own, because a client stays blocked after a timeout.
+    One idle client per master is kept for the next call.
     """
 
     def __init__(self, addresses: Sequence[str], context: SocketContext) -> None:
@@ -61,13 +61,17 @@ class MasterSockets:
         self._context = context
         self._idle: dict[str, rpc.Connection] = {}
         self._checked: WeakSet[rpc.Connection] = WeakSet()
-        """The clients whose master compares the numbers of protocols."""
+        """The clients whose master is known to be new enough to check protocol numbers."""
         self._greeting_s: dict[str, float] = {}
-        """By address. Unlike the time to connect, it shows the delay behind a tunnel."""
+        """The shortest time until ZeroMQ's greeting arrived, by master address. Unlike the time
+        to connect, this includes the latency behind a tunnel."""
 
     def reachable(self) -> list[str]:
-        """The addresses at which something listens. Once a master has greeted, the others get only
-        a moment, so a firewall costs little time."""
+        """Return the addresses that accept connections. A single address is not probed.
+
+        Once one master has responded, the others are awaited only briefly, so that a firewall
+        that drops packets costs little time.
+        """
         if len(self._addresses) == 1:
             return list(self._addresses)
         listening: set[str] = set()
@@ -83,7 +87,10 @@ class MasterSockets:
         return [address for address in self._addresses if address in listening]
 
     def _probe(self, address: str, listening: set[str]) -> bool:
-        """True if a master greets, which ZeroMQ does at once, even if the process is busy."""
+        """Add the address to `listening` if it connects, and return whether a master responds.
+
+        The response is ZeroMQ's greeting, which is sent at once even if the process is busy.
+        """
         began_at = time.monotonic()
         with suppress(NotListening, OSError), closing(_connect(address, CONNECT_S)) as tcp:
             listening.add(address)
@@ -91,11 +98,11 @@ class MasterSockets:
                 took_s = time.monotonic() - began_at
                 self._greeting_s[address] = min(took_s, self._greeting_s.get(address, took_s))
                 return True
-            listening.remove(address)  # a tunnel that leads nowhere
+            listening.remove(address)  # closed at once, as by a tunnel with no server behind it
         return False
 
     def ask_all(self, method: str, timeout_s: float) -> dict[str, Any]:
-        """The answers of those masters that give one, by address. All are asked at once."""
+        """Call all masters concurrently, and return the answers that arrive, by address."""
         answers = {}
 
         def ask(address: str) -> None:
@@ -115,8 +122,10 @@ class MasterSockets:
 
     @contextmanager
     def watching(self, leader: str) -> Iterator[None]:
-        """Raise `Replaced` in the block when the master of this name has a successor, and is
-        silent. One that still answers ends its calls itself."""
+        """Raise `Replaced` inside the block if `leader` stops answering and another master leads.
+
+        A former leader that still answers is not interrupted, because it ends its calls itself.
+        """
         caller = gevent.getcurrent()
 
         def watch() -> None:
@@ -140,7 +149,7 @@ class MasterSockets:
         return not is_known and any(info["leader"] for info in infos)
 
     def forward(self, address: str, timeout_s: float, method: str, args: tuple[object, ...]) -> Any:
-        """As `call`, for the leader to which the standby at `address` forwards the call."""
+        """Call the leader through the standby at `address`, with the same results as `call`."""
         forwarded = method, args, float(timeout_s)
         match self.call(address, timeout_s + FORWARDING_S, "forward", forwarded):
             case {"result": result}:
@@ -152,7 +161,7 @@ class MasterSockets:
         raise rpc.ConnectionLost(f"the master at {address} has lost the leader")
 
     def call(self, address: str, timeout_s: float, method: str, args: tuple[object, ...]) -> Any:
-        """Call a method of a master; returns or raises what it does."""
+        """Call a method of the master at `address`, and return its result or raise its error."""
         timeout_s += HANDSHAKE_ROUND_TRIPS * self._greeting_s.get(address, 0.0)
         protocols = () if method in CALLS_OF_ANY_RELEASE else release.CLIENT_TO_MASTER
         while True:
@@ -163,7 +172,7 @@ class MasterSockets:
                 answer = client(method, *args, timeout_s=timeout_s, protocols=protocols)
                 if method != "leader" or "protocols" in answer:
                     self._checked.add(client)
-            except rpc.HandshakeFailed:  # the master may have another key, which the next one tries
+            except rpc.HandshakeFailed:  # the next client tries another server key
                 client.close()
             except BaseException:
                 client.close()
@@ -182,7 +191,7 @@ class MasterSockets:
             if client.lost is None:
                 return client
             client.close()  # the master was restarted
-        _connect(address, timeout_s).close()  # zerorpc would wait for its whole timeout
+        _connect(address, timeout_s).close()  # fail fast: zerorpc would wait for its whole timeout
         return rpc.Connection(address, timeout_s, self._context)
 
     def _keep(self, address: str, client: rpc.Connection) -> None:
@@ -191,19 +200,22 @@ class MasterSockets:
 
 
 class SocketThread:
-    """The thread that uses the sockets of a connection. It starts with the first call, and again in
-    a forked child and after it was closed."""
+    """The thread that owns the sockets of a `Connection`.
+
+    The first call starts the thread. A call after a fork or after `close` starts a new one.
+    """
 
     def __init__(self, addresses: Sequence[str], key: KeyFile | None, cluster: Identity) -> None:
         self._addresses = addresses
         self._key = key
         self._cluster = cluster
         self._starting: dict[int, threading.Lock] = {}
-        """By process. The parent's lock may be held at the fork, or predate gevent's patches."""
+        """A lock for starting the thread, by process id. A forked child can't use its parent's
+        lock, which may have been held during the fork or created before gevent's patches."""
         self._thread: HubThread | None = None
 
     def call(self, function: Callable[[MasterSockets], Result]) -> Result:
-        """Run `function` in a greenlet of the thread; returns or raises what it does."""
+        """Run `function` in the socket thread, and return its result or raise its error."""
         with self._starting.setdefault(os.getpid(), threading.Lock()):
             if self._thread is None or not self._thread.is_usable:
                 context = SocketContext(self._key, self._cluster)
@@ -219,8 +231,11 @@ class SocketThread:
 
 
 def _check_release(address: str, info: dict[str, Any]) -> None:
-    """Raise `Incompatible` for a master of 0.1.0, by its answer to `leader`. Later ones refuse a
-    call themselves, but that one would run a job without the options that it does not know."""
+    """Raise `Incompatible` if `info`, the answer to `leader`, comes from a 0.1.0 master.
+
+    Later masters refuse incompatible calls themselves, but 0.1.0 would run a job and ignore the
+    options that it does not know.
+    """
     if "protocols" not in info:
         who = f"the master at {address}"
         theirs = dict.fromkeys(release.CLIENT_TO_MASTER, 0)
@@ -228,7 +243,7 @@ def _check_release(address: str, info: dict[str, Any]) -> None:
 
 
 def _connect(address: str, timeout_s: float) -> socket.socket:
-    """A plain connection. Raises `NotListening`."""
+    """Open a plain TCP connection, or raise `NotListening`."""
     try:
         ip = rpc.resolve(address, LOOKUP_S)
         return socket.create_connection((ip, split(address)[1]), timeout_s)

@@ -1,8 +1,8 @@
 """The messages between a worker and the master: a report, and its reply with assignments.
 
-Both are msgpack in the one bytes argument of the zerorpc call `report`: zerorpc drops messages
-whose keys are not text, and this way they are validated against their types when decoded. One byte
-comes first, the number of the worker protocol: releases before 0.2.0 compare only this.
+Both are encoded as msgpack and sent as bytes in the zerorpc call `report`. That is because zerorpc
+drops messages whose keys are not strings, and because decoding then validates their types. The
+first byte is the worker protocol number, which is all that releases before 0.2.0 check.
 """
 
 from collections.abc import Iterable
@@ -21,11 +21,12 @@ from mapreduce.features.outcomes import Outcome, too_large
 
 VERSION = bytes([release.PROTOCOLS["worker"]])
 HOLD_S = 0.5
-"""How long the master holds a report while it has nothing for the worker."""
+"""How long the master delays its reply to a report while it has no work to send (a long poll)."""
 FINISHED_BYTES = 4 << 20
-"""The outcomes in one report have at most this size, unless there is only one."""
+"""The maximum total size of the attempt outcomes in a report. A single outcome may exceed it."""
 OUTCOME_BYTES = 16 << 20
-"""Half of the largest call that a master takes. A report that it refuses would be sent for ever."""
+"""The maximum size of one attempt's outcome. It is half of the master's limit for a call, because
+a worker would resend a refused report forever."""
 
 
 class Report(msgspec.Struct, frozen=True, kw_only=True):
@@ -40,48 +41,48 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     session: str
     number: int
     host: str = ""
-    """The address of its machine; "" if not known."""
+    """The address of the worker's machine, or "" if unknown."""
     term: int = 0
-    """The newest term of which it has had a reply. Its reports of a term repeat all results that
-    the journal of earlier terms may lack, the first one before all others."""
+    """The newest term in which a leader has replied to the worker. When it rises, the worker
+    begins by resending all results that the journal of earlier terms may lack."""
     running: tuple[AttemptId, ...] = ()
-    """With the attempts whose outcomes have to wait for a later report."""
+    """The unfinished attempts, plus finished attempts whose outcomes did not fit in this report."""
     finished: tuple[Outcome, ...] = ()
     returned: tuple[AttemptId, ...] = ()
-    """Prefetched attempts that would wait too long for a slot."""
+    """Prefetched attempts that the worker gives back, because no slot will be free soon."""
     missed_updates: tuple[AttemptId, ...] = ()
     """Reduce attempts that started early and may have missed an update."""
     unanswered: tuple[int, ...] = ()
-    """The numbers of its last reports whose replies it has not carried out, and never will."""
+    """The numbers of recent reports whose replies the worker missed, and will never act on."""
     prefetch: int = 0
-    """How many attempts may wait there for a slot: see `mapreduce.executor.prefetch`."""
+    """How many attempts may queue at the worker for a slot (see `mapreduce.executor.prefetch`)."""
     progress: tuple[AttemptProgress, ...] = ()
     kept_for: tuple[str, ...] = ()
-    """The runs for which it has processes, until a reply has them as `ended`."""
+    """The runs for which the worker keeps task processes, until a reply lists them as `ended`."""
     draining: bool = False
-    """True if it must get no further tasks, because a master has asked it to drain."""
+    """True if the worker must get no further tasks, because a master has asked it to drain."""
     trouble: str = ""
-    """If it can't run any task, the reason: see `mapreduce.cluster.worker.fitness`."""
+    """Why the worker can't run any task, or "" (see `mapreduce.cluster.worker.fitness`)."""
     goodbye: bool = False
     """True in the last report of a worker that stops. It hands back all unfinished attempts."""
     has_joined: bool = False
-    """True if it has no section in cluster.ini: nobody misses it when it is gone."""
+    """True if the worker has no section in cluster.ini, so masters forget it once it is gone."""
     capacity: Capacity = Capacity()
     installed: str = ""
-    """A digest of its libraries: see `mapreduce.features.environments.library_versions`."""
+    """A digest of the worker's installed libraries, to detect differences between workers."""
     python: str = ""
     version: str = ""
-    """As in `WorkerStatus`."""
+    """The worker's release of this package."""
 
 
 class ReportReply(msgspec.Struct, frozen=True, kw_only=True):
-    """What the worker must do, kills first. It also acknowledges the report.
+    """The master's instructions for a worker, which also acknowledge the worker's report.
 
-    `term` is that of the leading master; a worker ignores replies of an older term than it has
-    seen. The results in reports with numbers up to `journaled` are known to every later leader; the
-    worker reports all others to the next leader again.
+    The worker kills attempts before it starts new ones. `term` is the leader's term; a worker
+    ignores a reply if it has seen a newer term. The results in reports numbered up to `journaled`
+    are in the stored journal. The worker resends all other results to the next leader.
 
-    Unlike a report, a reply may have any size: only servers limit the messages that they take.
+    Unlike a report, a reply may have any size, because only servers limit incoming messages.
     """
 
     term: int = 0
@@ -89,12 +90,12 @@ class ReportReply(msgspec.Struct, frozen=True, kw_only=True):
 
     kill: tuple[AttemptId, ...] = ()
     phases: tuple[SubjobSpec, ...] = ()
-    """The subjobs of the attempts in `run`, each once."""
+    """The specs of the subjobs that the tasks in `run` belong to, without duplicates."""
     run: tuple[AnyTask, ...] = ()
     map_output_updates: tuple[MapOutputUpdate, ...] = ()
     """Further pieces for reduce attempts that started early."""
     ended: tuple[str, ...] = ()
-    """Those of the report's `kept_for` that have ended."""
+    """The runs in `Report.kept_for` that have ended, whose task processes can now exit."""
     drain: bool | None = None
     """The value that the worker must report as `draining` from now on; None for no change."""
 
@@ -111,8 +112,10 @@ def encode(message: Report | ReportReply) -> bytes:
 
 
 def for_one_report(outcomes: Iterable[Outcome]) -> list[Outcome]:
-    """As many of the first `outcomes` as fit into a report. One that fits into none becomes a
-    failure."""
+    """Return as many leading `outcomes` as fit into one report.
+
+    An outcome that is too large for any report is replaced by a failure.
+    """
     taken: list[Outcome] = []
     room_bytes = FINISHED_BYTES
     for outcome in outcomes:
@@ -128,12 +131,12 @@ def for_one_report(outcomes: Iterable[Outcome]) -> list[Outcome]:
 
 
 def decode_report(data: bytes) -> Report:
-    """Raises RequestError for bytes that are not a report."""
+    """Decode a worker's report, or raise `RequestError` if the bytes are not valid."""
     return _decode(_report, data, "a worker's report")
 
 
 def decode_reply(data: bytes) -> ReportReply:
-    """Raises RequestError for bytes that are not a reply."""
+    """Decode a master's reply, or raise `RequestError` if the bytes are not valid."""
     return _decode(_reply, data, "a master's reply to a report")
 
 

@@ -34,7 +34,7 @@ from mapreduce.engine.scheduling.status import AttemptStatus, JobStatus, StageSt
 from mapreduce.engine.usercode.shipping import sidefiles, source_check
 from mapreduce.errors import JobError, TermOver
 from mapreduce.features.checks import check_scans, check_spec
-from mapreduce.features.report.record import JobRecord as JobRecord  # the manual names it here
+from mapreduce.features.report.record import JobRecord as JobRecord  # a documented import path
 from mapreduce.features.reuse.cluster import eviction
 from mapreduce.features.reuse.cluster.entries import has_cached
 
@@ -69,7 +69,7 @@ def new(spec: JobSpec, revision: str = "", login: str = "") -> JobRecord:
 def started(
     record: JobRecord, run: str, term: int = 0, reuse_options: Iterable[str] = ()
 ) -> JobRecord:
-    """The record of a job whose new run starts in `term`, without anything of earlier runs."""
+    """Return the job's record for a new run that starts in `term`, with all progress reset."""
     return JobRecord(
         name=record.name,
         state=JobState.RUNNING,
@@ -92,13 +92,15 @@ def started(
 
 
 def person(record: JobRecord) -> str:
-    """Whose share of the slots a job uses: its owner's. Without a personal key, the login name
-    stands in."""
+    """Return the user whose fair share of slots the job uses.
+
+    That is the job's owner, or the login name if the job was created without a personal key.
+    """
     return record.login if record.owner in ("", Role.SERVER) else record.owner
 
 
 def with_reuse(spec: JobSpec, options: Iterable[str]) -> JobSpec:
-    """`spec` with further options of reuse. Raises `JobError` for any other name."""
+    """Return `spec` with these reuse options turned on. Raise `JobError` for other names."""
     added = dict.fromkeys(options, True)
     if unknown := added.keys() - set(REUSE_OPTIONS):
         raise JobError(f"{min(unknown)!r} is not one of the options {', '.join(REUSE_OPTIONS)}")
@@ -106,14 +108,14 @@ def with_reuse(spec: JobSpec, options: Iterable[str]) -> JobSpec:
 
 
 def unrecoverable(record: JobRecord, reason: str) -> JobRecord:
-    """The record of a run that no master can continue."""
+    """Return the record marked as failed, for a run that no master can continue."""
     remedy = f"`mapreduce run_job {record.name}` starts it again"
     error = f"the state of the run was lost; {remedy}. The cause: {reason}"
     return msgspec.structs.replace(record, state=JobState.FAILED, error=error, ended_at=time.time())
 
 
 def storable(record: JobRecord) -> JobRecord:
-    """The final record of a run; without its figures if it would not fit into the store."""
+    """Return the record, without its counters and summaries if it is too large to store."""
     if (size_bytes := len(msgspec.json.encode(record))) <= VALUE_LIMIT_BYTES:
         return record
     text = (
@@ -125,7 +127,7 @@ def storable(record: JobRecord) -> JobRecord:
 
 
 def since_1970(status: Status) -> Status:
-    """A status of the scheduler, with its times in seconds since 1970."""
+    """Return a scheduler status with its monotonic times converted to Unix timestamps."""
     epoch = time.time() - time.monotonic()
     started_at = status.started_at
     ended_at = status.ended_at
@@ -140,8 +142,11 @@ def since_1970(status: Status) -> Status:
 
 
 def check(store: Store, spec: JobSpec, code: bytes, old: JobRecord | None = None) -> JobSpec:
-    """Check that the job could run now, and return `spec` with the names of its classes filled in.
-    It may replace the job `old`. Changes nothing. Raises the errors of `mapreduce.errors`."""
+    """Check that the job could run now, and return `spec` with its class names filled in.
+
+    `old` is the job that it would replace, if any. Nothing is stored. Problems are raised as
+    errors from `mapreduce.errors`.
+    """
     spec = complete(spec, code)
     in_parallel(
         lambda: inputs.check("store", spec.inputs, store),
@@ -152,15 +157,17 @@ def check(store: Store, spec: JobSpec, code: bytes, old: JobRecord | None = None
 
 
 def check_output(store: Store, spec: JobSpec, old: JobRecord | None) -> None:
-    """Raise if the output of a new job exists, unless it is that of the replaced job `old`."""
+    """Raise if a new job may not write its output. The replaced job's output is no obstacle."""
     if spec.updates_table or old is None or not replaces_output(store, spec, old):
         update = uuid.uuid4().hex if spec.updates_table else ""
         tables.check_output(spec, outputs.open_output("store", spec.output, store, update=update))
 
 
 def replaces_output(store: Store, spec: JobSpec, old: JobRecord) -> bool:
-    """True if the output folder of a new job holds the last output of the job `old`, which it
-    replaces, and the new job does not read it."""
+    """Return whether the new job may replace the output of the job `old` that it replaces.
+
+    That requires the same folder, which must hold `old`'s output and not be an input.
+    """
     folder = spec.output.rstrip("/")
     if old.output.rstrip("/") != folder or any(may_read(one.path, folder) for one in spec.inputs):
         return False
@@ -168,8 +175,8 @@ def replaces_output(store: Store, spec: JobSpec, old: JobRecord) -> bool:
 
 
 def has_output(store: Store, record: JobRecord) -> bool:
-    """True if the job's folder has its complete output, or that of a job that it has replaced."""
-    if record.updates_table:  # the folder has more than its output
+    """Return whether the job's folder holds the complete output of a job with its name."""
+    if record.updates_table:  # a table also contains the output of other jobs
         return False
     if record.state is not JobState.SUCCEEDED and not record.replaces_output:
         return False
@@ -178,10 +185,14 @@ def has_output(store: Store, record: JobRecord) -> bool:
 
 
 def recover_output(store: Store, record: JobRecord) -> None:
-    """Clean up after the latest run, which has ended, if it was to replace an output. What made its
-    commit fail may have kept the old output from being put back, too."""
+    """Complete or undo an output replacement that the job's last run left unfinished.
+
+    The run must have ended. Whatever made its commit fail may also have prevented the old
+    output from being restored at the time.
+    """
     if record.replaces_output and record.run:
-        # A URL may be gone for good. Its backup is in the folder itself, and outlasts the job.
+        # Ignore errors, because an output URL may be gone for good. The old output's backup is
+        # inside that folder, so it is not lost with the job.
         with contextlib.suppress(JobError, OSError):
             update = record.run if record.updates_table else ""
             output = outputs.open_output("store", record.output, store, update=update)
@@ -189,7 +200,9 @@ def recover_output(store: Store, record: JobRecord) -> None:
 
 
 def may_read(path: str, folder: str) -> bool:
-    """True if an input may contain files of `folder`. A glob may match all in the folder before it.
+    """Return whether the input `path` may include files in `folder`.
+
+    A glob is assumed to match everything in the folder that precedes its first wildcard.
 
     >>> [may_read(path, "/out/wc") for path in ("/out/wc/part-*", "/out", "/o*/wc", "/out/w")]
     [True, True, True, False]
@@ -200,7 +213,7 @@ def may_read(path: str, folder: str) -> bool:
 
 
 def complete(spec: JobSpec, code: bytes) -> JobSpec:
-    """The checks that need no store. Returns `spec` with the names of its classes filled in."""
+    """Run the checks that need no store, and return `spec` with its class names filled in."""
     check_value(code)
     check_spec(spec)
     check_scans(spec)
@@ -215,8 +228,11 @@ def complete(spec: JobSpec, code: bytes) -> JobSpec:
 
 
 def check_new(store: Store, name: str) -> None:
-    """Raise if there is already a job of that name. Other keys without a record are what a master
-    left that died while it stored a job: nobody was told of that job, and a new one replaces it."""
+    """Raise `JobError` if a job with this name exists.
+
+    Only the record is checked. Other keys without a record were left by a master that died while
+    storing a job. That job was never acknowledged, so a new job may overwrite them.
+    """
     if store.get(store_keys.status(name)).values:
         raise name_taken(name)
 
@@ -237,7 +253,7 @@ def create(store: Store, spec: JobSpec, code: bytes, term: int = 0, login: str =
 
 
 def description(spec: JobSpec, code: bytes, revision: str = "") -> dict[str, bytes]:
-    """What is stored of a job in addition to its record."""
+    """Return the store keys and values for a job's specification and code."""
     return {
         store_keys.code(spec.name, revision): code,
         store_keys.spec(spec.name, revision): msgspec.msgpack.encode(spec),
@@ -245,15 +261,19 @@ def description(spec: JobSpec, code: bytes, revision: str = "") -> dict[str, byt
 
 
 def save_first(store: Store, record: JobRecord) -> None:
-    """Save the record of a new job. If another master has saved one too, both stay as siblings, and
-    the one of the newer term is read."""
+    """Save the record of a new job.
+
+    If another master has saved one too, both are kept as siblings and readers use the newer term.
+    """
     store.put(store_keys.status(record.name), msgspec.json.encode(record), context=NOTHING_SEEN)
 
 
 def save(store: Store, record: JobRecord) -> bool:
-    """Save a record, in the place of the one that is there. Returns False if there is none: the job
-    was removed. Raises `TermOver` if there is already one of a newer term. If one is written at the
-    same moment, both stay as siblings, and the one of the newer term is read."""
+    """Replace a job's stored record. Return False if there is none, because the job was removed.
+
+    Raises `TermOver` if the stored record has a newer term. Records that are written
+    concurrently are kept as siblings, and readers use the newer term.
+    """
     stored = store.get(store_keys.status(record.name))
     if not stored.values:
         return False
@@ -264,7 +284,7 @@ def save(store: Store, record: JobRecord) -> bool:
 
 
 def _newest(values: Iterable[bytes]) -> JobRecord | None:
-    """The record of the newest term among siblings; None if none can be decoded."""
+    """Return the sibling record with the newest term, or None if none can be decoded."""
     records = []
     for value in values:
         with contextlib.suppress(msgspec.MsgspecError):
@@ -273,13 +293,13 @@ def _newest(values: Iterable[bytes]) -> JobRecord | None:
 
 
 def read_spec(store: Store, name: str) -> tuple[JobSpec, bytes]:
-    """The specification and the code of a job."""
+    """Return a job's current specification and code."""
     record = read(store, name)
     return read_description(store, name, record.revision if record else "")
 
 
 def read_description(store: Store, name: str, revision: str) -> tuple[JobSpec, bytes]:
-    """The specification and the code in one revision of a job."""
+    """Return the specification and code of one revision of a job."""
     keys = store_keys.spec(name, revision), store_keys.code(name, revision)
     readings = store.multi_get(keys)
     spec, code = (readings[key].value for key in keys)
@@ -289,12 +309,12 @@ def read_description(store: Store, name: str, revision: str) -> tuple[JobSpec, b
 
 
 def read(store: Store, name: str) -> JobRecord | None:
-    """The record of one job; None if there is none."""
+    """Return a job's record, or None if there is no such job."""
     return _newest(store.get(store_keys.status(name)).values)
 
 
 def load(store: Store) -> dict[str, JobRecord]:
-    """All jobs, by name."""
+    """Return the records of all jobs, by name."""
     keys = [key for key in store.list(store_keys.JOBS) if key.endswith(":status")]
     jobs = {}
     for key, reading in store.multi_get(keys).items():
@@ -307,19 +327,21 @@ def load(store: Store) -> dict[str, JobRecord]:
 
 
 def work_folder(run: str) -> str:
-    """The folder in the store for the pairs between the steps of a run."""
+    """Return the folder in the store for the intermediate files between a run's steps."""
     return f"/{RUNS}/{run}"
 
 
 def clean_up(store: Store, run: str) -> None:
-    """Delete the pieces of a run that has ended, unless the cache takes care of them."""
+    """Delete the pieces of an ended run, unless the reuse cache now manages them."""
     if not has_cached(store, run):
         piece_deletion.drop(store, store_keys.pieces(run))
 
 
 def forget_steps(store: Store, run: str) -> None:
-    """Delete the data between the steps. A failed run keeps what is left of it, for
-    `mapreduce replay`."""
+    """Delete a run's intermediate files, their digests and the split points.
+
+    The cleanup after a failed run skips this, because `mapreduce replay` needs the data.
+    """
     store.multi_delete(store.list(store_keys.split_points(run)), durable=False)
     store.multi_delete(store.list(store_keys.step_digests(run)))
     for path in files.paths_under(store, work_folder(run)):
@@ -327,7 +349,7 @@ def forget_steps(store: Store, run: str) -> None:
 
 
 def journal_keys(store: Store, run: str) -> list[str]:
-    """The keys that another master needs to continue a run."""
+    """Return the keys of a run's progress, which a new leader needs to continue the run."""
     kinds = (":journal:", ":begun:", ":result")
     return [
         key for key in store.list(store_keys.run_keys(run)) if any(kind in key for kind in kinds)
@@ -335,7 +357,7 @@ def journal_keys(store: Store, run: str) -> list[str]:
 
 
 def forget_run(store: Store, run: str) -> None:
-    """Delete everything stored about a run, as a newer run of the same job starts."""
+    """Delete a run's intermediate files, splits, journals and logs, as when the job runs again."""
     if run:
         forget_steps(store, run)
         store.multi_delete(store.list(store_keys.run_keys(run)), durable=False)
@@ -350,7 +372,7 @@ def forget_latest_run(store: Store, run: str) -> None:
 
 
 def keys_of(store: Store, name: str) -> list[str]:
-    """The keys of a job, without an application's that begin alike, such as job:report:owner."""
+    """Return a job's keys, without users' keys that share the prefix, such as job:report:owner."""
     return [key for key in store.list(store_keys.of_job(name)) if is_own(key)]
 
 
@@ -373,7 +395,8 @@ def remove(store: Store, record: JobRecord, with_output: bool) -> None:
     has_published = record.state is JobState.SUCCEEDED and not record.has_inline_output
     if with_output and (has_published or has_output(store, record)):
         output = outputs.open_output("store", record.output, store)
-        if (output.summary() or {}).get("job", record.name) == record.name:  # else a later job's
+        # Keep the folder if another job has written it since.
+        if (output.summary() or {}).get("job", record.name) == record.name:
             output.retract()
     with contextlib.suppress(CorruptData):
         sidefiles.remove(store, read_spec(store, record.name)[0])
@@ -382,14 +405,15 @@ def remove(store: Store, record: JobRecord, with_output: bool) -> None:
     status = store_keys.status(record.name)
     store.multi_delete([key for key in keys_of(store, record.name) if key != status])
     store.delete(status)
-    # A server may have stored logs or history meanwhile. What it stores later, it deletes itself.
+    # Delete logs and history that servers stored during the removal. From now on, a server
+    # sees that the record is gone and deletes its own late writes.
     store.multi_delete(store.list(f"{store_keys.past_run(record.name)}{record.name}-"))
     if record.run:
         store.multi_delete(store.list(store_keys.run_keys(record.run)), durable=False)
 
 
 def describe_output(store: Store, path: str) -> dict[str, object]:
-    """The files of a job's output and their sizes."""
+    """Return the paths and sizes of a job's output files."""
 
     def list_once() -> dict[str, int]:
         sizes = outputs.open_output("store", path, store).files()

@@ -1,4 +1,4 @@
-"""What a job needs to come from a backup into a cluster, whose masters may be running."""
+"""Helpers for restoring jobs from a backup into a cluster whose masters may be running."""
 
 from collections.abc import Iterable
 from contextlib import suppress
@@ -16,7 +16,7 @@ from mapreduce.errors import JobError
 
 
 def job_of(key: str) -> str:
-    """The job, or the run, that a key is about; "" for other keys.
+    """Return the name of the job or run that a store key belongs to, or "" for other keys.
 
     >>> job_of("job:wc:history:wc-1a2b:record"), job_of("/out/wc")
     ('wc', '')
@@ -29,8 +29,11 @@ def is_record(key: str) -> bool:
 
 
 def restored_record(values: Iterable[bytes], backed_up_at: float) -> bytes | None:
-    """A job's record, given its siblings; None if they are no records. It has no term, because the
-    masters of the new cluster have their own. A running job has failed: a backup has no pieces."""
+    """Return the job record to restore, given its siblings, or None if none can be decoded.
+
+    The term is reset, because the new cluster's masters count their own terms. A running job is
+    marked as failed, because backups don't include its pieces.
+    """
     found = []
     for value in values:
         with suppress(msgspec.MsgspecError):
@@ -59,14 +62,14 @@ def check_removable(store: Store, names: Iterable[str]) -> None:
 
 
 def remove(master: Connection, names: Iterable[str]) -> None:
-    """Remove the jobs that restored ones replace. A master must do it: it has them in memory."""
+    """Remove jobs before restoring over them, through the master because it caches records."""
     for name in names:
         master.remove_job(name)
 
 
 def announce(master: Connection, names: Iterable[str]) -> None:
-    """Make the leading master read these jobs. One that is down reads them when it starts."""
+    """Make the leader load these restored jobs. A master that is down loads them when it starts."""
     with suppress(Unreachable):
         for name in names:
-            with suppress(JobError):  # it has been removed since
+            with suppress(JobError):  # the job was removed in the meantime
                 master.job_status(name)

@@ -22,13 +22,13 @@ from mapreduce.engine.plan import store_keys
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 
 LIMIT_CHARACTERS = 1 << 20
-"""The limit for one server and run; further lines are dropped."""
+"""The maximum log size per server and run. Further lines are dropped."""
 LINE_CHARACTERS = 300
 REMEMBERED_RUNS = 200
 
 
 class Line(NamedTuple):
-    """One line of a server such as "worker-w1"; `at` is in seconds since 1970."""
+    """One log line from a server such as "worker-w1". `at` is a Unix timestamp."""
 
     at: float
     server: str
@@ -36,7 +36,7 @@ class Line(NamedTuple):
 
 
 class ServerLog:
-    """The lines of one incarnation of a server, by run, until they are stored."""
+    """Buffers one server's log lines, by run, until they are stored."""
 
     def __init__(
         self, server: str, incarnation: str, clock: Callable[[], float] = time.time
@@ -47,7 +47,7 @@ class ServerLog:
         self._sequence = 0
         self._waiting: dict[str, list[str]] = {}
         self._left: OrderedDict[str, int] = OrderedDict()
-        """How many characters a run may still use; the run that was logged last is last."""
+        """How many more characters may be logged for each run, least recently used first."""
 
     def log(self, subjob: str, text: str) -> None:
         """Add a line to the log of the run that `subjob` belongs to."""
@@ -64,7 +64,7 @@ class ServerLog:
         self._remember(run, left)
 
     def take(self, run: str | None = None) -> dict[str, bytes]:
-        """Remove and return the lines to store, by key; those of one run only, if it is named."""
+        """Remove and return the buffered lines by store key, for one run or by default for all."""
         runs = list(self._waiting) if run is None else [run]
         items = {}
         for name in runs:
@@ -75,7 +75,7 @@ class ServerLog:
         return items
 
     def close(self, run: str) -> None:
-        """Drop the waiting lines of a run that has ended, and all further ones."""
+        """Discard the buffered lines of an ended run, and ignore its later lines."""
         self._waiting.pop(run, None)
         self._remember(run, 0)
 
@@ -87,8 +87,7 @@ class ServerLog:
 
 
 def save(store: Store, logs: Mapping[str, bytes]) -> None:
-    """Store logs of servers and attempts. What can't be stored is dropped, so that no run fails for
-    it.
+    """Store server logs and attempt logs. Errors are ignored, so that logging fails no run.
 
     A server that was paused may store logs after the removal of their job. Then it deletes them
     again, because nothing else would.
@@ -102,7 +101,7 @@ def save(store: Store, logs: Mapping[str, bytes]) -> None:
 
 
 def read(store: Store, run: str) -> list[Line]:
-    """The lines of all servers about a run, in order of time."""
+    """Return the log lines of all servers about a run, in time order."""
     lines = []
     prefix = store_keys.server_log(run)
     keys = list(store.list(prefix))
@@ -118,7 +117,7 @@ def read(store: Store, run: str) -> list[Line]:
 
 @functools.lru_cache(1000)
 def step_of(subjob: str) -> str:
-    """The step that a subjob belongs to.
+    """Return the part of a subjob's name that identifies its step.
 
     >>> step_of("wc-1a2b.2.sample")
     '2.sample'
@@ -127,7 +126,7 @@ def step_of(subjob: str) -> str:
 
 
 def name(id: AttemptId | TaskId) -> str:
-    """The name of an attempt or task in the log: with its step, unless that is the first.
+    """Return an attempt's or task's name for the log, with its step unless that is the first.
 
     >>> name(AttemptId(TaskId("wc-1a2b.1", "map", 3), 1)), name(TaskId("wc-1a2b.2", "reduce", 0))
     ('map-00003.1', '2/reduce-00000')
@@ -141,8 +140,9 @@ def in_one_line(error: str) -> str:
 
 
 def error_summary(error: str) -> str:
-    """A traceback in one line: its last line, and the place in the user's code after it. The
-    error of a commit begins with its cause, so all its lines are kept.
+    """Shorten a traceback to one line: the exception and its location in the user's code.
+
+    A commit error has its cause at the beginning, so all its lines are joined instead.
 
     >>> error_summary("the output could not be committed: no space\\nremove it")
     'the output could not be committed: no space; remove it'

@@ -1,13 +1,13 @@
-"""Ends the runs whose result only their program could read, when that program is gone.
+"""Detects abandoned runs: only the submitting program could read their result, and it is gone.
 
-A program that waits for its job asks for it twice a second. If it has lost the cluster, it gives up
-after `PATIENCE_S`. So after a longer silence nobody will read the result.
+A program that waits for its job polls it twice a second, and gives up if the cluster is
+unreachable for `PATIENCE_S`. So after a longer silence nobody will read the result.
 """
 
 from mapreduce.cluster.connection import PATIENCE_S
 
 LIMIT_S = PATIENCE_S + 60.0
-"""With a margin for the program's last try."""
+"""A run is abandoned after this long without a poll. The margin covers the client's last try."""
 REASON = (
     f"no program has waited for its result for {LIMIT_S / 60:g} minutes; a job goes on without its "
     "program if it has an output, or is submitted"
@@ -15,8 +15,10 @@ REASON = (
 
 
 class Silences:
-    """For each such run, how long nobody has waited for it. Only time counts in which this leader
-    could have heard its program."""
+    """Tracks the time since each watched run was last polled by its program.
+
+    Time is counted only while this leader is running and could have received a poll.
+    """
 
     def __init__(self) -> None:
         self._seconds: dict[str, float] = {}
@@ -32,7 +34,7 @@ class Silences:
             self.begin(run)
 
     def add(self, seconds: float) -> list[str]:
-        """Let time pass. Returns the runs that are abandoned now, and forgets them."""
+        """Add elapsed time. Return the runs that are now abandoned, and stop tracking them."""
         silent = {run: before + seconds for run, before in self._seconds.items()}
         self._seconds = {run: total for run, total in silent.items() if total <= LIMIT_S}
         return [run for run in silent if run not in self._seconds]

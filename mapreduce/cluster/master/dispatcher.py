@@ -1,13 +1,13 @@
-"""The driver of the tracker (`mapreduce.engine.runs.tracker`) during one term of the leading
-master.
+"""The core of the leading master, which drives `mapreduce.engine.runs.tracker` for one term.
 
-Requests of users (`client_service`) and reports of workers (`worker_service`) become events here.
-Actions go to the workers' mailboxes, to the journal, and to each run's `RunDriver`. All tables are
-used in gevent's hub only, so there are no locks. Calls to the store run in threads, so the hub
-never blocks.
+Users' requests (`client_service`) and workers' reports (`worker_service`) become events here.
+Actions go to the workers' mailboxes, to the journal, and to each run's `RunDriver`. All state is
+used only in gevent's event loop (the *hub*), so it needs no locks. Calls to the store run in
+threads, so the event loop never blocks.
 
-Threads outlast the term, and the process may be paused before any write. So everything is written
-through a `FencedStore`, except the journal and the log: their keys contain the term.
+Threads can outlive the term, and the process may be paused before any write. So writes go through
+a `FencedStore`, which makes them lose to those of later leaders. The journal and the log don't
+need that, because their keys contain the term.
 """
 
 import contextlib
@@ -64,19 +64,23 @@ TICK_S = 0.2
 PAUSE_S = 0.5
 """A tick that is late by more than this shows that the process was paused."""
 THREADS = 256
-"""They start on demand. A job whose file system hangs holds one; others must not wait for it."""
+"""The maximum number of threads for blocking calls. It is high so that jobs whose file system
+hangs don't hold up other jobs. Threads start on demand."""
 RESTART_S = 1.0
 FORGET_S = 1.0
-"""How often the leader drops what no master needs any more."""
+"""How often the leader deletes the journals and decisions of ended runs."""
 PENDING_DELETIONS_S = 10.0
-"""How often it repeats the deletions of pieces that some replica has missed."""
+"""How often the leader retries the deletions of pieces that a replica has missed."""
 SECOND_LOAD_S = 15.0
-"""By then the store has accepted or refused all jobs that the last leader was storing."""
+"""The delay before a new leader reloads all jobs. By then the store has accepted or refused every
+job that the previous leader was still storing."""
 
 
 class Dispatcher:
-    """Jobs and workers of a cluster during one term of its leader. Call `start` before use; it
-    can't be used after `stop`. Every public method is called in the hub."""
+    """Manages a cluster's jobs and workers during one leader term.
+
+    It is usable between `start` and `stop`. Call its public methods only in gevent's event loop.
+    """
 
     def __init__(
         self,
@@ -111,24 +115,24 @@ class Dispatcher:
         self.reserved: set[str] = set()
         """Names of jobs that are being created, looked up or removed."""
         self._drivers: dict[str, RunDriver] = {}
-        """By run, for the runs that the tracker has."""
+        """The driver of each run in the tracker, by run id."""
         self.notes: dict[str, tuple[AttemptProgress, ...]] = {}
         """The progress of each worker's running attempts, from its last report."""
         self.knows_all_jobs = False
-        """True once `records` has all jobs, also those that the last leader has stored late."""
+        """True once `records` has all jobs, including any that the previous leader stored late."""
         self._unsettled: set[str] = set()
-        """Runs whose decisions may be needed: the store does not say yet how they have ended."""
+        """Runs whose Raft decisions must be kept, because their final record is not stored yet."""
         self._unneeded: list[str] = []
-        """Keys that are deleted soon."""
+        """Store keys of ended runs, which `_forget` deletes in its next round."""
         self._handled_at = time.monotonic()
-        """When the scheduler handled its last event; there is one every tick at least."""
+        """When the last event was handled. A gap well over `TICK_S` reveals a paused process."""
         self.run_ended = Signal()
-        """Set for a moment when a run ends."""
+        """Wakes all waiting calls whenever a run ends."""
         self._saving = Semaphore()
         """Held while a record is saved, so that the newest is saved last."""
         self.mailboxes: dict[str, Mailbox] = {}
         self.libraries_differ = False
-        """True if the workers have not all installed the same."""
+        """True if the workers don't all have the same libraries installed."""
         self._work = Group()
         self._is_stopped = False
 
@@ -165,7 +169,7 @@ class Dispatcher:
             self.spawn(_restarting, loop)
 
     def _finish_replacement(self, record: JobRecord) -> None:
-        """Delete what is left of a replaced job, as the last leader may have died before that."""
+        """Delete the remains of a replaced job, in case the previous leader died first."""
         with self.reserving(record.name):
             self.threads.call(replacement.finish, self.store, record)
 
@@ -215,7 +219,7 @@ class Dispatcher:
         self.handle(RunEvent(run, first))
 
     def settle(self, run: Run, unneeded: list[str]) -> None:
-        """The run's final record is stored: its decisions and the `unneeded` keys can go."""
+        """Schedule the deletion of a run's decisions and `unneeded` keys once its end is stored."""
         self._unneeded += unneeded
         self._unsettled.discard(run.id)
 
@@ -245,8 +249,10 @@ class Dispatcher:
             self.reserved.discard(name)
 
     def find(self, name: str) -> None:
-        """Take over a job that the last leader stored and acknowledged only after this one had
-        loaded all jobs."""
+        """Load a job that is not in `records` from the store, and take it over if it is running.
+
+        The previous leader may have stored the job after this leader loaded all jobs.
+        """
         if name in self.records or name in self.reserved:
             return
         with self.reserving(name):
@@ -259,15 +265,14 @@ class Dispatcher:
                 self.records[name] = record
 
     def _forget(self) -> None:
-        """Drop the journals of runs that have ended, and the decisions about them, also those of
-        earlier leaders."""
+        """Periodically delete the journals and decisions of ended runs, and unused secrets."""
         while True:
             gevent.sleep(FORGET_S)
             self._drivers = {run.id: self._drivers[run.id] for run in self.tracker.runs()}
             keys = self._unneeded
             self._unneeded = []
             if keys:
-                with contextlib.suppress(DynamoError):  # they go with the job
+                with contextlib.suppress(DynamoError):  # removing the job deletes them anyway
                     self.threads.call(self.store.multi_delete, keys, durable=False)
             if self.knows_all_jobs:
                 self.decisions.forget(lambda run: run not in self._unsettled)
@@ -276,11 +281,11 @@ class Dispatcher:
     def _repeat_deletions(self) -> None:
         while True:
             gevent.sleep(PENDING_DELETIONS_S)
-            with contextlib.suppress(DynamoError):  # they stay pending
+            with contextlib.suppress(DynamoError):  # the next round retries the deletions
                 self.threads.call(piece_deletion.repeat_pending, self.store)
 
     def _load_again(self) -> None:
-        """Find jobs that were stored late even if no user asks for them."""
+        """Reload all jobs after a delay, to find any that the previous leader stored late."""
         while not self.knows_all_jobs:
             gevent.sleep(SECOND_LOAD_S)
             with contextlib.suppress(DynamoError):
@@ -344,7 +349,7 @@ class Dispatcher:
             case tracker.SendUpdate(worker, update):
                 self.mailbox(worker).update_reduce(update)
             case tracker.Ask(run) if self.tracker.is_loading(run):
-                self._answer(action)  # here, so that `_take_over` gets its errors
+                self._answer(action)  # not spawned, so that errors propagate to `_take_over`
             case tracker.Ask():
                 self.spawn(self._answer, action)
             case tracker.RunEnded(run):
@@ -356,6 +361,7 @@ class Dispatcher:
                 self.journal.append(action)
 
     def assign(self, assignment: tracker.Assign) -> None:
+        """Queue a task for its worker, with the job's environment variables filled in."""
         worker, subjob, task = assignment
         if self.libraries_differ:
             subjob = msgspec.structs.replace(subjob, compares_libraries=True)
@@ -380,7 +386,7 @@ class Dispatcher:
 
 
 def _restarting(loop: Callable[[], None]) -> None:
-    """Run a loop that all jobs need. An error that one job causes must not end it."""
+    """Run a background loop, and restart it after errors so that one job can't break it for all."""
     while True:
         try:
             return loop()

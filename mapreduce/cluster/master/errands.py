@@ -1,8 +1,10 @@
-"""Errands: tasks that a run needs besides those of its steps. They take the fingerprints of its
-code, or write parts of its output again. A master neither loads code nor converts data.
+"""Runs auxiliary tasks (*errands*): tasks that a run needs in addition to those of its steps.
 
-The scheduler gets them as a job that no lifecycle knows. Nothing of it is stored: a new leader asks
-again, and the sweep after the run deletes what earlier attempts have written.
+They fingerprint the job's code, or rewrite output parts. Workers do this work because a master
+neither loads user code nor converts data.
+
+The scheduler gets them as a job that belongs to no lifecycle. Their progress is not stored: a new
+leader runs them again, and the run's cleanup deletes what earlier attempts wrote.
 """
 
 import itertools
@@ -25,7 +27,7 @@ POLL_S = 0.2
 
 
 class Leader(Protocol):
-    """See `mapreduce.cluster.master.dispatcher`."""
+    """The part of `Dispatcher` that auxiliary tasks need."""
 
     term: int
     scheduler: Scheduler
@@ -40,13 +42,13 @@ class _Errand:
     subjob: SubjobSpec
     tasks: Sequence[Task]
     results: dict[int, FullResult] = field(default_factory=dict)
-    """By the index of the task."""
+    """The results so far, by task index."""
     error: str = ""
     ended: Event = field(default_factory=Event)
 
 
 class Errands:
-    """Used in the hub."""
+    """Runs auxiliary tasks on workers and collects their results. Not thread-safe."""
 
     def __init__(self, leader: Leader) -> None:
         self._leader = leader
@@ -54,7 +56,7 @@ class Errands:
         self._numbers = itertools.count(1)
 
     def new_name(self, run: str) -> str:
-        """A name for the subjob of an errand."""
+        """Return a unique subjob name for a group of a run's auxiliary tasks."""
         return store_keys.errand(run, self._leader.term, next(self._numbers))
 
     def run(
@@ -66,8 +68,10 @@ class Errands:
         max_attempts: int = 2,
         person: str = "",
     ) -> list[FullResult]:
-        """Wait for the results of one or more tasks. There are none if it `gives_up` first. Raises
-        `JobError` if a task fails."""
+        """Run tasks on workers, wait for them, and return their results in order.
+
+        Returns [] if `gives_up()` becomes true first. Raises `JobError` if a task fails.
+        """
         leader = self._leader
         name = subjob.name
         anywhere = ((),) * len(tasks)
@@ -85,7 +89,7 @@ class Errands:
         return [errand.results[index] for index in range(len(tasks))] if is_done else []
 
     def observe(self, actions: list[events.Action]) -> None:
-        """Carry out what the scheduler has decided about these tasks."""
+        """Carry out the scheduler's actions that concern auxiliary tasks."""
         running = self._running
         for action in actions if running else ():
             match action:

@@ -1,5 +1,4 @@
-"""Follows the election: creates a `Term` when this master becomes leader, and discards it when the
-term ends."""
+"""Starts the leader's services when this master is elected, and stops them when its term ends."""
 
 import sys
 import time
@@ -24,12 +23,12 @@ from mapreduce.features.reuse.cluster.entries import Limits
 
 RETRY_S = 0.5
 HANDOVER_S = 3.0
-"""For how long one try to hand over may turn calls away. Clients look for a leader for 10 s."""
+"""How long a leader may refuse calls during a handover. Clients look for a leader for 10 s."""
 POLL_S = 0.05
 
 
 class Term(NamedTuple):
-    """One term of this master: its dispatcher, and the calls that reach it."""
+    """The dispatcher and the call handlers of one term in which this master leads."""
 
     dispatcher: Dispatcher
     requests: ClientService
@@ -37,9 +36,9 @@ class Term(NamedTuple):
 
 
 class Leadership:
-    """Has the current term while the master `name` leads.
+    """Follows the election for the master `name`, and holds the current `Term` while it leads.
 
-    `masters` are all masters of `cluster`. Call `start` before use. Used in the hub only.
+    `masters` are all masters of `cluster`. Call `start` before use. Not thread-safe.
     """
 
     def __init__(
@@ -63,11 +62,11 @@ class Leadership:
         self._cache_limits = cache_limits
         self._term: Term | None = None
         self._failing_since = 0.0
-        """Since when it can't begin its term because the store does not answer; 0.0 if it can."""
+        """When this master first failed to start as leader, as in a store outage; otherwise 0.0."""
         self._start_trouble = ""
-        """Why it can't begin the term for which it is elected."""
+        """Why this master can't start as leader although it is elected, or ""."""
         self._calls = 0
-        """The calls of users that are in progress."""
+        """The number of user calls in progress."""
         self._is_handing_over = False
         self._changed = Event()
         self._wake = gevent.get_hub().loop.async_()
@@ -75,8 +74,10 @@ class Leadership:
         self._follower: gevent.Greenlet | None = None
 
     def start(self, on_failure: Callable[[], None] = lambda: None) -> None:
-        """Join the election. Raises `NodeFailed` if that is not possible. `on_failure` is called
-        when there is a `failure`."""
+        """Join the election, or raise `NodeFailed`.
+
+        `on_failure` is called if the election later reports a fatal error (see `failure`).
+        """
         self._wake.start(self._changed.set)
         members = {master.name: master.election for master in self._masters.values()}
         me = self._masters[self._name]
@@ -113,8 +114,10 @@ class Leadership:
 
     @contextmanager
     def serving(self) -> Iterator[Term]:
-        """The current term, for one call of a user. Raises `NotLeader` like `term`, and during
-        `hand_over`."""
+        """Yield the current term, and count the block as a user call in progress.
+
+        Raises `NotLeader` if this master does not lead, or is handing over.
+        """
         term = self.term
         if self._is_handing_over:
             raise NotLeader(self._name)
@@ -138,27 +141,30 @@ class Leadership:
         self._is_handing_over = True
         try:
             while self._term and time.monotonic() < deadline:
-                if self._is_quiet(self._term):  # no effect while the successor lacks an entry
+                # Repeat, because resigning has no effect while the successor's Raft log is behind.
+                if self._is_quiet(self._term):
                     self._election.resign(self._masters[successor].election)
                 gevent.sleep(POLL_S)
         finally:
             self._is_handing_over = False
 
     def _is_quiet(self, term: Term) -> bool:
-        """False also while the final record of a run is not stored: its client may know that it has
-        ended, and the next leader would call it running for a moment."""
+        """Return whether no call is in progress and every ended run has stored its final record.
+
+        Without that record, the next leader would briefly report a job as running although its
+        client has already seen it end.
+        """
         runs = term.dispatcher.tracker.runs()
         return not self._calls and not any(run.end and not run.is_closed for run in runs)
 
     @property
     def is_behind(self) -> bool:
-        """See `Election.is_behind`."""
+        """True if this master lacks entries of the leader's Raft log."""
         return self._election is None or self._election.is_behind
 
     @property
     def leader_info(self) -> LeaderInfo:
-        """Which master leads, as far as this one knows. `term` is 0 unless it leads itself and is
-        ready for calls."""
+        """The leader as known here. `term` is 0 unless this master leads and is ready for calls."""
         if self._election is None or self._election.was_paused:
             return LeaderInfo()
         info = self._election.leader_info
@@ -171,7 +177,7 @@ class Leadership:
 
     @property
     def failure(self) -> str:
-        """See `Election.failure`."""
+        """The fatal election error for which this master must stop, or ""."""
         return self._election.failure if self._election else ""
 
     @property
@@ -180,7 +186,7 @@ class Leadership:
 
     @property
     def unheard(self) -> list[str] | None:
-        """See `Election.unheard`."""
+        """The masters whose election messages don't arrive here, or None if not known yet."""
         return self._election.unheard if self._election else None
 
     @property

@@ -1,4 +1,4 @@
-"""The record of a running job, with the present progress of its run."""
+"""Adds a run's current progress to its job's record."""
 
 from collections.abc import Callable, Iterable
 from typing import Any
@@ -23,11 +23,11 @@ from mapreduce.features.report.record import (
 from mapreduce.features.report.reporter import summarise
 
 SENDABLE = range(-(2**63), 2**64)
-"""The integers of msgpack. One other in a record would fail every list of jobs."""
+"""The integers that msgpack can encode. A counter outside this range would break job listings."""
 
 
 def summed(run: Run) -> dict[str, Any]:
-    """The fields that depend on all results. With 100,000 tasks this takes 20 ms."""
+    """Return the record fields that aggregate all task results. 100,000 tasks take 20 ms."""
     written = run.last.parts() if run.last.is_scheduled else []
     parts = run.published(written)
     names = run.output_names() if run.end == End(JobState.SUCCEEDED) else []
@@ -56,7 +56,7 @@ def refreshed(
     tasks: Iterable[TaskRecord] = (),
     sums: Callable[[Run], dict[str, Any]] = summed,
 ) -> JobRecord:
-    """`record` with the present progress of its run, and its running `tasks`."""
+    """Return `record` updated with its run's current progress and running `tasks`."""
     record = msgspec.structs.replace(
         record,
         **sums(run),
@@ -88,7 +88,7 @@ def _step(status: JobStatus) -> StepRecord:
 def running_tasks(
     run: Run, scheduler: Scheduler, progress: Iterable[AttemptProgress]
 ) -> list[TaskRecord]:
-    """The oldest running attempts of a run."""
+    """Return a run's longest-running attempts, up to `TASKS_LIMIT`."""
     reported = {one.attempt: one for one in progress}
     current = next(iter(run.unfinished()), None)
     tasks = []

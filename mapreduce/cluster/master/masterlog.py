@@ -1,7 +1,7 @@
 """The leading master's part of the server log (`serverlog`): what it does for each run.
 
-The lines follow from the scheduler's events and actions. They are stored during the run, so those
-of a master that is killed are there too.
+The lines are derived from the scheduler's events and actions. They are stored during the run, so
+that they survive if the master is killed.
 """
 
 import gevent
@@ -19,7 +19,7 @@ SAVE_S = 1.0
 
 
 class MasterLog:
-    """The log of one term of a master. Every method is called in the hub."""
+    """The log of one term of a master. Not thread-safe."""
 
     def __init__(
         self, master: str, term: int, scheduler: Scheduler, store: Store, threads: Threads
@@ -30,7 +30,7 @@ class MasterLog:
         self._threads = threads
         self._log = ServerLog(f"master-{master}", f"{term:010d}")
         self._subjobs: set[str] = set()
-        """Those that the scheduler runs, and that have not ended."""
+        """The names of the running subjobs. Events of other subjobs are not logged."""
         self._workers: set[str] = set()
 
     def observe(self, event: events.Event, actions: list[events.Action]) -> None:
@@ -48,7 +48,7 @@ class MasterLog:
             self._subjobs.discard(message.job)
 
     def ended(self, subjob: str, state: JobState, error: str) -> None:
-        """Log how a run has ended; `subjob` is its last one."""
+        """Log how a run has ended. `subjob` is the name of the run's last subjob."""
         self._subjobs.discard(subjob)
         reason = f": {error_summary(error)}" if error else ""
         self._log.log(subjob, f"run {state.value}{reason}")
@@ -78,8 +78,8 @@ class MasterLog:
 
 
 def _line(message: events.Event | events.Action, term: int) -> tuple[str, str] | None:
-    """The subjob that a message is about, and the text of its line; None if it is not logged."""
-    match message:  # those that every task has come first
+    """Return the subjob and the log line for a scheduler message, or None if it is not logged."""
+    match message:  # the most frequent messages come first, for speed
         case events.AttemptSucceeded():
             return None
         case events.RunAttempt(attempt=attempt, worker=worker, locality=locality, backup=backup):

@@ -1,5 +1,4 @@
-"""The metrics of a master for Prometheus. Only the leader has jobs, tasks and workers; the others
-tell of the election."""
+"""A master's Prometheus metrics. Standbys report only their election state."""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -31,7 +30,7 @@ def figures(name: str, leadership: Leadership) -> Figures:
 
 
 def _tasks(dispatcher: Dispatcher) -> Counter[tuple[str, str]]:
-    """The tasks of all running jobs by stage and state."""
+    """Count the tasks of all running jobs by stage and state."""
     tasks: Counter[tuple[str, str]] = Counter()
     for subjob in (subjob for run in dispatcher.tracker.runs() for subjob in run.running()):
         status = subjob.status()

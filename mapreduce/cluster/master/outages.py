@@ -1,5 +1,7 @@
-"""Which errors a master waits out, and how. Any other error would come again however often the
-call is repeated, so it fails the one job that it concerns."""
+"""Recognizes temporary outages of the store, and retries calls during them.
+
+Any other error would recur on every retry, so it fails only the job that it concerns.
+"""
 
 from collections.abc import Callable
 from typing import TypeVar
@@ -18,8 +20,10 @@ def retry(
     pause_s: float,
     sleep: Callable[[float], object] = gevent.sleep,
 ) -> T:
-    """Repeat `call` until it returns, or raises an error that `should_retry` rejects. Outside the
-    hub, `sleep` must be `time.sleep`."""
+    """Repeat `call` until it returns, or raises an error that `should_retry` rejects.
+
+    In a thread outside gevent's event loop, pass `sleep=time.sleep`.
+    """
     while True:
         try:
             return call()
@@ -30,7 +34,7 @@ def retry(
 
 
 def is_outage(error: BaseException | None) -> bool:
-    """True if the same call can succeed later: nodes are down, slow or out of space.
+    """Return whether an error is temporary, because nodes are down, slow or out of space.
 
     >>> from dynamo.errors import TooLarge, Unreachable
     >>> is_outage(Unreachable("no node answers")), is_outage(TooLarge("value", 9, 8))
@@ -38,7 +42,7 @@ def is_outage(error: BaseException | None) -> bool:
     """
     if isinstance(error, BatchFailed):
         return all(map(is_outage, error.failed.values()))
-    if isinstance(error, JobError | JobFailed):  # these may only put an error in the user's terms
+    if isinstance(error, JobError | JobFailed):  # these may just wrap a store error for the user
         return is_outage(error.__cause__)
     is_final = isinstance(error, RequestError | CorruptData | TermOver)
     return isinstance(error, DynamoError) and not is_final

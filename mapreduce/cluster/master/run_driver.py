@@ -1,7 +1,7 @@
 """Carries out the requests of one run (`mapreduce.engine.runs.requests`) for the leading master.
 
-Each request is made in a greenlet of its own in the hub. Calls to the store run in threads. All
-requests can be repeated, as a new leader does that too. So they wait out an outage of the store.
+Each request runs in its own greenlet, and its calls to the store run in threads. All requests are
+idempotent, because a new leader repeats them. So they can also be retried during a store outage.
 """
 
 import time
@@ -44,20 +44,21 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 FINGERPRINTS_WAIT_S = 60.0
-"""How long a dry run, or one that has failed and wants to keep its work, waits for a worker."""
+"""How long a dry run, or a failed run that saves its work, waits for the code's fingerprints."""
 OUTAGE_S = 3600.0
 """How long a request waits for the store. There is a limit because a dynamo:// URL may name a store
 that is gone for good."""
 RETRY_S = 1.0
 
 _OPTIONAL = (UseCache, requests.Delete, requests.DeletePieces, requests.SweepAgain)
-"""A run goes on without these, so they wait for no outage."""
+"""Requests that are not retried during an outage, because a run can continue without them."""
 _ENDING = (requests.Retract, requests.SaveHistory, requests.Sweep, requests.SaveEnd)
-"""Only these wait in a run that ends: else half an output or a running job would stay behind."""
+"""The only requests that are retried during an outage once a run is ending. Skipping them would
+leave a partial output behind, or a job that is recorded as running."""
 
 
 class Leader(Protocol):
-    """What all runs of a term share: see `mapreduce.cluster.master.dispatcher`."""
+    """The part of `Dispatcher` that a `RunDriver` needs."""
 
     store: Store
     term: int
@@ -79,7 +80,7 @@ class Leader(Protocol):
 
 
 class RunDriver:
-    """The I/O of one run. Until the run is closed, the job's record is that of this run."""
+    """Performs the I/O of one run, and updates the job's record until the run is closed."""
 
     def __init__(self, leader: Leader, run: Run, *, is_dry: bool = False) -> None:
         self._is_dry = is_dry
@@ -89,9 +90,10 @@ class RunDriver:
         self._cache = StoreCache(leader.store, run, leader.cache_keeper.limits)
         self._key_writer: KeyWriter | None = None
         self._history: dict[str, bytes] = {}
-        """What is stored when the run has ended, by key."""
+        """The history entries and last log lines to store when the run has ended, by key."""
 
     def perform(self, request: Request[T]) -> T:
+        """Carry out a request and return its result, retrying during a store outage."""
         deadline = time.monotonic() + OUTAGE_S
         reason = ""
 
@@ -109,8 +111,10 @@ class RunDriver:
                 self._run.commit_waits_for = ""
 
     def _waits(self, request: Request[Any], deadline: float) -> bool:
-        """True if a request is made again after an outage. A user waits for a dry run, and all jobs
-        wait for a takeover."""
+        """Return whether to retry a request that failed because of a store outage.
+
+        Dry runs and takeovers don't retry, because a user or all other jobs are waiting for them.
+        """
         run = self._run
         if self._is_dry or self._leader.tracker.is_loading(run) or time.monotonic() >= deadline:
             return False
@@ -168,18 +172,22 @@ class RunDriver:
 
     @property
     def _allows_inline(self) -> bool:
-        """A job that is started again has no program that waits for it."""
+        """True if the output may go directly to a waiting program. A restarted job has none."""
         return self._record.is_attached and inline_output.is_allowed(self._run.spec)
 
     def _is_inline(self, parts: Sequence[Part]) -> bool:
-        """All leaders have the same winners, and so get the same answer."""
+        """Return whether the output goes directly to the waiting program instead of a folder.
+
+        Every leader reaches the same answer, because all have the same winning attempts.
+        """
         return self._allows_inline and inline_output.fits(parts)
 
     def _decide(self, subjob: Subjob, proposal: requests.Decision) -> requests.Decision:
-        """A folder that might not have been needed is checked now, before any leader can publish
-        there."""
+        """Propose how a subjob ends, and return the masters' decision."""
         is_output = subjob is self._run.last and isinstance(proposal, requests.Commit)
         if is_output and self._allows_inline and not inline_output.fits(self._run.output_parts()):
+            # The folder check was skipped at submission, in the hope of an inline output. Do it
+            # before the decision, after which any leader may publish there.
             self._call(runs.check_output)
         return self._leader.decisions.decide(subjob.name, proposal)
 
@@ -217,7 +225,7 @@ class RunDriver:
         return self._clean_up(request)
 
     def _gives_up(self) -> Callable[[], bool]:
-        """When to stop waiting for a worker that takes fingerprints."""
+        """Return a predicate that says when to stop waiting for a fingerprint task."""
         if self._run.ending or self._is_dry:
             deadline = time.monotonic() + FINGERPRINTS_WAIT_S
             return lambda: time.monotonic() > deadline
@@ -260,7 +268,7 @@ class RunDriver:
             leader.threads.call(leader.store.multi_delete, self._history)
 
     def ended(self) -> None:
-        """Give the job its final record, as the run has ended."""
+        """Build the job's final record and history entries in memory, once the run has ended."""
         run = self._run
         master_log = self._leader.master_log
         assert run.end
@@ -288,7 +296,7 @@ class RunDriver:
         return self._leader.records[self._name]
 
     def _note_tasks(self, subjob: Subjob) -> list[PastTask]:
-        """The tasks of a subjob that runs no further. The job's record gets the slowest."""
+        """Return an ended subjob's tasks, and add the slowest of them to the job's record."""
         tasks = history.of_subjob(subjob.name, self._run.id, subjob.tasks())
         self._leader.records[self._name] = history.with_slowest(self._record, tasks)
         return tasks

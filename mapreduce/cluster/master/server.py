@@ -44,7 +44,7 @@ from mapreduce.features.reuse.cluster.entries import Limits
 log = logging.getLogger("mapreduce.master")
 
 CALL_LIMIT_BYTES = 32 << 20
-"""The largest calls are workers' reports (`messages.OUTCOME_BYTES`). Code has at most 8 MiB."""
+"""The maximum size of a call. The largest are workers' reports; job code has at most 8 MiB."""
 
 Call = Callable[..., Any]
 
@@ -60,8 +60,11 @@ FORWARDED = frozenset(["leader", *" ".join(CALLS_OF_USERS.values()).split()])
 
 
 def _call(role: Role) -> Callable[[Call], Call]:
-    """A call for those who have `role`. One with wrong arguments is rejected, with an error that
-    shows the right ones. A job's specification is a dict in a call."""
+    """Return a decorator that checks a zerorpc call's argument types and the caller's `role`.
+
+    The error for wrong arguments shows the correct signature. A `JobSpec` argument arrives as a
+    dict and is converted.
+    """
 
     def checked(method: Call) -> Call:
         _, *takes = inspect.signature(method).parameters.values()
@@ -87,10 +90,9 @@ def _call(role: Role) -> Callable[[Call], Call]:
 class MasterService:
     """The master's calls. zerorpc publishes every public attribute of this object.
 
-    All except those for servers are plain calls for any zerorpc client in any language. Those of
-    users are answered by the `ClientService` of the current term; the dicts that they return have
-    the fields of its results. A call that fails returns an error with the reason, and has changed
-    nothing.
+    Except for the calls between servers, any zerorpc client in any language can use them. Users'
+    calls are answered by the current term's `ClientService`, whose results are converted to plain
+    dicts. A call that fails returns an error with the reason, and has changed nothing.
     """
 
     def __init__(self, name: str, leadership: Leadership, description: Description | None) -> None:
@@ -103,7 +105,7 @@ class MasterService:
                 setattr(self, method, self._of_term(_call(role)(getattr(ClientService, method))))
 
     def _of_term(self, method: Call) -> Call:
-        """A call of a method of the current term's `ClientService`."""
+        """Wrap a `ClientService` method so that it runs on the current term's service."""
 
         @functools.wraps(method)
         def call(*args: Any) -> Any:
@@ -114,12 +116,19 @@ class MasterService:
 
     @_call(Role.READER)
     def leader(self) -> dict[str, Any]:
-        """Which master leads. "master" is this master's name, "leads" whether it leads itself,
-        "term" its term, "leader" the name of the leading master or "", and "trouble" why this one
-        can't lead or vote, or "". "election" is its address for the election, and "unheard" names
-        the masters whose messages don't arrive there, or is None if that is not known yet.
-        "is_behind" says that it lacks entries of the leader's log.
-        "version" and "protocols" are those of its release. Standbys answer this call too."""
+        """Return this master's view of the election. Standbys answer this call too.
+
+        The result has these keys:
+
+        - "master": this master's name.
+        - "leads", "term": whether this master leads, and if so in which term.
+        - "leader": the leader's name, or "".
+        - "trouble": why this master can't lead or vote, or "".
+        - "election": this master's address for election messages.
+        - "unheard": the masters whose messages don't arrive there, or None if not known yet.
+        - "is_behind": whether this master lacks entries of the leader's log.
+        - "version", "protocols": this master's release and protocol numbers.
+        """
         term, leader = self._leadership.leader_info
         return {
             "master": self._name,
@@ -136,14 +145,18 @@ class MasterService:
 
     @_call(Role.ADMIN)
     def hand_over(self, successor: str) -> None:
-        """For `mapreduce restart`: try for a few seconds to make the master `successor` the leader.
-        The call `leader` shows the result."""
+        """Try for a few seconds to make `successor` the leader, for `mapreduce restart`.
+
+        The call `leader` shows whether it worked.
+        """
         self._leadership.hand_over(successor)
 
     @_call(Role.READER)
     def forward(self, method: str, args: list[Any], timeout_s: float) -> dict[str, Any]:
-        """For clients that can't reach the leading master: a standby makes their call there. See
-        `forwarding.forward` for the result."""
+        """Forward a call to the leader, for a client that can reach only this standby.
+
+        See `forwarding.forward` for the result.
+        """
         try:
             _ = self._leadership.term
         except NotLeader as error:
@@ -154,7 +167,7 @@ class MasterService:
 
     @_call(Role.SERVER)
     def call_for(self, name: str, role: str, method: str, args: list[Any]) -> Any:
-        """For standbys: a call of the person `name`, whose key the standby has checked."""
+        """Run a forwarded call as the user `name`, whom the forwarding standby authenticated."""
         caller.set(Caller(name, Role(role)))
         return self._forwarded(method)(*args)
 
@@ -166,20 +179,19 @@ class MasterService:
 
     @_call(Role.SERVER)
     def describe(self) -> dict[str, Any]:
-        """For workers that join; see `mapreduce.cluster.description`. Standbys answer it too."""
+        """Return the cluster settings for a joining worker. Standbys answer this call too."""
         if self._description is None:
             raise RequestError(f"workers can't join master {self._name}: it has no cluster.ini")
         return msgspec.structs.asdict(self._description)
 
     @_call(Role.SERVER)
     def report(self, report: bytes) -> bytes:
-        """For workers only: takes a report and returns its reply; see
-        `mapreduce.cluster.messages`."""
+        """Handle a worker's report and return the reply (see `mapreduce.cluster.messages`)."""
         return self._reply(report)
 
     @_call(Role.SERVER)
     def relay(self, report: bytes) -> bytes:
-        """For workers that can't reach the leading master: a standby forwards their report."""
+        """Handle a worker's report, forwarding it to the leader if this master is a standby."""
         try:
             return self._reply(report)
         except NotLeader as error:
@@ -194,7 +206,7 @@ class MasterService:
 
 
 def _with_spec(method: Call, service: ClientService, fields: dict[str, Any], code: bytes) -> Any:
-    """Call a method that creates a job. The reply and the log get the warnings about `fields`."""
+    """Call a method with `fields` converted to a `JobSpec`, and warn of unknown fields."""
     spec, warnings = plain_spec.read(fields, caller.get().name)
     login.set(plain_spec.login(fields))
     record = msgspec.to_builtins(method(service, spec, code))

@@ -1,8 +1,8 @@
 """Lets the runs that update one table commit one after the other.
 
-A run has its turn from before its commit is decided until its final record is stored. So nothing
-more needs to be stored: for a new leader, a run that is still open and whose commit is decided has
-the turn. Used in the hub.
+A run holds the table's *turn*, a lock, from before its commit is decided until its final record is
+stored. The turn itself need not be stored, because a new leader can infer it: a run holds the turn
+if its commit is decided and its record still says that it is running.
 """
 
 import gevent
@@ -13,22 +13,22 @@ POLL_S = 0.02
 
 
 class TableTurns:
-    """The turns of one term."""
+    """Tracks which run may commit to each table, during one term. Not thread-safe."""
 
     def __init__(self) -> None:
         self._holders: list[Run] = []
         self._is_open = False
 
     def resume(self, run: Run) -> None:
-        """An earlier leader has given the run its turn."""
+        """Record that the run already holds its table's turn, from an earlier leader."""
         self._holders.append(run)
 
     def open(self) -> None:
-        """All runs of earlier leaders are known. Until now no new turn was given."""
+        """Start granting turns. Call this once all runs of earlier leaders have been resumed."""
         self._is_open = True
 
     def take(self, run: Run) -> None:
-        """Return when it is the run's turn."""
+        """Wait until no other run is committing to the run's table, then take the turn."""
         while (holder := self._holder(run)) or not self._is_open:
             run.commit_waits_for = (
                 f"job {holder.spec.name}, which updates the table" if holder else ""

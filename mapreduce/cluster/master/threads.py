@@ -1,4 +1,4 @@
-"""Runs blocking calls in threads, so that the hub never blocks."""
+"""Runs blocking calls in threads, so that gevent's event loop never blocks."""
 
 from collections.abc import Callable
 from typing import Any, ParamSpec, TypeVar
@@ -14,17 +14,18 @@ POLL_S = 0.05
 
 
 class Threads:
-    """A few threads for calls to the store, until `close`."""
+    """A thread pool through which greenlets make blocking calls, such as calls to the store."""
 
     def __init__(self, count: int) -> None:
         self._pool = ThreadPool(count)
         self._calls = 0
-        """How many have not ended."""
+        """The number of calls in progress."""
         self._is_closed = False
 
     def call(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Call `function` in a thread and return its result; other greenlets run meanwhile."""
-        pool = get_hub().threadpool if self._is_closed else self._pool  # the hub's, for late calls
+        # Calls that arrive after `close` use gevent's default pool.
+        pool = get_hub().threadpool if self._is_closed else self._pool
         self._calls += 1
         try:
             result, error = pool.apply(_caught, (function, *args), kwargs)
@@ -46,7 +47,7 @@ class Threads:
 
 
 def in_own_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Like `Threads.call`, for a call that may take minutes: no other call has to wait for it."""
+    """Run a call that may take minutes in a new thread, so that it occupies no shared pool."""
     threads = Threads(1)
     try:
         return threads.call(function, *args, **kwargs)
@@ -55,7 +56,7 @@ def in_own_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -
 
 
 def _caught(call: Callable[..., Any], *args: Any, **kwargs: Any) -> tuple[Any, Exception | None]:
-    """The result, or the error as a value: gevent prints exceptions that are raised in a thread."""
+    """Return (result, error) instead of raising, because gevent prints exceptions in threads."""
     try:
         return call(*args, **kwargs), None
     except Exception as error:

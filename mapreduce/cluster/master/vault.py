@@ -1,4 +1,4 @@
-"""Keeps the values of jobs' environment variables from other users.
+"""Hides the values of a job's environment variables from other users.
 
 Everyone can read the store, so the values are only in the masters' replicated state:
 
@@ -7,7 +7,7 @@ Everyone can read the store, so the values are only in the masters' replicated s
 
 In the master and in the store, a job's specification has tokens in place of values. They are
 replaced when a task is sent to a worker. A token is an HMAC of owner, name and value: equal values
-of one person have equal tokens, and nobody can test a guess against another's. The fingerprints
+of one user have equal tokens, and nobody can test a guess at another user's value. The fingerprints
 of code are stored as tokens too, because the code may have read a value while it was loaded.
 """
 
@@ -33,23 +33,26 @@ _TOKEN = "hidden-by-the-master:"
 
 
 class Vault:
-    """The values, for the leader of one term. Used in the hub."""
+    """Stores and looks up jobs' environment variables in the Raft state. Not thread-safe."""
 
     def __init__(self, decisions: Decisions) -> None:
         self._decisions = decisions
         self._arriving: Counter[str] = Counter()
-        """The jobs that calls are creating now. None of their values is forgotten."""
+        """The names of the jobs being created right now, whose values must not be dropped."""
         self._forgetting = Semaphore()
 
     @contextlib.contextmanager
     def sealed(self, spec: JobSpec, *, replaces: bool = True) -> Iterator[JobSpec]:
-        """The job with tokens, for a block that stores it. If that succeeds, the values of a job
-        that it has replaced are dropped. A token of that job keeps its value. With
-        `replaces` False no job is stored, and nothing is dropped."""
+        """Save the job's environment values, and yield its spec with tokens in their place.
+
+        The block is expected to store the job. If it succeeds, the values of a replaced job of
+        the same name are dropped, except those whose tokens the new job still uses. Pass
+        `replaces=False` if the block stores no job, so that nothing is dropped.
+        """
         variables.check(spec.env)
         self._arriving[spec.name] += 1
         try:
-            with self._forgetting:  # what is being forgotten may be stored again now
+            with self._forgetting:  # a drop in progress could delete a value that is saved here
                 tokens = {name: self._stored(spec, name) for name in spec.env}
             yield msgspec.structs.replace(spec, env=tokens)
         finally:
@@ -58,12 +61,12 @@ class Vault:
             self._forget(lambda job, token: job == spec.name and token not in tokens.values())
 
     def opened(self, spec: JobSpec) -> JobSpec:
-        """The job with its values. Raises `JobError` if one is gone."""
+        """Return the spec with real environment values, or raise `JobError` if any is lost."""
         values = {name: self._value(spec, name) for name in spec.env}
         return msgspec.structs.replace(spec, env=values)
 
     def hidden(self, code: CodePrint, owner: str) -> CodePrint:
-        """The fingerprint with a token for each ingredient. Nothing is kept of these."""
+        """Return a code fingerprint with each component replaced by an irreversible token."""
         key = self._key()
         tokens = {name: _token(key, owner, name, one) for name, one in code.ingredients.items()}
         named = {path: _token(key, owner, path, one) for path, one in code.named.items()}
@@ -86,7 +89,7 @@ class Vault:
         token = spec.env[name]
         if stored := self._decisions.get(f"{_VALUES}{spec.name}:{token}"):
             value: str = json.loads(stored)
-            # All can read tokens, and another person may have a job of this name later.
+            # Verify the owner, because anyone can read a token and later create a job of this name.
             if token == _token(self._decisions.get(_KEY), spec.owner, name, value):
                 return value
         raise JobError(

@@ -1,8 +1,7 @@
-"""Whether a worker has what every task needs. One that lacks something steps back: it says why, and
-gets no tasks until it has it again.
+"""A worker's health check: whether it has the disk space and programs that every task needs.
 
-The worker looks at its machine after each attempt that has failed. It draws no conclusion from the
-error itself, which a job can cause.
+A worker that fails the check reports why, and gets no tasks until it passes again. The check runs
+after each failed attempt. It ignores the attempt's error, because a job can cause any error.
 """
 
 import os
@@ -16,11 +15,11 @@ from mapreduce.engine.processes import sandbox, scratch
 from mapreduce.engine.processes.worker_limits import WorkerLimits
 
 AGAIN_S = 1.0
-"""How often a worker that has stepped back looks again."""
+"""How often an unhealthy worker repeats its health check."""
 
 
 class Fitness:
-    """That of the worker with these `limits`."""
+    """The health of the worker with these `limits`: whether it can run tasks at all."""
 
     def __init__(self, limits: WorkerLimits) -> None:
         self._limits = limits
@@ -28,11 +27,11 @@ class Fitness:
         """Why no task can run here; "" if tasks can."""
 
     def check(self) -> None:
-        """Update `trouble`. It may block on a disk, so it is called in threads."""
+        """Run the health check and update `trouble`. This may block, so call it in a thread."""
         self.trouble = _disk_trouble(self._limits) or _missing_program(self._limits)
 
     def watch(self) -> None:
-        """Notice the end of each trouble, until the greenlet is killed."""
+        """Repeat the check while the worker is unhealthy. Runs until the greenlet is killed."""
         while True:
             gevent.sleep(AGAIN_S)
             if self.trouble:

@@ -1,7 +1,7 @@
-"""How a worker without a cluster.ini joins: it asks a master, and writes a temporary one.
+"""Lets a worker join without a cluster.ini, by writing a temporary one from a master's settings.
 
-A file is needed because tasks find their cluster through it, for URLs such as dynamo:///a. It also
-has the worker's own settings checked like those of any other worker.
+A file is needed because tasks find their cluster through it, for URLs such as dynamo:///a. Loading
+the file also validates the worker's own settings, like those of any other worker.
 """
 
 import re
@@ -24,11 +24,11 @@ from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.description import Description
 
 KEEP_S = 1.0
-"""How often a worker looks whether its files are still there."""
+"""How often a worker checks that its temporary cluster.ini and key link still exist."""
 
 
 def new_name() -> str:
-    """The machine's name and a random part: several workers may start on one machine."""
+    """Return a worker name: the host name plus a random suffix, as workers may share a host."""
     machine = re.sub(r"[^A-Za-z0-9-]", "", socket.gethostname().partition(".")[0]).strip("-")
     return f"{machine[:50] or 'worker'}-{secrets.token_hex(3)}"
 
@@ -37,8 +37,11 @@ def new_name() -> str:
 def joined(
     masters: Sequence[str], name: str, settings: Mapping[str, str], key: KeyFile | None
 ) -> Iterator[ClusterConfig]:
-    """The cluster of any of `masters` (host:port), with the only worker `name`. `settings` are keys
-    of its section. Raises `DynamoError` if no master answers, or if a setting is wrong."""
+    """Fetch the cluster's settings from any of `masters`, and yield a temporary configuration.
+
+    Its only worker is `name`, whose section contains `settings`. Raises `DynamoError` if no
+    master answers, or if a setting is wrong.
+    """
     with closing(Connection(masters, key=key.path if key else "")) as connection:
         address, answer = connection.describe()
     version = answer.get("version", release.BEFORE_NUMBERS)
@@ -47,7 +50,7 @@ def joined(
         raise Incompatible(reason)
     cluster = msgspec.convert(answer, Description)
     own = {"node": next(iter(cluster.nodes)), "host": "joined"}
-    if cluster.sandboxed:  # else this worker would let every user read the servers' key
+    if cluster.sandboxed:  # without a sandbox, any user's task could read the servers' key
         own["sandbox"] = "bwrap"
     with tempfile.TemporaryDirectory(prefix="mapreduce-worker-") as folder:
         path = Path(folder, "cluster.ini")
@@ -66,7 +69,7 @@ def joined(
 
 
 def _provide(path: Path, text: str, key: KeyFile | None) -> None:
-    """Make the worker's cluster.ini and the link to its key, unless they are there."""
+    """Create the worker's cluster.ini and the link to its key, unless they exist."""
     path.parent.mkdir(0o700, parents=True, exist_ok=True)
     with suppress(FileExistsError), path.open("x") as file:
         file.write(text)
@@ -76,7 +79,7 @@ def _provide(path: Path, text: str, key: KeyFile | None) -> None:
 
 
 def _keep(path: Path, text: str, key: KeyFile | None) -> None:
-    """Each new process of tasks reads these files, and cleaners of /tmp may delete them."""
+    """Recreate the configuration files if a /tmp cleaner deletes them, as new tasks read them."""
     while True:
         gevent.sleep(KEEP_S)
         with suppress(OSError):
@@ -84,8 +87,10 @@ def _keep(path: Path, text: str, key: KeyFile | None) -> None:
 
 
 def own_host(config: ClusterConfig) -> str:
-    """The address from which this machine calls the store, "" if unknown. If a node has the same,
-    the master prefers this worker for that node's data."""
+    """Return the IP address from which this machine reaches the store, or "" if unknown.
+
+    If a node has the same address, the master prefers this worker for that node's data.
+    """
     for address in config.node_addresses.values():
         try:
             with socket.socket(addresses.family(address), socket.SOCK_DGRAM) as unused:
@@ -99,13 +104,13 @@ def own_host(config: ClusterConfig) -> str:
 def _sections(cluster: Description, *, has_key: bool) -> dict[str, dict[str, str]]:
     access = {"keys": "."} if has_key else {"trusted_network": "yes"}
     sections = {"cluster": {"name": cluster.name, "timeout_s": str(cluster.timeout_s), **access}}
-    # Keys that only nodes use get values that fit every cluster.
+    # Only nodes use these settings, so use placeholders that are valid for any cluster.
     sections["cluster"] |= {"partitions": "65536", "reap_after_s": "0"}
     for kind, servers in (("node", cluster.nodes), ("master", cluster.masters)):
         for server, address in servers.items():
-            # With `listen`, an address may be a name. Nothing listens here.
+            # Nothing listens here, but setting `listen` allows `address` to be a host name.
             sections[f"{kind} {server}"] = {"address": address, "listen": "127.0.0.1"}
-    for node in cluster.nodes:  # a master may have the same name
+    for node in cluster.nodes:  # avoid a clash with the data folder of a master of the same name
         sections[f"node {node}"]["data"] = f"nodes/{node}"
     for master, election in cluster.elections.items():
         sections[f"master {master}"]["election"] = election

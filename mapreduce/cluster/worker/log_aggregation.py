@@ -1,5 +1,4 @@
-"""Stores what attempts print, and the worker's own server log, while attempts run and when they
-end."""
+"""Stores what attempts print, and the worker's server log, during attempts and when they end."""
 
 import time
 from collections.abc import Callable, Mapping
@@ -25,10 +24,10 @@ SHUTDOWN_S = 1.0
 
 
 class LogAggregator:
-    """Stores logs with one put at a time, so the newest output of an attempt is stored last. Logs
-    that can't be stored are dropped.
+    """Copies a worker's logs to the store in the background.
 
-    `printed` returns the output of the running attempts. Every method is called in the hub.
+    Only one put runs at a time, so an attempt's newest output is stored last. Logs that can't be
+    stored are dropped. `printed` returns the output of the running attempts. Not thread-safe.
     """
 
     def __init__(
@@ -61,12 +60,12 @@ class LogAggregator:
             self._changed.set()
 
     def flush_soon(self) -> None:
-        """Store the server log without waiting for `SAVE_S`: the run may end in a moment."""
+        """Store the server log within `FLUSH_S`, because the run may be about to end."""
         self._server_log_due_at = min(self._server_log_due_at, time.monotonic() + FLUSH_S)
         self._changed.set()
 
     def stop(self) -> None:
-        """Store what is left, for `SHUTDOWN_S` at most."""
+        """Store the remaining logs, waiting at most `SHUTDOWN_S`."""
         self._stopping = True
         self._changed.set()
         if self._saver:
@@ -82,7 +81,8 @@ class LogAggregator:
             logs = {
                 store_keys.log(attempt): text.encode("utf-8", "replace")
                 for attempt, text in texts.items()
-                if not store_keys.is_errand(attempt.task.job)  # its run may be a dry one
+                # Auxiliary tasks may belong to a dry run, which must store nothing.
+                if not store_keys.is_errand(attempt.task.job)
             }
             server_log = self._due_server_log()
             if logs or server_log:
@@ -96,7 +96,7 @@ class LogAggregator:
         return self._server_log.take()
 
     def _changed_output(self) -> dict[AttemptId, str]:
-        """The output of those running attempts that have printed something since the last call."""
+        """Return the full output of each running attempt that has printed since the last call."""
         printed = {attempt: text for attempt, text in self._printed().items() if text}
         changed = {a: text for a, text in printed.items() if text != self._stored.get(a)}
         self._stored = printed

@@ -1,9 +1,9 @@
 """The worker: gets tasks from the master, runs them in child processes, and reports their results.
 
-One greenlet decides when to report. One report is always in flight: the master holds it until it
-has assignments. When attempts end, the worker sends a second report immediately, with the results
-since the last one, up to a few megabytes; while prefetched attempts keep the slots busy, it first
-gathers results for a moment. It keeps results until a master has accepted them.
+One report is always in flight as a long poll: the master delays its reply until it has
+assignments. When attempts end, the worker at once sends a second report with the new results, up
+to a few megabytes. If prefetched attempts keep the slots busy, it first waits briefly to batch
+results. The worker keeps each result until the master confirms that it is in the journal.
 """
 
 import contextlib
@@ -48,26 +48,27 @@ from mapreduce.features.environments import library_versions
 from mapreduce.features.outcomes import Outcome
 
 ANSWER_TIMEOUT_S = 1.5
-"""A master that is up answers within `messages.HOLD_S`, half a second."""
+"""The timeout for a report. A live master answers within `messages.HOLD_S`, half a second."""
 SILENT_TIMEOUT_S = 0.8
-"""For a master that did not answer the last time: another may lead by now."""
+"""The shorter timeout for a master that did not answer last time, as another may lead by now."""
 RETRY_S = 0.3
 POLL_S = 0.25
-"""How often it checks whether prefetched tasks would wait too long for a slot."""
+"""How often the worker checks whether prefetched tasks would wait too long for a slot."""
 GATHER_S = 0.02
-"""The longest time for which results are gathered. A report costs more than an empty task."""
+"""The longest delay for batching results, which helps as a report costs more than a tiny task."""
 GATHERED_SHARE = 0.25
-"""Of the prefetched work; the rest has to last until the reply brings more."""
+"""The longest delay for batching results, as a fraction of the duration of the prefetched work.
+The remaining work must keep the slots busy until the reply brings more."""
 GOODBYE_TIMEOUT_S = 1.0
 SIGTERM_WAIT_S = 1.0
-"""Slurm and systemd send SIGTERM to the worker and its tasks, in any order. A task that ended by it
-has failed only if the worker still runs this much later."""
+"""How long to wait before reporting a task that SIGTERM killed as failed. Slurm and systemd signal
+the worker and its tasks in any order, and a shutdown must not count as a task failure."""
 LIBRARIES_S = 10.0
-"""How often it looks which libraries are installed."""
+"""How often the worker recomputes the digest of its installed libraries."""
 CONCURRENT_REPORTS = 2
-"""One that the master holds, and one with new results."""
+"""The maximum number of reports in flight: one long poll, and one that carries new results."""
 UNANSWERED_LIMIT = 32
-"""Covers the reports that can fail within `Policy.order_timeout_s`."""
+"""How many failed reports are remembered: all that can fail within `Policy.order_timeout_s`."""
 
 
 def serve(
@@ -88,13 +89,21 @@ def serve(
 ) -> None:
     """Run the worker `name` in this process until SIGTERM or SIGINT.
 
-    `node` is the store node on its host, `host` the address of its machine, `masters` the addresses
-    of all masters. `ready` is called once the leading master has accepted a report; the worker
-    tries all masters until one leads. `open_store` is pickled for the child processes. Sandboxed
-    ones get `open_store_inside` instead, which uses the endpoint that `open_gate` opens for each.
-    `allowance` limits what tasks may use of this machine. `metrics` is the address of the worker's
-    metrics, "" for none. `cluster` is the cluster's name. For `has_joined` and `idle_exit_s` see
-    `TaskServer.run`.
+    Args:
+        name: The worker's name.
+        node: The store node on the worker's host.
+        slots: How many tasks may run at the same time.
+        masters: The addresses of all masters, which are tried in turn until one leads.
+        open_store: Opens the store. It is pickled for the task processes.
+        ready: Called once the leader has accepted a report.
+        host: The address of this machine.
+        allowance: The limits on what tasks may use of this machine.
+        open_store_inside: Replaces `open_store` in sandboxed task processes.
+        open_gate: Opens the endpoint through which a sandboxed process reaches the store.
+        metrics: The address at which to serve metrics, or "" for none.
+        cluster: The cluster's name.
+        has_joined: True if the worker is not in cluster.ini, so masters forget it when it stops.
+        idle_exit_s: Stop after this long without a task.
     """
     logging.getLogger("zerorpc").setLevel(logging.CRITICAL)  # it logs errors of calls we repeat
     allow_many_files()
@@ -116,7 +125,7 @@ def serve(
 
 
 class TaskServer:
-    """One worker. Used in the hub of the thread that creates it."""
+    """A worker, which runs tasks and reports to the master. Use it only in the creating thread."""
 
     def __init__(
         self,
@@ -136,9 +145,9 @@ class TaskServer:
         self._slots = slots
         self._host = host
         self._masters = deque(masters)
-        """Their addresses; the first is called next."""
+        """The masters' addresses. Reports go to the first, and a failure rotates the list."""
         self._failed_calls = 0
-        """How many calls in a row no leader has accepted."""
+        """The number of consecutive reports that no leader has accepted."""
         self._is_relayed = False
         """True while a standby forwards the reports to the leader."""
         self._silent: set[str] = set()
@@ -172,18 +181,20 @@ class TaskServer:
         self._missed_updates: set[AttemptId] = set()
         """Reduces that started early and may have missed an update."""
         self._unanswered: deque[int] = deque(maxlen=UNANSWERED_LIMIT)
-        """They stay in all later reports: a master may get the reports themselves much later."""
+        """The numbers of recent failed reports. Every later report repeats them, because the
+        master may still receive a failed report much later."""
         self._in_flight = 0
         """How many reports have no reply yet."""
         self._results_in_flight: dict[int, tuple[Outcome, ...]] = {}
-        """The results in these reports, by number. A paused leader may hold them."""
+        """The results in reports awaiting a reply, by report number. They are kept for a new
+        leader, because a paused leader may never reply."""
         self._is_gathering = False
-        """While True, attempts that end need not wake the hub: `_collect` follows anyway."""
+        """True while results are being batched, so ended attempts need not wake the main loop."""
         self._stopping = False
         self._draining = False
         self._has_joined = False
         self._busy_at = time.monotonic()
-        """When it last had an attempt."""
+        """When the worker last had an active attempt."""
         self._changed = Event()
         self._done: queue.SimpleQueue[Outcome] = queue.SimpleQueue()
         self._wake = gevent.get_hub().loop.async_()
@@ -195,7 +206,7 @@ class TaskServer:
         self._changed.set()
 
     def status(self) -> dict[str, Any]:
-        """The figures for `worker_metrics`."""
+        """Return the values for the worker's Prometheus metrics."""
         return {
             "name": self._name,
             "node": self._node,
@@ -206,9 +217,11 @@ class TaskServer:
         }
 
     def run(self, *, has_joined: bool = False, idle_exit_s: float | None = None) -> None:
-        """Work until `stop`, or until there was no task for `idle_exit_s`; then end all child
-        processes and send the last report. Masters forget a worker that `has_joined` once it is
-        gone."""
+        """Run tasks until `stop` is called, or until the worker has been idle for `idle_exit_s`.
+
+        Then end all child processes and send a last report. `has_joined` means that the worker
+        is not in cluster.ini, so masters forget it once it is gone.
+        """
         self._has_joined = has_joined
         watching = gevent.spawn(self._fitness.watch)
         try:
@@ -247,6 +260,7 @@ class TaskServer:
                     client.close()
 
     def _gather(self) -> None:
+        """Wait briefly to batch more results, if prefetched tasks keep the slots busy."""
         if seconds := min(GATHER_S, GATHERED_SHARE * self._executor.waiting_s):
             self._is_gathering = True
             gevent.sleep(seconds)
@@ -260,7 +274,7 @@ class TaskServer:
             self.stop()
 
     def _on_done(self, outcome: Outcome) -> None:
-        """Called in a thread of the executor."""
+        """Pass an attempt's outcome from an executor thread to the main loop."""
         if outcome.error:
             self._fitness.check()
         self._done.put(outcome)
@@ -268,8 +282,7 @@ class TaskServer:
             self._wake.send()
 
     def _collect(self) -> None:
-        """Collect the attempts that have ended or were returned; store the logs of those that have
-        ended."""
+        """Queue ended attempts, and prefetched attempts to give back, for the next report."""
         while not self._done.empty():
             outcome = self._done.get()
             if outcome.result is None and "SIGTERM" in outcome.error:
@@ -297,7 +310,7 @@ class TaskServer:
     # Reports to the master -----------------------------------------------------------------------
 
     def _report(self) -> None:
-        """Send a report and carry out the reply. What no master accepted is sent again."""
+        """Send a report and carry out the reply. On failure, requeue the report's contents."""
         report = self._next_report()
         address = self._masters[0]
         answered_before = list(self._unconfirmed)
@@ -331,20 +344,25 @@ class TaskServer:
 
     @property
     def _tries_standby(self) -> bool:
-        """True in every second round of failed calls to all masters: the leader may be reachable
-        through a standby only."""
+        """True if the next report should be relayed, in case only a standby can reach the leader.
+
+        While reports fail, direct and relayed rounds over all masters alternate.
+        """
         return len(self._masters) > 1 and self._failed_calls // len(self._masters) % 2 == 1
 
     def _accepted(self, report: Report, reply: ReportReply, answered_before: list[int]) -> None:
-        """Keep the results of a report until they are `journaled`. `answered_before` are the
-        numbers of the reports that had a reply when this one was sent: `journaled` covers only
-        these."""
+        """Handle an accepted report, keeping its results until the master has journaled them.
+
+        `answered_before` lists the reports that already had a reply when this report was sent.
+        `reply.journaled` is valid only for those.
+        """
         self._results_in_flight.pop(report.number, None)
         if reply.term > self._term:
             self._term = reply.term
             self._log_to_all(f"following the master of term {reply.term}")
             self._missed_updates.update(self._executor.early)
-            # The new leader takes the next report for all that this worker has.
+            # Resend all unjournaled results, because the new leader treats the next report as
+            # the complete state of this worker.
             for sent in (self._results_in_flight, self._unconfirmed):
                 self._unsent[:0] = [outcome for outcomes in sent.values() for outcome in outcomes]
                 sent.clear()
@@ -458,7 +476,7 @@ class TaskServer:
                 client(method, encode(report), timeout_s=timeout_s, protocols=protocols)
             )
         except (ConnectionLost, zerorpc.TimeoutExpired):
-            self._replace_client(address, client)  # after a timeout it may hang
+            self._replace_client(address, client)  # a zerorpc client may hang after a timeout
             raise
 
     def _replace_client(self, address: str, client: Connection | None) -> None:
@@ -475,7 +493,7 @@ class TaskServer:
             self._log_once(f"it takes no tasks: {trouble}" if trouble else "it takes tasks again")
 
     def _log_once(self, problem: str) -> None:
-        """Log a problem unless it was the last one: calls are repeated several times a second."""
+        """Log a problem unless it repeats the previous one, as retries are frequent."""
         if problem != self._last_problem:
             self._last_problem = problem
             self._log_to_all(problem)
@@ -485,6 +503,7 @@ class TaskServer:
 
 @functools.lru_cache(1)
 def _installed(period: int) -> str:
+    """Return a digest of the installed libraries, cached until `period` changes."""
     return library_versions.installed_digest()
 
 

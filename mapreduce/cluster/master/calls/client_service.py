@@ -1,6 +1,8 @@
-"""The calls of users to the leading master. Those that create and start jobs are here, the others
-in `control` and `queries`. A call that raises has changed nothing. Called in the hub; see
-`mapreduce.cluster.master.dispatcher`."""
+"""The calls with which users create and start jobs on the leading master.
+
+The other user calls are in `control` and `queries`. A call that raises has changed nothing.
+All calls run in gevent's event loop; see `mapreduce.cluster.master.dispatcher`.
+"""
 
 import contextlib
 import secrets
@@ -33,7 +35,7 @@ from mapreduce.features.checks import can_load, check_python, check_requests, re
 from mapreduce.features.reuse import preview
 
 login: ContextVar[str] = ContextVar("login", default="")
-"""The login name that came with the job of the current call, in its greenlet."""
+"""The login name that the client sent with the current call. Each greenlet has its own value."""
 
 
 class NoWorker(DynamoError):
@@ -41,8 +43,11 @@ class NoWorker(DynamoError):
 
 
 class ClientService(Control):
-    """The calls of users, for the dispatcher of one term. Their roles are in `master`.
-    `sandboxed` says that all workers run tasks in a sandbox."""
+    """Answers users' calls during one leader term.
+
+    `server.CALLS_OF_USERS` lists the role that each call needs. `sandboxed` means that all
+    workers run tasks in a sandbox.
+    """
 
     def __init__(self, dispatcher: Dispatcher, sandboxed: bool = False) -> None:
         super().__init__(dispatcher)
@@ -53,21 +58,27 @@ class ClientService(Control):
         """The `JobSpec.submission` of each call that is creating a job."""
 
     def new_job(self, spec: JobSpec, code: bytes) -> JobRecord:
-        """Store a job. Of the specification, name, inputs (a list of paths in the store) and output
-        are needed. A job of one step may have the fields of its `StepSpec` there too. `code` is the
-        text of the source file. With a `submission` the call can be repeated. `login` names the
-        person whose share of the slots it uses, if the caller has no personal key."""
+        """Store a job without starting it.
+
+        Args:
+            spec: The job. `name`, `inputs` (a list of paths in the store) and `output` are
+                required. Over zerorpc this is a dict, which for a job of one step may also have
+                the `StepSpec` fields. A `submission` token makes the call safe to repeat. `login`
+                names the user whose share of slots the job uses, if there is no personal key.
+            code: The contents of the job's source file.
+        """
         return self._once(self._create, spec, code)
 
     def replace_job(self, spec: JobSpec, code: bytes) -> JobRecord:
-        """Store a job, as `new_job` does, in the place of the one of the same name, if there is
-        one. If the new job is not valid, or the old one is running, the old one stays as it is. The
-        output of the old job stays until the new one commits to the same folder."""
+        """Store a job as `new_job` does, replacing any job of the same name.
+
+        If the new job is invalid or the old job is running, nothing changes. The old output is
+        kept until the new job commits to the same folder.
+        """
         return self._once(self._replace, spec, code)
 
     def submit_job(self, spec: JobSpec, code: bytes) -> JobRecord:
-        """Store a job, as `new_job` does, and start it. If it can't start, nothing is stored.
-        Checks and planning run in parallel."""
+        """Store a job as `new_job` does, and start it. If it can't start, nothing is stored."""
         return self._once(self._submit, spec, code)
 
     def _once(
@@ -89,7 +100,7 @@ class ClientService(Control):
         if not self._dispatcher.knows_all_jobs:
             self._dispatcher.find(spec.name)
         if spec.name in self._records:
-            with contextlib.suppress(CorruptData):  # such a job can still be replaced
+            with contextlib.suppress(CorruptData):  # a job that lost its spec must be replaceable
                 stored, _ = self._blocking(records.read_spec, self._store, spec.name)
                 return bool(stored.submission == spec.submission)
         return False
@@ -155,13 +166,17 @@ class ClientService(Control):
         if name in self._records or name in self._reserved:
             raise records.name_taken(name)
         for other in self._records.values():
-            if other.run and store_keys.is_within(name, other.run):  # it could replace its code
+            # A job named like another job's run could overwrite that run's stored code.
+            if other.run and store_keys.is_within(name, other.run):
                 raise JobError(f"{other.run!r} is a run of job {other.name!r}: choose another name")
         return self._dispatcher.reserving(name)
 
     def _check_paths(self, record: JobRecord) -> None:
-        """Refuse URLs if tasks are sandboxed. The master has no sandbox: it would look at its own
-        files and its network for the caller, and its errors would tell what is there."""
+        """Refuse input and output URLs if tasks are sandboxed.
+
+        The master is not sandboxed. It would open the URLs on the caller's behalf, and its error
+        messages would reveal what is on its disk and its network.
+        """
         if self._sandboxed and (urls := list(filter(is_url, (*record.inputs, record.output)))):
             raise JobError(
                 f"tasks of this cluster run in a sandbox and can't reach the URL {urls[0]!r}: use "
@@ -170,7 +185,7 @@ class ClientService(Control):
 
     @contextlib.contextmanager
     def _writing_to(self, spec: JobSpec) -> Iterator[None]:
-        """Reserve the output of a job during the block, until its record has it."""
+        """Reserve a new job's output folder during the block, until the job has a record."""
         self._check_output(spec)
         self._submitted[spec.name] = spec
         try:
@@ -179,9 +194,11 @@ class ClientService(Control):
             del self._submitted[spec.name]
 
     def _check_output(self, job: JobSpec | JobRecord) -> None:
-        """Raise `JobError` if a running job writes to the same folder, or to one in it or around
-        it. The files of both would be mixed, as each only finds that the folder is empty before.
-        Several jobs may update one table."""
+        """Raise `JobError` if a running job writes to the same folder, a parent or a subfolder.
+
+        Their files would be mixed, because each job only checks beforehand that its folder is
+        empty. Several jobs may update the same table, though.
+        """
         running = (one for one in self._records.values() if one.state is JobState.RUNNING)
         writers: list[JobSpec | JobRecord] = [*self._submitted.values(), *running]
         path = job.output.rstrip("/") + "/"
@@ -200,8 +217,10 @@ class ClientService(Control):
         return self.run_job_with(name, [])
 
     def run_job_with(self, name: str, reuse_options: list[str]) -> JobRecord:
-        """Like `run_job`, with options for this run: "reuse", "reuse_despite_changes" or
-        "reuse_check"."""
+        """Start a job as `run_job` does, with extra options for this run only.
+
+        The options can be "reuse", "reuse_despite_changes" and "reuse_check".
+        """
         self.await_workers([])
         self._await_idle(name)
         before = self._own(name)
@@ -227,13 +246,13 @@ class ClientService(Control):
         return self.record(name)
 
     def preview_job(self, spec: JobSpec, code: bytes) -> dict[str, list[str]]:
-        """What a job would reuse and run, as "lines". A worker loads its code."""
+        """Describe what a job would reuse and run, as {"lines": [...]}. A worker loads its code."""
         self._check_paths(records.new(spec))
         with self._dispatcher.vault.sealed(spec, replaces=False) as spec:
             return self._preview(self._blocking(records.complete, spec, code), code)
 
     def preview_run(self, name: str, reuse_options: list[str]) -> dict[str, list[str]]:
-        """Like `preview_job`, for what `run_job_with` would do."""
+        """Describe what `run_job_with` would reuse and run, in the form of `preview_job`."""
         self._check_paths(self._own(name))
         spec, code = self._blocking(records.read_spec, self._store, name)
         return self._preview(records.with_reuse(spec, reuse_options), code)
@@ -243,7 +262,7 @@ class ClientService(Control):
         self._check_workers()
         self._check_needs(spec)
         run = runs.new_run(_run_id(spec.name), spec, code, self._scheduler)
-        run.code = code  # of any size, as the store has no copy for this run
+        run.code = code  # send even large code with the task, because a preview stores no copy
         driver = RunDriver(self._dispatcher, run, is_dry=True)
         return {"lines": carry_out(preview.preview(run), driver.perform)}
 
@@ -266,7 +285,7 @@ class ClientService(Control):
         """Raise `JobError` if no worker that is up can run the tasks of a step."""
         pythons = {worker.python for worker in self.workers()}
         if any(step.request for step in spec.steps) or not can_load(spec, pythons):
-            # At the start of a term, not all workers have reported.
+            # Early in a term, wait until all workers have had time to report.
             gevent.sleep(max(0.0, self._began_at + WORKERS_WAIT_S - time.monotonic()))
             self._check_workers()
             check_python(spec, {worker.python for worker in self.workers()})

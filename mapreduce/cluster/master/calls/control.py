@@ -1,4 +1,4 @@
-"""The calls of users that control what exists: kill, pause and remove jobs, drain workers."""
+"""The calls with which users kill, pause and remove jobs, and drain workers."""
 
 import msgspec
 
@@ -20,30 +20,33 @@ from mapreduce.features.reuse.cluster.eviction import Cleared
 
 
 class Control(queries.Queries):
-    """The part of `ClientService` for jobs that exist."""
+    """The `ClientService` calls that change existing jobs, workers and the reuse cache."""
 
     def kill_job(self, name: str) -> JobRecord:
         """Stop a running job: its processes end within two seconds."""
         return self._kill(name, lifecycle.Kill())
 
     def interrupt_job(self, name: str) -> JobRecord:
-        """Like `kill_job`, but the job keeps its finished work as if it had failed."""
+        """Kill a job, but keep its finished work for reuse as if it had failed."""
         return self._kill(name, lifecycle.Kill(interrupted=True))
 
     def _kill(self, name: str, kill: lifecycle.Kill) -> JobRecord:
         record = msgspec.structs.replace(self._checked_running(name), kill_wanted=True)
         self._records[name] = record
-        if run := self._tracker.run(record.run):  # else it is being planned, and is killed then
+        # A run that is still being planned is not tracked yet, and sees `kill_wanted` later.
+        if run := self._tracker.run(record.run):
             self._dispatcher.handle(RunEvent(run, kill))
             if run.ending:
                 self._await_decision(run)
-            else:  # it is being committed
+            else:  # the run is committing, so only store the kill request
                 self._dispatcher.save(name)
         return self.record(name)
 
     def kill_task(self, name: str, task: str) -> JobRecord:
-        """Stop the running attempts of a task, such as "map-00003", or "2/map-00003" of the second
-        step. The task starts again, and this does not count as a failure."""
+        """Stop a task's running attempts. The task starts again, and no failure is counted.
+
+        `task` is a name such as "map-00003", or "2/map-00003" for the second step.
+        """
         wanted = parse_task(task)
         run = self._tracker.run(self._checked_running(name).run)
         running = {subjob.step: subjob.name for subjob in run.running()} if run else {}
@@ -74,14 +77,17 @@ class Control(queries.Queries):
     def _set_paused(self, name: str, paused: bool) -> JobRecord:
         record = self._checked_running(name)
         self._records[name] = msgspec.structs.replace(record, paused=paused)
-        if run := self._tracker.run(record.run):  # else it starts as its record says
+        # A run that is still being planned is not tracked yet, and reads `paused` later.
+        if run := self._tracker.run(record.run):
             self._dispatcher.handle(RunEvent(run, lifecycle.Pause(paused)))
         self._dispatcher.save(name)
         return self.record(name)
 
     def remove_job(self, name: str, with_output: bool) -> None:
-        """Delete everything stored about a job that is not running: its record, specification,
-        code, side files, plans, logs and history, and optionally its output."""
+        """Delete a job that is not running, and optionally its output.
+
+        This deletes its record, specification, code, side files, plans, logs and history.
+        """
         self._await_idle(name)
         record = self._own(name)
         if record.state is JobState.RUNNING:
@@ -97,8 +103,10 @@ class Control(queries.Queries):
                 raise
 
     def clear_cache(self, patterns: list[str], all_users: bool) -> Cleared:
-        """Remove the finished work of the caller's jobs whose names match one of the `patterns`,
-        unless a running job uses it. `all_users` is for administrators."""
+        """Remove the cached work of the caller's jobs whose names match any of `patterns`.
+
+        Work that a running job uses is kept. Only administrators may set `all_users`.
+        """
         who = caller.get()
         if all_users:
             who.require(Role.ADMIN, "clear the cache of other people")
@@ -111,8 +119,7 @@ class Control(queries.Queries):
         self._dispatcher.mailbox(name).drain(draining)
 
     def _own(self, name: str) -> JobRecord:
-        """The record of a job that the caller wants to change. Raises `NotPermitted` if it is not
-        the caller's."""
+        """Return a job's record, or raise `NotPermitted` if the caller may not change the job."""
         record = self._known(name)
         who = caller.get()
         if record.owner not in ("", who.name):
@@ -126,13 +133,15 @@ class Control(queries.Queries):
         return record
 
     def _check_rules(self, person: str, output: str, adding: bool = True) -> None:
-        """Raise if `person` may not change `output`. The master could: it has the servers' key."""
+        """Raise if the folder rules forbid the user `person` to change `output`.
+
+        The store can't check this itself, because the master writes with the servers' key.
+        """
         if person and (paths := paths_in_store(output)):
             self._blocking(folders.check_for, self._store, person, paths, adding)
 
     def _await_idle(self, name: str) -> None:
-        """Wait until the end of the job's latest run is stored, and no other call creates, replaces
-        or removes the job."""
+        """Wait while the job is being created, replaced, removed or cleaned up after a run."""
         while name in self._reserved or self._is_closing(name):
             self._wait_a_moment()
 
@@ -141,7 +150,7 @@ class Control(queries.Queries):
         return bool(run and run.end and not run.is_closed)
 
     def _await_decision(self, run: Run) -> None:
-        """If this master has just ended the run, wait until the others have agreed."""
+        """If this leader is ending the run, wait until the masters have agreed on that."""
         while run.ending and not run.end:
             self._dispatcher.run_ended.wait(queries.POLL_S)
             self._dispatcher.check_term()

@@ -1,5 +1,7 @@
-"""Notices when the process at the other end of a connection has ended: the kernel then closes its
-connections, long before a timeout. ZeroMQ reports that to a monitor of the server's socket.
+"""Detects dead workers quickly, by noticing that their connections have closed.
+
+The kernel closes a dead process's connections long before any timeout, and ZeroMQ reports that
+to a monitor of the server's socket.
 
 A live worker closes a connection to a master only after it has opened another. So a closed
 connection without a further report means that the process has ended.
@@ -19,8 +21,10 @@ _numbers = count()
 
 
 class Departures:
-    """Calls `on_closed` in the hub with each connection of a server's `socket` that was closed, as
-    `dynamo.net.transport.access.connection` identifies it during a call."""
+    """Calls `on_closed` from a greenlet whenever a connection to a server's `socket` closes.
+
+    The argument is the id that `dynamo.net.transport.access.connection` holds during a call.
+    """
 
     def __init__(
         self, socket: Any, context: SocketContext, on_closed: Callable[[int], None]
@@ -34,7 +38,7 @@ class Departures:
         self._reader = gevent.spawn(self._read, on_closed)
 
     def close(self) -> None:
-        """Stop. Call it before the server's socket is closed."""
+        """Stop monitoring. Call this before closing the server's socket."""
         self._reader.kill()
         self._monitored.disable_monitor()
         self._events.close()
@@ -42,4 +46,5 @@ class Departures:
     def _read(self, on_closed: Callable[[int], None]) -> None:
         while True:
             event, _address = self._events.recv_multipart()
+            # A monitor event is two bytes for its type, then four for the file descriptor.
             on_closed(int.from_bytes(event[2:6], sys.byteorder))

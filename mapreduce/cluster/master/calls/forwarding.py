@@ -15,17 +15,20 @@ from dynamo.net.transport.connection import Connection, ConnectionLost, on_conne
 from dynamo.net.transport.sockets import shared
 
 TIMEOUT_S = 1.2
-"""Longer than the leader holds a report (0.5 s), and shorter than the worker waits (1.5 s)."""
+"""The timeout for a forwarded report. It must be longer than the leader holds a report (0.5 s),
+and shorter than the worker waits (1.5 s)."""
 LONGEST_S = 300.0
-"""Longer than any call of a client may take."""
+"""The cap on a forwarded call's timeout, which is longer than any client call needs."""
 
 
 def forward(
     leader: str, who: Caller, method: str, args: list[Any], timeout_s: float
 ) -> dict[str, Any]:
-    """Call the master at `leader` in the name of `who`. The dict has its "result", or the name and
-    text of its "error", or says that the call is "unanswered", because of a "timeout" or the "end"
-    of the connection."""
+    """Call the master at the address `leader` on behalf of `who`.
+
+    Returns {"result": value}, {"error": [name, message]}, {"unanswered": "timeout"}, or
+    {"unanswered": "end"} if the connection was lost.
+    """
 
     def call(connection: Connection) -> Any:
         arguments = who.name, str(who.role), method, args
@@ -42,14 +45,14 @@ def forward(
 
 
 class ReportForwarder:
-    """Forwards for one master. Used in the hub. It connects on its first use."""
+    """Forwards workers' reports from a standby to the leader. Not thread-safe."""
 
     def __init__(self) -> None:
         self._client: Connection | None = None
         self._address = ""
 
     def report(self, leader: str, report: bytes) -> bytes:
-        """The reply of the master at `leader`. Raises `Unreachable` if it does not answer."""
+        """Send a report to the address `leader` and return the reply, or raise `Unreachable`."""
         client = self._connected(leader)
         try:
             reply: bytes = client("report", report, protocols=release.SERVER_TO_MASTER)
@@ -59,7 +62,7 @@ class ReportForwarder:
             raise Unreachable(f"the leading master at {leader} does not answer") from None
         except zerorpc.RemoteError as error:
             if error.name == "NotLeader" and client is self._client:
-                self.close()  # its name may lead to another master by now
+                self.close()  # reconnect, in case the leader's host name has a new address
             raise DynamoError(f"the leading master rejected it: {error.msg}") from None
         return reply
 

@@ -1,4 +1,4 @@
-"""Assignments that wait for a worker's next report, and the report that waits for assignments."""
+"""The master's queue of instructions for each worker, delivered in replies to its reports."""
 
 from typing import NamedTuple, cast
 
@@ -11,7 +11,7 @@ from mapreduce.executor.messages import AnyTask
 
 
 class _Sent(NamedTuple):
-    """An assignment in the reply to the report with this `number`."""
+    """A task assignment that was sent in the reply to the report with this `number`."""
 
     number: int
     subjob: SubjobSpec
@@ -19,29 +19,31 @@ class _Sent(NamedTuple):
 
 
 class Mailbox:
-    """What the master has for one worker. The newest report gets it; an older one that is still
-    held gets an empty reply."""
+    """The master's pending instructions for one worker, and what the worker last reported.
+
+    Instructions go into the reply to the newest report. An older report that is still waiting
+    gets an empty reply.
+    """
 
     def __init__(self) -> None:
         self.session = ""
         self.number = 0
-        """That of the newest report in this session: the running attempts of older ones are out of
-        date."""
+        """The highest report number in this session. Older reports list outdated attempts."""
         self.heard_at = float("-inf")
         self.connection = -1
-        """The connection of the last report."""
+        """The id of the connection on which the last report arrived."""
         self.installed = ""
         """The digest of the worker's libraries, from its last report."""
         self.python = self.version = ""
-        """Likewise, its versions of Python and of this package."""
+        """The worker's versions of Python and of this package, from its last report."""
         self.trouble = ""
-        """Likewise, why it has stepped back."""
+        """Why the worker can't run tasks, or "", from its last report."""
         self._last = 0
         self._not_journaled: dict[int, int] = {}
-        """By the number of a report: how many entries the journal must have stored to cover it."""
+        """Maps a report number to the count of stored journal entries that covers its results."""
         self._run: dict[AttemptId, Task] = {}
         self._subjobs: dict[str, SubjobSpec] = {}
-        """Those of the tasks in `_run`, by name."""
+        """The specs of the subjobs of the queued tasks in `_run`, by name."""
         self._sent: dict[AttemptId, _Sent] = {}
         """Assignments that no report has confirmed yet."""
         self._kill: dict[AttemptId, None] = {}
@@ -64,13 +66,15 @@ class Mailbox:
         self._sent.clear()
 
     def received(self, number: int, entries: int) -> None:
-        """Note a report that is covered once the journal has stored `entries` entries."""
+        """Record that a report's results are safe once `entries` journal entries are stored."""
         self._not_journaled[number] = entries
         self._last = max(self._last, number)
 
     def journaled(self, entries: int) -> int:
-        """The number up to which all reports are covered by the first `entries` entries of the
-        journal."""
+        """Return the report number up to which all results are in the stored journal.
+
+        `entries` is the number of journal entries stored so far.
+        """
         for number, needed in list(self._not_journaled.items()):
             if needed <= entries:
                 del self._not_journaled[number]
@@ -82,8 +86,11 @@ class Mailbox:
         self._changed.set()
 
     def resend(self, report: Report) -> list[Task]:
-        """Queue the assignments again whose reply the worker has not got; returns them. That an
-        attempt is missing in a report is not enough: it could run twice."""
+        """Requeue and return the tasks whose assignments were in replies that the worker missed.
+
+        The worker must list the report as unanswered. If an attempt were resent merely because
+        it is absent from a report, it could run twice.
+        """
         for attempt in (*report.running, *report.returned, *(o.attempt for o in report.finished)):
             self._sent.pop(attempt, None)
         lost = [sent for sent in self._sent.values() if sent.number in report.unanswered]
@@ -98,27 +105,26 @@ class Mailbox:
         self._changed.set()
 
     def kill(self, attempt: AttemptId) -> None:
-        """Kill an attempt; if its assignment has not been sent, only drop that."""
+        """Tell the worker to kill an attempt, or just drop the assignment if it is still queued."""
         self._sent.pop(attempt, None)
         if self._run.pop(attempt, None) is None:
             self._kill[attempt] = None
             self._changed.set()
 
     def drain(self, draining: bool) -> None:
-        """Ask the worker to drain, or to stop draining. The request is repeated until the worker
-        reports that state."""
+        """Ask the worker to start or stop draining, in every reply until it confirms."""
         self._drain = draining
         self._changed.set()
 
     def is_draining(self, reported: bool) -> bool:
-        """True if the worker must get no further tasks. `reported` is the state in its report."""
+        """Return whether the worker is draining. A pending request overrides what it `reported`."""
         if self._drain in (None, reported):
             self._drain = None
             return reported
         return not reported
 
     def collect(self, number: int, hold_s: float) -> ReportReply:
-        """The reply to the report `number`: what there is, or what arrives within `hold_s`."""
+        """Return the reply to report `number`, waiting up to `hold_s` if nothing is queued."""
         self._turn += 1
         turn = self._turn
         self._changed.set()

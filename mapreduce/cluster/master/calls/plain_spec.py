@@ -10,15 +10,15 @@ from dynamo.errors import RequestError
 from mapreduce.engine.plan.specs import JobSpec, StepSpec
 
 _SHORT_FIELDS = (*StepSpec.__struct_fields__, "input_format")
-"""What the short forms add to the fields of a job."""
+"""The shorthand fields that a job's dict may contain in addition to those of `JobSpec`."""
 _LOGIN_CHARACTERS = 64
 
 
 def read(fields: dict[str, Any], owner: str) -> tuple[JobSpec, list[str]]:
-    """The specification of a new job of `owner`, and a warning for each unknown field.
+    """Convert a dict to a `JobSpec` of `owner`, and return it with warnings for unknown fields.
 
-    In short forms, inputs are plain paths, and a job of one step has the step's fields next to its
-    own. Raises `RequestError` if a field is missing or has a wrong type.
+    As a shorthand, inputs may be plain paths, and a job of one step may have the step's fields at
+    the top level. Raises `RequestError` if a field is missing or has the wrong type.
 
     >>> read({"name": "wc", "inputs": ["/in"], "output": "/out", "priorty": 2}, "ann")[1]
     ["the unknown field 'priorty' is ignored; did you mean 'priority'?"]
@@ -43,8 +43,9 @@ def read(fields: dict[str, Any], owner: str) -> tuple[JobSpec, list[str]]:
 
 
 def login(fields: dict[str, Any]) -> str:
-    """The login name of the job's creator; "" if the client has sent none. Others will see it, so
-    it is cut and has only printable characters.
+    """Return the login name of the job's creator, or "" if the client sent none.
+
+    Other users will see the name, so it is truncated and unprintable characters are removed.
 
     >>> login({"login": "ann\\n"}), login({})
     ('ann', '')
@@ -62,7 +63,7 @@ def _as_list(inputs: Any) -> list[Any]:
 
 
 def _unknown_fields(given: Any, converted: Any, path: str = "") -> Iterator[str]:
-    """Warnings for the fields of `given`, at any depth, that its conversion has dropped."""
+    """Yield a warning for each field, at any depth, that the conversion to structs ignored."""
     if isinstance(converted, tuple):
         for index, (item, converted_item) in enumerate(zip(given, converted)):
             yield from _unknown_fields(item, converted_item, f"{path}[{index}]")

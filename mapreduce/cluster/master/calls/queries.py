@@ -1,4 +1,4 @@
-"""The calls of users that change nothing: the records of jobs, and the workers."""
+"""The read-only calls with which users ask about jobs and workers."""
 
 import time
 from collections.abc import Callable
@@ -20,14 +20,13 @@ from mapreduce.errors import JobError
 
 POLL_S = 0.05
 WORKERS_WAIT_S = 2.0
-"""How long after the start of a term calls wait for workers: these have to find the new leader."""
+"""How long after the start of a term calls wait for workers to find the new leader."""
 SUMS_SHARE = 0.003
-"""The part of this process's time in which the sums of one running job are computed for readers."""
+"""The fraction of the master's time that may go into summing one job's results for its status."""
 
 
 class Sums(NamedTuple):
-    """The sums over the results of a run, which readers get until `valid_until` or the end of
-    one of the subjobs that are `running`."""
+    """A run's cached totals, valid until `valid_until` or until its `running` subjobs change."""
 
     running: list[str]
     fields: dict[str, Any]
@@ -35,7 +34,7 @@ class Sums(NamedTuple):
 
 
 class Queries:
-    """The part of `ClientService` for readers."""
+    """The read-only calls of `ClientService`."""
 
     def __init__(self, dispatcher: Dispatcher) -> None:
         self._dispatcher = dispatcher
@@ -52,6 +51,7 @@ class Queries:
     def record(
         self, name: str, sums: Callable[..., dict[str, Any]] = live_record.summed
     ) -> JobRecord:
+        """Return a job's record, with live progress if the job is running."""
         record = self._known(name)
         run = self._tracker.run(record.run)
         if record.state is not JobState.RUNNING or run is None:
@@ -61,15 +61,18 @@ class Queries:
         return live_record.refreshed(record, run, tasks, sums)
 
     def job_status(self, name: str) -> JobRecord:
-        """The record of one job, for readers, any number of which may watch it. If it has 100,000
-        tasks, its counters may be a few seconds old."""
+        """Return a job's record.
+
+        Totals are cached so that many clients can poll cheaply. With 100,000 tasks, the counters
+        may be a few seconds old.
+        """
         record = self.record(name, self._recent_sums)
         if record.state is not JobState.RUNNING:
             self._sums.pop(name, None)
         return record
 
     def _recent_sums(self, run: Run) -> dict[str, Any]:
-        """What `live_record.summed` returns, or has returned a moment ago."""
+        """Return `live_record.summed(run)`, cached for a time proportional to its cost."""
         known = self._sums.get(run.spec.name)
         running = [one.name for one in run.running()]
         if known and known.running == running and time.monotonic() < known.valid_until:
@@ -81,8 +84,10 @@ class Queries:
         return fields
 
     def await_job(self, name: str, at_most_s: float) -> JobRecord:
-        """The record of one job as soon as it has ended, or after `at_most_s` or half a second,
-        whichever is shorter. It has the job's inline output until that is in the store."""
+        """Wait for a job to end, for up to `at_most_s` or half a second, and return its record.
+
+        The record includes the job's inline output, if any, until that output has been stored.
+        """
         deadline = time.monotonic() + min(HOLD_S, at_most_s)
         self._dispatcher.silences.awaited(self._known(name).run)
         while self._known(name).state is JobState.RUNNING:
@@ -97,19 +102,23 @@ class Queries:
         return record
 
     def jobs(self) -> list[JobRecord]:
-        """The records of all jobs, the oldest first."""
+        """Return the records of all jobs, oldest first."""
         oldest_first = sorted(self._records.values(), key=lambda r: (r.created_at, r.name))
         return [self.job_status(record.name) for record in oldest_first]
 
     def history(self, name: str) -> list[JobRecord]:
-        """The records of a job's runs that have ended, the newest first. The times of their tasks
-        are in the store: see `mapreduce.engine.plan.store_keys`."""
+        """Return the records of a job's ended runs, newest first.
+
+        Task times are not included; `mapreduce.cluster.history.tasks` reads them from the store.
+        """
         self._known(name)
         return self._blocking(history.runs, self._store, name)
 
     def latest_tasks(self, name: str) -> list[PastTask]:
-        """The tasks of a job's current steps that run, and the last ones that have run. The store
-        has those of earlier steps."""
+        """Return the running and recently finished tasks of a job's current steps.
+
+        The tasks of earlier steps are in the job's history in the store.
+        """
         run = self._tracker.run(self._known(name).run)
         if run is None:
             return []
@@ -121,7 +130,7 @@ class Queries:
         ]
 
     def output(self, name: str) -> dict[str, Any]:
-        """The path and files of a job's output."""
+        """Return the path and files of a job's output."""
         record = self._known(name)
         if record.state is not JobState.SUCCEEDED:
             kept = f"; what it was to replace stays in {record.output!r}"
@@ -137,27 +146,29 @@ class Queries:
         return self._blocking(records.describe_output, self._store, record.output)
 
     def cache_usage(self) -> dict[str, Any]:
-        """The limits of the cache, and what each job has in it."""
+        """Return the limits of the reuse cache, and how much of it each job uses."""
         return self._dispatcher.cache_keeper.usage()
 
     def await_workers(self, names: list[str]) -> list[WorkerStatus]:
-        """The workers that are up. At the start of a term, waits up to `WORKERS_WAIT_S` until all
-        of `names` have reported, or any worker if there are no names."""
+        """Return the live workers, giving them time to find a new leader.
+
+        For the first `WORKERS_WAIT_S` of a term, this waits until all of `names` have reported,
+        or any worker if `names` is empty.
+        """
         until = self._began_at + WORKERS_WAIT_S
         while time.monotonic() < until:
             alive = {worker.name for worker in self.workers()}
             if alive and alive.issuperset(names):
                 break
-            self._wait_a_moment()  # else the workers report to the next term
+            self._wait_a_moment()  # raises if the term has ended, since no worker would come
         return self.workers()
 
     def workers(self) -> list[WorkerStatus]:
-        """The workers that are up."""
+        """Return the live workers."""
         return list(map(self._as_reported, self._scheduler.workers()))
 
     def scoreboard(self) -> Scoreboard:
-        """All workers that have reported to this leader: what they run, the time of their last
-        report, their strikes."""
+        """Return the tasks and heartbeat state of the workers that reported to this leader."""
         board = self._scheduler.scoreboard()
         workers, gone = (list(map(self._as_reported, one)) for one in (board.workers, board.gone))
         return msgspec.structs.replace(board, workers=workers, gone=gone)

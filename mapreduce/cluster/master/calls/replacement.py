@@ -1,4 +1,4 @@
-"""Puts a new job in the place of an old one of the same name.
+"""Replaces a stored job by a new job of the same name.
 
 The old output stays. If the new job has the same folder, its commit replaces the output.
 
@@ -70,23 +70,22 @@ def finish(store: Store, record: JobRecord) -> None:
     try:
         if stored := store.get(store_keys.replaced(record.name)).value:
             old = msgspec.json.decode(stored, type=Replaced).record
-            if old.revision != record.revision:  # else the record that replaces it was not stored
+            if old.revision != record.revision:  # equal if the replacement never took effect
                 _forget(store, old, record)
     except (DynamoError, OSError) as error:
         log.warning("can't delete all of the replaced job %s: %s", record.name, error)
 
 
 def _forget(store: Store, old: JobRecord, record: JobRecord) -> None:
-    """Delete what is stored of `old`, except its last runs in the history, and side files that the
-    new job has too."""
+    """Delete the replaced job's data, except recent history and side files still in use."""
     spec, _ = records.read_description(store, record.name, record.revision)
-    with contextlib.suppress(CorruptData):  # such a job can only be replaced or removed
+    with contextlib.suppress(CorruptData):  # a job that lost its spec must be replaceable
         old_spec, _ = records.read_description(store, old.name, old.revision)
         used = {side.path for side in spec.files + spec.modules}
         unused = [one for one in old_spec.files + old_spec.modules if one.path not in used]
         sidefiles.remove(store, msgspec.structs.replace(old_spec, files=tuple(unused), modules=()))
     records.forget_latest_run(store, old.run)
-    replaced = store_keys.replaced(record.name)  # deleted last, so that all this can be repeated
+    replaced = store_keys.replaced(record.name)  # deleted last, so a failed cleanup can be retried
     current = records.description(spec, b"", record.revision)
     history.forget_old_runs(store, spec.name)
     past = store.list(store_keys.past_run(spec.name))

@@ -1,5 +1,6 @@
-"""The calls of workers to the leading master: reports in, assignments out. Called in the hub; see
-`mapreduce.cluster.master.dispatcher`.
+"""The leader's handling of workers' reports, which it answers with task assignments.
+
+This code runs in gevent's event loop; see `mapreduce.cluster.master.dispatcher`.
 
 Only a worker itself stores whether it is draining. The master repeats the request until the
 worker's reports confirm it, and a later leader learns it from the same reports.
@@ -25,29 +26,30 @@ SESSION_TIMEOUT_S = 2.0
 """A second process with the name of a worker that has reported within this time is rejected. A
 worker reports at least twice a second."""
 RETURN_S = 1.0
-"""How long a worker may take to report again after its connection was closed. A live one closes its
-connection only when it has another."""
+"""A worker is considered dead if it does not report within this time after its connection closes.
+A live worker closes a connection only after it has opened another."""
 RETURN_CHECKS = 4
 LOST_SHOWN_S = 300.0
-"""How long a worker that has joined is listed as lost. One that signs off is forgotten at once."""
+"""How long a silent worker that is not in cluster.ini is listed before it is forgotten."""
 FORGET_CHECK_S = 1.0
 
 
 class WorkerService:
-    """The calls of workers, for the dispatcher of one term."""
+    """Answers workers' reports during one leader term."""
 
     def __init__(self, dispatcher: Dispatcher) -> None:
         self._dispatcher = dispatcher
         self._handle = dispatcher.handle
         self._forget_at: dict[str, float] = {}
-        """For each worker that has joined: when it is forgotten unless it reports again."""
+        """When to forget each worker that is not in cluster.ini, unless it reports again."""
 
     def report(self, report: Report) -> ReportReply:
         """Process a worker's report, and reply as soon as there is something for the worker."""
         self._check_term(report)
         mailbox = self._dispatcher.mailbox(report.worker)
         term = self._dispatcher.term
-        # The reply to the first report makes the worker repeat results: it must not wait for them.
+        # Answer a worker's first report at once, because the reply tells it the new term and
+        # so makes it resend its results.
         hold_s = HOLD_S if report.session == mailbox.session else 0.0
         self._check_session(mailbox, report)
         mailbox.connection = connection.get()
@@ -63,7 +65,7 @@ class WorkerService:
         for attempt in report.returned:
             self._handle(events.AttemptReturned(attempt, report.worker))
         for task in mailbox.resend(report):
-            if is_early(task):  # the worker has ignored the updates of an attempt that it lacked
+            if is_early(task):  # the worker ignored map updates for a reduce it had not received
                 self._dispatcher.tracker.resend_updates(task.attempt, report.worker)
         mailbox.received(report.number, self._dispatcher.journal.noted)
         self._dispatcher.notes[report.worker] = report.progress
@@ -91,14 +93,14 @@ class WorkerService:
         return self._dispatcher.knows_all_jobs if run is None else run.end is not None
 
     def connection_closed(self, closed: int) -> None:
-        """Run the attempts of workers elsewhere if their processes have ended."""
+        """Handle a closed connection: its worker is declared lost unless it reports again soon."""
         for worker, mailbox in self._dispatcher.mailboxes.items():
             if mailbox.connection == closed and mailbox.is_reporting:
                 self._dispatcher.spawn(self._await_return, worker, mailbox, mailbox.heard_at)
 
     def _await_return(self, worker: str, mailbox: Mailbox, heard_at: float) -> None:
-        """Wait for a report after the one at `heard_at`. If this process was paused, the reports
-        that wait are read between the checks."""
+        """Declare the worker lost unless it reports again within `RETURN_S`."""
+        # Sleep in several steps, so that queued reports are read if this process was paused.
         for _ in range(RETURN_CHECKS):
             gevent.sleep(RETURN_S / RETURN_CHECKS)
             if mailbox.heard_at != heard_at:
@@ -113,7 +115,10 @@ class WorkerService:
             self._dispatcher.libraries_differ = len(digests) > 1
 
     def _remember(self, report: Report) -> None:
-        """Workers that join have new names each time, which must not pile up."""
+        """Set the time at which to forget a worker that is not in cluster.ini.
+
+        Such workers have a new name at each start, so their entries would otherwise pile up.
+        """
         is_watched = report.worker in self._forget_at
         if report.has_joined or is_watched:
             keep_s = 0.0 if report.goodbye and report.has_joined else LOST_SHOWN_S
@@ -130,8 +135,10 @@ class WorkerService:
         self._dispatcher.notes.pop(worker, None)
 
     def _check_term(self, report: Report) -> None:
-        """End this term if the worker has seen a newer one: it would ignore all replies. Either
-        another master leads, or the masters have lost their folders and count from 1 again."""
+        """End this term if the worker has seen a newer term, because it would ignore all replies.
+
+        Either another master leads, or the masters lost their disks and restarted at term 1.
+        """
         if report.term > self._dispatcher.term:
             self._dispatcher.election.raise_above(report.term)
             raise TermOver(self._dispatcher.term)

@@ -35,13 +35,16 @@ from mapreduce.errors import JobError
 ERROR_CHARACTERS = 8_000
 """Only this much of an error is replicated; the job's record has all of it."""
 VALUE_BYTES = 8 << 20
-"""The limit for a decision. All jobs wait while one is replicated."""
+"""The maximum size of a decision, because all jobs wait while Raft replicates it."""
 RETRY_S = 0.1
 
 
 class Decisions:
-    """The decisions of one term. Calls return when a majority has agreed, and raise `TermOver` once
-    another master leads. Used in the hub."""
+    """The leader's access to the decisions that Raft replicates, during one term.
+
+    Deciding waits until a majority has agreed, and raises `TermOver` once another master leads.
+    Use it only in gevent's event loop.
+    """
 
     def __init__(self, election: Election, term: int, threads: Threads) -> None:
         self._election = election
@@ -49,7 +52,7 @@ class Decisions:
         self._threads = threads
 
     def decide(self, subjob: str, proposal: Decision) -> Decision:
-        """Decide how a subjob ends. Returns `proposal`, or that of an earlier leader."""
+        """Decide how a subjob ends. Return `proposal`, or the earlier decision if there is one."""
         return _decoded(self.set_once(f"end:{subjob}", _encoded(proposal)))
 
     def retract(self, subjob: str, end: End | None = None) -> None:
@@ -57,7 +60,7 @@ class Decisions:
         self.set_once(f"retract:{subjob}", _encoded(end) if end else "yes")
 
     def of(self, run: Run) -> tuple[dict[str, Decision], bool]:
-        """The decisions about a run's subjobs by name, and whether its output must be removed."""
+        """Return a run's decisions by subjob name, and whether its output must be removed."""
         decided = self._election.decided
         ends = {name: decided.get(f"end:{name}") for name in run.subjobs}
         decisions = {name: _decoded(value) for name, value in ends.items() if value}
@@ -67,12 +70,12 @@ class Decisions:
         return decisions, retraction == "yes"
 
     def confirm(self) -> None:
-        """Return if this term had not ended when this was called."""
+        """Confirm with a majority that this master still leads, or raise `TermOver`."""
         confirm = partial(self._threads.call, self._election.confirm, self._term)
         retry(confirm, is_undecided, RETRY_S)
 
     def forget(self, is_over: Callable[[str], bool]) -> None:
-        """Drop the decisions about all runs that are over: their final records are stored."""
+        """Drop the decisions of each run for which `is_over` says that its end is stored."""
         keys = self.keys("end:", "retract:")
         self.drop(key for key in keys if is_over(store_keys.run_of(key.partition(":")[2])))
 
@@ -80,18 +83,20 @@ class Decisions:
         return [key for key in self._election.decided if key.startswith(prefixes)]
 
     def get(self, key: str) -> str:
-        """The value of a key; "" if none was decided."""
+        """Return the decided value of a key, or "" if there is none."""
         return self._election.value_of(key)
 
     def drop(self, keys: Iterable[str]) -> None:
-        """Try to forget keys. If the masters don't agree in time, these may stay."""
+        """Delete keys from the replicated state. They may remain if no majority agrees in time."""
         if listed := list(keys):
             with contextlib.suppress(Undecided):
                 self._threads.call(self._election.forget, listed, self._term)
 
     def set_once(self, key: str, value: str) -> str:
-        """Decide the value of a key. Returns `value`, or the one that was decided before. Raises
-        `JobError` if it is too large."""
+        """Set a key through Raft unless it is already set, and return its final value.
+
+        Raises `JobError` if `value` is too large.
+        """
         if len(value) > VALUE_BYTES:
             raise JobError(
                 f"the masters would have to replicate {len(value):,} bytes for the job, over the "

@@ -39,17 +39,17 @@ from mapreduce.features.outcomes import FullResult, too_large
 log = logging.getLogger("mapreduce.master")
 
 KEY_BYTES = 4 << 20
-"""The approximate size of one value: half of the store's limit."""
+"""The approximate maximum size of one journal value: half of the store's limit for values."""
 DECIDED_BYTES = 8 << 10
-"""Up to this size, the last entries of a subjob are part of the decision to commit it."""
+"""Unwritten entries up to this size are included in the commit decision instead of flushed."""
 RETRY_S = 0.5
 LINGER_S = 0.2
-"""How long an entry waits for others, unless `flush` needs it. Workers repeat to the next leader
-what is not in the journal, so nothing is lost if the master dies meanwhile."""
+"""How long the writer collects entries into a batch, unless `flush` is called. Nothing is lost if
+the master dies meanwhile, because workers resend unjournaled results to the next leader."""
 
 
 class Won(AttemptWon, frozen=True):
-    """With the type of `result`, which the scheduler does not know."""
+    """`AttemptWon` with a concrete type for `result`, so that msgspec can decode it."""
 
     result: FullResult
 
@@ -58,7 +58,7 @@ _entries = msgspec.msgpack.Decoder(list[Won | OutputLost | FailureCounted])
 
 
 def packed(items: Iterable[bytes]) -> list[bytes]:
-    """Encoded items, packed into as few encoded lists of about `KEY_BYTES` as possible.
+    """Pack msgpack-encoded items into msgpack lists of up to about `KEY_BYTES` each.
 
     >>> packed([msgspec.msgpack.encode(number) for number in (1, 2)])
     [b'\\x92\\x01\\x02']
@@ -75,20 +75,22 @@ def packed(items: Iterable[bytes]) -> list[bytes]:
 
 
 def decode(value: bytes) -> Sequence[Entry]:
-    """The entries in one key."""
+    """Decode the entries in one stored journal value."""
     return _entries.decode(value)
 
 
 def read(store: Store, subjob: str) -> list[Entry]:
-    """The journal of a subjob. Blocks."""
+    """Read all entries of a subjob's journal from the store, in order."""
     keys = sorted(store.list(store_keys.journal(subjob)))
     readings = store.multi_get(keys)
     return [entry for key in keys for value in readings[key].values[:1] for entry in decode(value)]
 
 
 def put(store: Store, by_subjob: Mapping[str, Mapping[str, bytes]]) -> dict[str, str]:
-    """Store keys of journals. Returns the reason for each subjob whose keys can never be stored.
-    Blocks. Raises `DynamoError` during an outage; then the call can be repeated."""
+    """Store journal values, and return an error message for each subjob that the store refuses.
+
+    This blocks. During an outage it raises `DynamoError`, and can be repeated.
+    """
     try:
         store.multi_put({key: value for one in by_subjob.values() for key, value in one.items()})
     except Exception as error:
@@ -96,6 +98,7 @@ def put(store: Store, by_subjob: Mapping[str, Mapping[str, bytes]]) -> dict[str,
             raise
         if len(by_subjob) == 1:
             return dict.fromkeys(by_subjob, _reason(error))
+        # Retry each subjob separately, so that only the subjobs at fault fail.
         each = (put(store, {subjob: items}) for subjob, items in by_subjob.items())
         return {subjob: reason for refused in each for subjob, reason in refused.items()}
     return {}
@@ -108,7 +111,7 @@ def _reason(error: Exception) -> str:
 
 
 class Journal:
-    """Writes the journals of all subjobs during one term. Used in the hub."""
+    """Writes the journals of all subjobs during one term. Not thread-safe."""
 
     def __init__(
         self,
@@ -118,14 +121,17 @@ class Journal:
         resign: Callable[[], None] = lambda: None,
         on_failure: Callable[[JournalFailed], None] = lambda failure: None,
     ) -> None:
-        """`resign` is called when the store has not answered for `RESIGN_S`, and again after each
-        further failed put. `on_failure` is called before any `flush` returns that has waited for
-        the dropped entries."""
+        """Start the background writer.
+
+        `resign` is called after each failed put once the store has been down for `RESIGN_S`.
+        `on_failure` is called when a subjob's entries are dropped, before any `flush` that waits
+        for those entries returns.
+        """
         self._store = store
         self._resign = resign
         self._on_failure = on_failure
         self._failed: dict[str, str] = {}
-        """For each subjob that lacks entries, the reason."""
+        """The error message for each subjob whose entries the store refused."""
         self.term = term
         self._threads = threads
         self._waiting: deque[tuple[str, bytes]] = deque()
@@ -138,7 +144,7 @@ class Journal:
         self.noted = 0
         """How many entries were appended."""
         self.kept = 0
-        """How many of them are in the store, or were dropped."""
+        """How many appended entries have been stored, or dropped because they can't be."""
         self._writer = gevent.spawn(self._write)
 
     def stop(self) -> None:
@@ -153,15 +159,18 @@ class Journal:
         self._added.set()
 
     def flush(self) -> None:
-        """Return when all entries appended before this call are in the store."""
+        """Wait until all entries appended before this call are stored or dropped."""
         noted = self.noted
         while self.kept < noted:
             self._flushing.set()
             self._progress.wait()
 
     def last_entries(self, subjob: str) -> list[Entry]:
-        """The entries of a subjob that are not in the store yet. If they are large, returns none
-        when they are in the store. Raises `JobError` if one was dropped."""
+        """Return a subjob's entries that are not in the store yet.
+
+        If they exceed `DECIDED_BYTES`, flush them and return []. Raises `JobError` if the store
+        has refused any entry of the subjob.
+        """
         entries = [data for name, data in (*self._writing, *self._waiting) if name == subjob]
         if sum(map(len, entries)) > DECIDED_BYTES:
             self.flush()
@@ -171,7 +180,7 @@ class Journal:
         return [entry for value in packed(entries) for entry in decode(value)]
 
     def keys(self, subjob: str) -> list[str]:
-        """All keys of a subjob's journal that were written in this term."""
+        """Return the keys of a subjob's journal that were written in this term."""
         written = range(self._sequences.get(subjob, 0))
         return [store_keys.journal(subjob, self.term, sequence) for sequence in written]
 

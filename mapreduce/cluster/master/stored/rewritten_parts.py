@@ -1,5 +1,4 @@
-"""The parts that are written again so that an output has one schema
-(`mapreduce.engine.runs.schemas`).
+"""Stores the list of parts that were rewritten to a common schema (see `engine.runs.schemas`).
 
 Every leader must publish the same parts. So their list is stored as a file without a path, whose
 manifest is in the decision to commit. The sweep after the run deletes it with all unused parts.
@@ -20,7 +19,7 @@ from mapreduce.engine.runs.run import Run
 def begin(
     store: Store, run: Run, parts: Sequence[Part], errand: str, sandboxed: bool
 ) -> tuple[list[Part], list[RewriteTask]]:
-    """See `schemas.unify`."""
+    """Plan the rewriting to a common schema. Return rewritten empty parts, and tasks for others."""
     return schemas.unify(run, run.open_output(store), parts, errand, sandboxed=sandboxed)
 
 
@@ -32,7 +31,7 @@ def write(store: Store, run: Run, parts: Sequence[Part]) -> bytes:
 
 
 def read(store: Store, encoded_manifest: bytes) -> dict[str, Part]:
-    """The parts that `write` has listed, by name."""
+    """Return the rewritten parts by name, given the manifest that `write` returned."""
     manifest = msgspec.msgpack.decode(encoded_manifest, type=files.Manifest)
     content = b"".join(files.read_range(store, manifest, 0, manifest.size_bytes))
     return msgspec.msgpack.decode(content, type=dict[str, Part])

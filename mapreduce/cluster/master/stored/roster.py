@@ -1,10 +1,10 @@
 """The names of the workers that may have attempts, stored for the next leader.
 
-A new leader assigns no task of a running job before all of these have reported what they have.
-Without the names it would always wait for `Policy.takeover_wait_s`, as there might be another one.
+A new leader assigns no task of a running job until all these workers have reported their attempts.
+Without the list it would always have to wait `Policy.takeover_wait_s` for unknown workers.
 
-A surplus name costs only that wait, but the tasks of a missing worker would run twice. So a name is
-stored before its worker gets a task, and is dropped at leisure.
+A stale name costs only that wait, but a missing name would make that worker's tasks run twice. So
+a name is stored before its worker gets a task, while removing a name is not urgent.
 """
 
 from collections.abc import Callable
@@ -24,17 +24,17 @@ CHECK_S = 2.0
 
 
 class Roster:
-    """The names in one term. Used in the hub."""
+    """Keeps the stored list of worker names up to date during one term. Not thread-safe."""
 
     def __init__(self, store: Store, threads: Threads) -> None:
         self._store = store
         self._threads = threads
         self.inherited: tuple[str, ...] = ()
-        """The names that the last leader has left, after `load`."""
+        """The worker names that the previous leader stored. `load` sets this."""
         self._names: set[str] = set()
         self._changed = Event()
         self._next_put = Event()
-        """Set when the put that begins next has ended."""
+        """Signals the end of the next put, which will include all names added so far."""
 
     def load(self) -> None:
         if stored := self._threads.call(self._store.get, store_keys.WORKERS).value:
@@ -42,15 +42,17 @@ class Roster:
             self._names.update(self.inherited)
 
     def add(self, worker: str, most_s: float) -> None:
-        """Return when a new name is stored, or after `most_s`: a worker needs its reply even while
-        the store is down."""
+        """Add a worker's name if it is new, and wait until it is stored.
+
+        The wait is limited, because the worker needs its reply even while the store is down.
+        """
         if worker not in self._names:
             self._names.add(worker)
             self._changed.set()
             self._next_put.wait(most_s)
 
     def save_changes(self) -> None:
-        """Runs as long as the term. Workers that arrive during a put share the next one."""
+        """Store the names after each change, forever. Changes during a put share the next put."""
         while self._changed.wait():
             self._changed.clear()
             this_put = self._next_put
@@ -64,7 +66,7 @@ class Roster:
                 this_put.set()
 
     def drop_lost(self, live: Callable[[], list[WorkerStatus]]) -> None:
-        """Runs as long as the term."""
+        """Periodically remove the names of workers that are no longer alive."""
         while True:
             gevent.sleep(CHECK_S)
             if lost := self._names - {worker.name for worker in live()}:

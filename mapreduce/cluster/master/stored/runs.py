@@ -44,8 +44,10 @@ def new_run(id: str, spec: JobSpec, code: bytes, tables: TaskTables) -> Run:
 def plan_new(
     store: Store, spec: JobSpec, code: bytes, run_id: str, tables: TaskTables, is_new: bool
 ) -> Run:
-    """Check a job that is not in the store yet, as `records.check` does, and plan its first run.
-    `is_new` is True if it is known that no job has its name. Changes nothing."""
+    """Check a job that is not stored yet and plan its first run, without storing anything.
+
+    `is_new` means that the job's name is already known to be unused.
+    """
     run = new_run(run_id, records.complete(spec, code), code, tables)
     checks = [] if inline_output.is_allowed(spec) else [lambda: check_output(store, run)]
     checks += [] if is_new else [lambda: records.check_new(store, spec.name)]
@@ -54,8 +56,10 @@ def plan_new(
 
 
 def save_new(store: Store, run: Run, code: bytes, record: records.JobRecord) -> None:
-    """Store a job and its first run. The run has started once the record is stored. If that fails,
-    nothing is left."""
+    """Store a job and its first run, deleting them again on failure.
+
+    The run has started once the record is stored.
+    """
     items = records.description(run.spec, code) | _first_items(run, code, record.term)
     try:
         store.multi_put(items)
@@ -74,9 +78,11 @@ def plan(
     term: int,
     reuse_options: Iterable[str] = (),
 ) -> Run:
-    """Plan a run of a stored job, check that its output can be written, and store all of it but
-    the record. `before` is the job's record. Raises the errors of `mapreduce.errors` before it
-    changes anything."""
+    """Plan a new run of a stored job, and store everything for it except the record.
+
+    `before` is the job's current record. Problems with the input or output are raised before
+    the new run is stored.
+    """
     spec, code = records.read_spec(store, before.name)
     run = new_run(run_id, records.with_reuse(spec, reuse_options), code, tables)
     records.recover_output(store, before)
@@ -97,8 +103,11 @@ def check_output(store: Store, run: Run) -> None:
 
 
 def _first_items(run: Run, code: bytes, term: int) -> dict[str, bytes]:
-    """The layouts of the first subjobs, and the run's copy of the code if tasks read it. The job's
-    own may be replaced during the run."""
+    """Return the keys and values to store when a run starts.
+
+    They hold the layouts of the first subjobs, and the code if tasks read it from the store. The
+    run needs its own copy of the code, because the job's code may be replaced during the run.
+    """
     items = {store_keys.code(run.id): code} if run.code is None else {}
     for subjob in run.ready():
         items |= saved_subjobs.layout_items(run, subjob, term)
@@ -113,7 +122,7 @@ def find_dropped(store: Store, run: Run, parts: Sequence[outputs.Part]) -> list[
 
 
 def publish(store: Store, run: Run, request: Publish, sandboxed: bool = False) -> None:
-    """Make an output visible. If that fails, `retract` removes what has become visible."""
+    """Make an output visible, with a few retries. After an error, it may be partly visible."""
     for tries_left in reversed(range(COMMIT_TRIES)):
         try:
             effects.publish(store, run, request, sandboxed=sandboxed)
@@ -128,8 +137,11 @@ def publish(store: Store, run: Run, request: Publish, sandboxed: bool = False) -
 
 
 def _is_published(store: Store, run: Run, request: Publish) -> bool:
-    """True if the job's output is known to be complete although this commit has failed, and must
-    stay: an older one can't be put back, or an earlier leader may have announced the success."""
+    """Return whether the job's output is complete even though this commit raised an error.
+
+    Such an output must be kept, because the old output can't be restored any more, or because an
+    earlier leader may have announced the success.
+    """
     with contextlib.suppress(DynamoError, OSError):
         output = outputs.open_output("store", run.spec.output, store)
         if run.replaces_output:
@@ -158,14 +170,16 @@ def retract(store: Store, run: Run, reason: str) -> None:
 
 
 def _published_names(run: Run) -> list[str]:
-    """The files that the commit of any leader may have made visible, or may still."""
+    """Return the names of all files that any leader's commit of this run may publish."""
     added = named_files.FILE_LIST if run.writes_files else run.merged_name
     return [*filter(None, [added]), *(part.name for part in run.visible)]
 
 
 def _restore(store: Store, run: Run, reason: str) -> None:
-    """Put back the output that a failed commit was to replace. Raises `JobFailed`, which says what
-    the folder has, unless that is the old output."""
+    """Restore the old output after a failed commit.
+
+    If that is not possible, raise `JobFailed` with a description of the folder's state.
+    """
     try:
         output = run.open_output(store)
         turns.recover(output, run.id, _published_names(run))
@@ -192,8 +206,9 @@ def _restore(store: Store, run: Run, reason: str) -> None:
 
 
 def delete(store: Store, run: Run, results: Sequence[tuple[AttemptId, TaskResult]]) -> None:
-    """Delete what unused attempts have written. Parts in the cache are protected by their marks."""
-    is_swept_soon = run.end and not run.is_closed  # that drops all pieces, for much less
+    """Delete what discarded attempts wrote. Cached parts survive, as markers protect them."""
+    # The final cleanup drops all pieces by prefix, which is much cheaper than deleting by key.
+    is_swept_soon = run.end and not run.is_closed
     if is_swept_soon or has_cached(store, run.id):
         results = [(attempt, replace(result, pieces=())) for attempt, result in results]
     effects.delete(store, run, results)
@@ -202,7 +217,7 @@ def delete(store: Store, run: Run, results: Sequence[tuple[AttemptId, TaskResult
 def delete_pieces(
     store: Store, run: Run, subjob: Subjob, results: Sequence[TaskResult] | None
 ) -> None:
-    """See `DeletePieces`. A small shuffle has stored nothing, and costs no call."""
+    """Delete a finished subjob's pieces, unless none were stored or the reuse cache has them."""
     pieces = (piece for result in results or () for piece in result.pieces)
     is_stored = results is None or any(store_keys.own_block_keys(subjob.name, pieces))
     if is_stored and not has_cached(store, run.id):
@@ -222,8 +237,10 @@ def sweep(store: Store, run: Run, record: records.JobRecord, has_pieces: bool = 
 
 
 def unneeded_keys(store: Store, run: Run, written: journal.Journal) -> list[str]:
-    """What is stored of a run for its tasks and for a master that takes it over. If no other master
-    has led the run, this one has `written` all its journals, and needs no list of them."""
+    """Return the keys of a run's code copy and progress, which can be deleted after its end.
+
+    If no other master led the run, the journal `written` knows its keys, which saves a listing.
+    """
     keys = [store_keys.code(run.id)] if run.code is None else []
     if run.takeovers or run.spec.reuses:
         return keys + records.journal_keys(store, run.id)
@@ -247,8 +264,11 @@ def _delete_leftovers(store: Store, run: Run) -> None:
 
 
 def _sweep_parts(store: Store, run: Run) -> None:
-    """The run knows which parts are visible; a listing might not show all of them yet. A failed run
-    of several steps keeps the data between them."""
+    """Delete the chunks of an ended run's unpublished parts.
+
+    The published parts are taken from `run.visible`, because a listing might not show all of them
+    yet. A failed run of several steps is skipped, so that it keeps its intermediate files.
+    """
     assert run.end
     if run.keep_parts or (run.end.state is JobState.FAILED and len(run.subjobs) > 1):
         return

@@ -1,4 +1,4 @@
-"""What the store has of a run's subjobs, for a master that takes over and for `mapreduce replay`.
+"""Stores the splits and results of subjobs, for a new leader and for `mapreduce replay`.
 
 The splits and listings are stored first, in parts. Then one key says that the subjob has begun, and
 how many parts of splits there are. Everything here blocks on the store.
@@ -21,14 +21,14 @@ from mapreduce.features.report.reporter import FullSubjobResult
 
 
 class RunFlags(msgspec.Struct, frozen=True):
-    """What was found out about a run, and about one of its subjobs, at their start."""
+    """Planning results that are stored when a subjob begins, so that later leaders use the same."""
 
     replaces_output: bool = False
     partitions: int = 0
 
 
 def layout_items(run: Run, subjob: Subjob, term: int) -> dict[str, bytes]:
-    """What is stored when a subjob begins. The last key says that it has."""
+    """Return the keys and values of a subjob's layout. The last key marks the subjob as begun."""
     parts = journal.packed(map(msgspec.msgpack.encode, subjob.layout.splits))
     items = {store_keys.plan(subjob.name, term, n): part for n, part in enumerate(parts)}
     items |= _listing_items(run, subjob.name, [subjob.step], term)
@@ -38,7 +38,7 @@ def layout_items(run: Run, subjob: Subjob, term: int) -> dict[str, bytes]:
 
 
 def _listing_items(run: Run, subjob: str, steps: Iterable[int], term: int) -> dict[str, bytes]:
-    """The listings that these steps have read, if the rest of the run needs them."""
+    """Return the keys and values of the steps' input listings that the run will need again."""
     listed = run.listings.kept_for(steps)
     data = msgspec.msgpack.encode(listed) if listed else b""
     return {
@@ -48,7 +48,7 @@ def _listing_items(run: Run, subjob: str, steps: Iterable[int], term: int) -> di
 
 
 def read_listings(store: Store, run: Run) -> Iterator[Listed]:
-    """Those of the subjobs that have begun, each from its valid term."""
+    """Yield the stored input listings of each begun subjob, from the newest term that began it."""
     stored = sorted(store.list(store_keys.listing(run.id)))
     for name in (*run.subjobs, store_keys.whole(run.id)) if stored else ():
         if (term := _newest_term(store, name)) is not None:
@@ -65,7 +65,7 @@ def save_layout(store: Store, run: Run, subjob: Subjob, term: int) -> None:
 
 
 def read_start(store: Store, subjob: str) -> tuple[RunFlags, list[str]] | None:
-    """The run's flags and the keys of the subjob's splits; None if it has not begun.
+    """Return a subjob's flags and the keys of its splits, or None if it has not begun.
 
     If two masters have begun it, the newer term is valid: the other master could not confirm its
     term afterwards, and has assigned no task.
@@ -87,7 +87,7 @@ def read_splits(store: Store, keys: list[str]) -> list[Split]:
 
 
 def find_splits(store: Store, subjob: str) -> list[Split]:
-    """The splits of a subjob whose run has ended; empty if they are no longer stored."""
+    """Return the splits of a subjob whose run has ended, or [] if they are no longer stored."""
     keys = sorted(store.list(store_keys.plan(subjob)))
     newest = keys[-1].rpartition(":")[0] if keys else ""
     return read_splits(store, [key for key in keys if key.startswith(newest)])
@@ -96,7 +96,7 @@ def find_splits(store: Store, subjob: str) -> list[Split]:
 def save_whole(
     store: Store, run: Run, subjobs: Mapping[str, WholeSubjob[FullResult]], term: int
 ) -> None:
-    """Store the subjobs that are reused as a whole: in parts, and then the number of these."""
+    """Store the fully reused subjobs in several values, then the count that marks them complete."""
     name = store_keys.whole(run.id)
     data = msgspec.msgpack.encode(subjobs)
     starts = range(0, len(data), journal.KEY_BYTES)
@@ -108,7 +108,7 @@ def save_whole(
 
 
 def read_whole(store: Store, run: Run) -> dict[str, WholeSubjob[FullResult]] | None:
-    """What `save_whole` has stored in the newest term; None if it has not."""
+    """Return the fully reused subjobs from the newest term, or None if no leader stored them."""
     name = store_keys.whole(run.id)
     if (term := _newest_term(store, name)) is None:
         return None
@@ -123,20 +123,23 @@ def _newest_term(store: Store, subjob: str) -> int | None:
 
 
 def save_result(store: Store, subjob: Subjob, result: SubjobResult) -> None:
-    """It names each file twice, so that of 100,000 portions fits into a value only compressed."""
+    """Store a subjob's result, compressed if it is large.
+
+    The result names each file twice, so with 100,000 portions it would exceed the value limit.
+    """
     data = msgspec.msgpack.encode(result)
     is_large = len(data) > journal.KEY_BYTES
     store.put(store_keys.subjob_result(subjob.name), gzip.compress(data, 1) if is_large else data)
 
 
 def _decode_result(data: bytes) -> SubjobResult:
-    is_gzip = data.startswith(b"\x1f\x8b")  # no map of msgpack begins so
+    is_gzip = data.startswith(b"\x1f\x8b")  # a msgpack map never starts with these bytes
     return msgspec.msgpack.decode(gzip.decompress(data) if is_gzip else data, type=FullSubjobResult)
 
 
 def read_results(store: Store, run: Run) -> dict[str, SubjobResult]:
-    """The results of the subjobs that have finished, by name. If two masters have stored one, they
-    differ only in their times."""
+    """Return the stored results of a run's finished subjobs, by name."""
+    # Any sibling will do, because results stored by two leaders differ only in their times.
     names = {store_keys.subjob_result(name): name for name in run.subjobs}
     return {
         names[key]: _decode_result(reading.values[0])

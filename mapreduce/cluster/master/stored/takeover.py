@@ -18,8 +18,7 @@ from mapreduce.engine.runs.run import Run
 def load(
     store: Store, run: Run, decisions: Mapping[str, Decision], is_retracted: bool
 ) -> StoredRun:
-    """Read the state of a run that an earlier leader has left. Raises `CorruptData` if too little
-    is stored."""
+    """Read the run's state as an earlier leader left it. Raise `CorruptData` if it is missing."""
     results = saved_subjobs.read_results(store, run)
     whole = saved_subjobs.read_whole(store, run) if run.spec.reuses else None
     for listed in saved_subjobs.read_listings(store, run):
