@@ -78,7 +78,7 @@ class MasterSockets:
         probes = Group()
         began_at = time.monotonic()
         try:
-            begun = [probes.spawn(self._probe, one, listening) for one in self._addresses]
+            begun = [probes.spawn(self._probe, address, listening) for address in self._addresses]
             with gevent.iwait(begun) as ended:
                 if any(probe.value for probe in ended):
                     probes.join(LAGGING_S + time.monotonic() - began_at)

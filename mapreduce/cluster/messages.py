@@ -117,11 +117,11 @@ def for_one_report(outcomes: Iterable[Outcome]) -> list[Outcome]:
     An outcome that is too large for any report is replaced by a failure.
     """
     taken: list[Outcome] = []
-    room_bytes = FINISHED_BYTES
+    free_bytes = FINISHED_BYTES
     for outcome in outcomes:
         size_bytes = len(_encoder.encode(outcome))
-        room_bytes -= size_bytes
-        if taken and room_bytes < 0:
+        free_bytes -= size_bytes
+        if taken and free_bytes < 0:
             break
         if size_bytes > OUTCOME_BYTES:
             error = too_large(size_bytes, OUTCOME_BYTES)

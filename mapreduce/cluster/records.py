@@ -52,7 +52,7 @@ def new(spec: JobSpec, revision: str = "", login: str = "") -> JobRecord:
     return JobRecord(
         name=spec.name,
         state=JobState.NEW,
-        inputs=tuple(given.path for given in spec.inputs),
+        inputs=tuple(source.path for source in spec.inputs),
         output=spec.output,
         output_format=spec.output_format,
         created_at=time.time(),
@@ -169,7 +169,7 @@ def replaces_output(store: Store, spec: JobSpec, old: JobRecord) -> bool:
     That requires the same folder, which must hold `old`'s output and not be an input.
     """
     folder = spec.output.rstrip("/")
-    if old.output.rstrip("/") != folder or any(may_read(one.path, folder) for one in spec.inputs):
+    if old.output.rstrip("/") != folder or any(may_read(src.path, folder) for src in spec.inputs):
         return False
     return has_output(store, old)
 

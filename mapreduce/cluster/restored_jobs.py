@@ -34,13 +34,13 @@ def restored_record(values: Iterable[bytes], backed_up_at: float) -> bytes | Non
     The term is reset, because the new cluster's masters count their own terms. A running job is
     marked as failed, because backups don't include its pieces.
     """
-    found = []
+    siblings = []
     for value in values:
         with suppress(msgspec.MsgspecError):
-            found.append(msgspec.json.decode(value, type=JobRecord))
-    if not found:
+            siblings.append(msgspec.json.decode(value, type=JobRecord))
+    if not siblings:
         return None
-    record = msgspec.structs.replace(max(found, key=lambda one: one.term), term=0)
+    record = msgspec.structs.replace(max(siblings, key=lambda sibling: sibling.term), term=0)
     if record.state is JobState.RUNNING:
         error = (
             f"it was running when the backup was taken; `mapreduce run_job {record.name}` starts "

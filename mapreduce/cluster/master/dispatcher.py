@@ -208,8 +208,10 @@ class Dispatcher:
 
     def _add(self, run: Run, first: lifecycle.Event) -> None:
         record = self.records[run.spec.name]
-        run.paused, run.kill_wanted = record.paused, record.kill_wanted
-        run.takeovers, run.person = record.takeovers, records.person(record)
+        run.paused = record.paused
+        run.kill_wanted = record.kill_wanted
+        run.takeovers = record.takeovers
+        run.person = records.person(record)
         self._drivers[run.id] = RunDriver(self, run)
         self._unsettled.add(run.id)
         if run.update and isinstance(self.decisions.of(run)[0].get(run.last.name), Commit):
@@ -337,7 +339,7 @@ class Dispatcher:
                 self.handle(
                     RunEvent(run, lifecycle.Kill(interrupted=True, reason=abandoned.REASON))
                 )
-            progress = (one for of_worker in self.notes.values() for one in of_worker)
+            progress = (entry for reported in self.notes.values() for entry in reported)
             idle.look(self.tracker.runs(), progress, time.monotonic())
 
     def _perform(self, action: tracker.Action) -> None:

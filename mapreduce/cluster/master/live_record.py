@@ -89,7 +89,7 @@ def running_tasks(
     run: Run, scheduler: Scheduler, progress: Iterable[AttemptProgress]
 ) -> list[TaskRecord]:
     """Return a run's longest-running attempts, up to `TASKS_LIMIT`."""
-    reported = {one.attempt: one for one in progress}
+    reported = {entry.attempt: entry for entry in progress}
     current = next(iter(run.unfinished()), None)
     tasks = []
     for subjob in run.running():

@@ -67,19 +67,19 @@ def _call(role: Role) -> Callable[[Call], Call]:
     """
 
     def checked(method: Call) -> Call:
-        _, *takes = inspect.signature(method).parameters.values()
+        _, *parameters = inspect.signature(method).parameters.values()
         kinds = [
             dict if p.annotation is JobSpec else get_origin(p.annotation) or p.annotation
-            for p in takes
+            for p in parameters
         ]
-        types = ", ".join(f"{p.name}: {kind.__name__}" for p, kind in zip(takes, kinds))
+        types = ", ".join(f"{p.name}: {kind.__name__}" for p, kind in zip(parameters, kinds))
 
         @functools.wraps(method)
         def call(self: Any, *args: Any) -> Any:
             caller.get().require(role, f"call {method.__name__}")
             if len(args) != len(kinds) or not all(map(isinstance, args, kinds)):
-                given = ", ".join(type(arg).__name__ for arg in args) or "nothing"
-                raise RequestError(f"the call is {method.__name__}({types}), it was given {given}")
+                actual = ", ".join(type(arg).__name__ for arg in args) or "nothing"
+                raise RequestError(f"the call is {method.__name__}({types}), it was given {actual}")
             return _with_spec(method, self, *args) if dict in kinds else method(self, *args)
 
         return call

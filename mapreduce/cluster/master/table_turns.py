@@ -38,6 +38,6 @@ class TableTurns:
         self._holders.append(run)
 
     def _holder(self, run: Run) -> Run | None:
-        self._holders = [one for one in self._holders if not one.is_closed]
+        self._holders = [r for r in self._holders if not r.is_closed]
         table = run.spec.output.rstrip("/")
-        return next((one for one in self._holders if one.spec.output.rstrip("/") == table), None)
+        return next((r for r in self._holders if r.spec.output.rstrip("/") == table), None)

@@ -68,8 +68,8 @@ class Vault:
     def hidden(self, code: CodePrint, owner: str) -> CodePrint:
         """Return a code fingerprint with each component replaced by an irreversible token."""
         key = self._key()
-        tokens = {name: _token(key, owner, name, one) for name, one in code.ingredients.items()}
-        named = {path: _token(key, owner, path, one) for path, one in code.named.items()}
+        tokens = {name: _token(key, owner, name, value) for name, value in code.ingredients.items()}
+        named = {path: _token(key, owner, path, value) for path, value in code.named.items()}
         return msgspec.structs.replace(code, ingredients=tokens, named=named)
 
     def forget(self, exists: Callable[[str], bool]) -> None:

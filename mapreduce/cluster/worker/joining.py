@@ -49,13 +49,13 @@ def joined(
     if reason := release.mismatch(f"the master at {address}", version, theirs, "this worker"):
         raise Incompatible(reason)
     cluster = msgspec.convert(answer, Description)
-    own = {"node": next(iter(cluster.nodes)), "host": "joined"}
+    defaults = {"node": next(iter(cluster.nodes)), "host": "joined"}
     if cluster.sandboxed:  # without a sandbox, any user's task could read the servers' key
-        own["sandbox"] = "bwrap"
+        defaults["sandbox"] = "bwrap"
     with tempfile.TemporaryDirectory(prefix="mapreduce-worker-") as folder:
         path = Path(folder, "cluster.ini")
         sections = _sections(cluster, has_key=key is not None)
-        text = _text({**sections, f"worker {name}": {**own, **settings}})
+        text = _text({**sections, f"worker {name}": {**defaults, **settings}})
         _provide(path, text, key)
         try:
             config = load(path)

@@ -406,7 +406,7 @@ class TaskServer:
             session=self._session,
             number=self._number,
             term=self._term,
-            running=tuple(sorted(self._active.union(one.attempt for one in self._unsent))),
+            running=tuple(sorted(self._active.union(o.attempt for o in self._unsent))),
             finished=tuple(finished),
             returned=tuple(returned),
             missed_updates=tuple(missed_updates),

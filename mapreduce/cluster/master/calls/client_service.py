@@ -199,7 +199,7 @@ class ClientService(Control):
         Their files would be mixed, because each job only checks beforehand that its folder is
         empty. Several jobs may update the same table, though.
         """
-        running = (one for one in self._records.values() if one.state is JobState.RUNNING)
+        running = (record for record in self._records.values() if record.state is JobState.RUNNING)
         writers: list[JobSpec | JobRecord] = [*self._submitted.values(), *running]
         path = job.output.rstrip("/") + "/"
         for other in writers:

@@ -59,7 +59,7 @@ class Control(queries.Queries):
                 + " and ".join(str(step + 1) for step in running)
             )
         id = TaskId(running[step], wanted.kind, wanted.number)
-        if not any(one.attempt.task == id for one in self._scheduler.running(id.job)):
+        if not any(status.attempt.task == id for status in self._scheduler.running(id.job)):
             raise JobError(f"{id} of job {name!r} is not running; `mapreduce status` shows what is")
         self._dispatcher.handle(events.TaskKilled(id))
         return self.record(name)

@@ -62,14 +62,14 @@ def _as_list(inputs: Any) -> list[Any]:
     raise RequestError("the job's `inputs` must be a list of paths in the store")
 
 
-def _unknown_fields(given: Any, converted: Any, path: str = "") -> Iterator[str]:
+def _unknown_fields(raw: Any, converted: Any, path: str = "") -> Iterator[str]:
     """Yield a warning for each field, at any depth, that the conversion to structs ignored."""
     if isinstance(converted, tuple):
-        for index, (item, converted_item) in enumerate(zip(given, converted)):
+        for index, (item, converted_item) in enumerate(zip(raw, converted)):
             yield from _unknown_fields(item, converted_item, f"{path}[{index}]")
-    elif isinstance(converted, msgspec.Struct) and isinstance(given, dict):
+    elif isinstance(converted, msgspec.Struct) and isinstance(raw, dict):
         known = converted.__struct_fields__
-        for name, value in given.items():
+        for name, value in raw.items():
             field = f"{path}.{name}" if path else name
             if name in known:
                 yield from _unknown_fields(value, getattr(converted, name), field)

@@ -56,7 +56,7 @@ class Queries:
         run = self._tracker.run(record.run)
         if record.state is not JobState.RUNNING or run is None:
             return record
-        progress = (one for reported in self._dispatcher.notes.values() for one in reported)
+        progress = (entry for reported in self._dispatcher.notes.values() for entry in reported)
         tasks = live_record.running_tasks(run, self._scheduler, progress)
         return live_record.refreshed(record, run, tasks, sums)
 
@@ -73,10 +73,10 @@ class Queries:
 
     def _recent_sums(self, run: Run) -> dict[str, Any]:
         """Return `live_record.summed(run)`, cached for a time proportional to its cost."""
-        known = self._sums.get(run.spec.name)
-        running = [one.name for one in run.running()]
-        if known and known.running == running and time.monotonic() < known.valid_until:
-            return known.fields
+        cached = self._sums.get(run.spec.name)
+        running = [subjob.name for subjob in run.running()]
+        if cached and cached.running == running and time.monotonic() < cached.valid_until:
+            return cached.fields
         began_s = time.thread_time()
         fields = live_record.summed(run)
         valid_s = (time.thread_time() - began_s) / SUMS_SHARE
@@ -170,7 +170,8 @@ class Queries:
     def scoreboard(self) -> Scoreboard:
         """Return the tasks and heartbeat state of the workers that reported to this leader."""
         board = self._scheduler.scoreboard()
-        workers, gone = (list(map(self._as_reported, one)) for one in (board.workers, board.gone))
+        workers = list(map(self._as_reported, board.workers))
+        gone = list(map(self._as_reported, board.gone))
         return msgspec.structs.replace(board, workers=workers, gone=gone)
 
     def _as_reported(self, worker: WorkerStatus) -> WorkerStatus:

@@ -82,7 +82,7 @@ def _forget(store: Store, old: JobRecord, record: JobRecord) -> None:
     with contextlib.suppress(CorruptData):  # a job that lost its spec must be replaceable
         old_spec, _ = records.read_description(store, old.name, old.revision)
         used = {side.path for side in spec.files + spec.modules}
-        unused = [one for one in old_spec.files + old_spec.modules if one.path not in used]
+        unused = [side for side in old_spec.files + old_spec.modules if side.path not in used]
         sidefiles.remove(store, msgspec.structs.replace(old_spec, files=tuple(unused), modules=()))
     records.forget_latest_run(store, old.run)
     replaced = store_keys.replaced(record.name)  # deleted last, so a failed cleanup can be retried

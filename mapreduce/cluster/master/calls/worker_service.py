@@ -53,7 +53,8 @@ class WorkerService:
         hold_s = HOLD_S if report.session == mailbox.session else 0.0
         self._check_session(mailbox, report)
         mailbox.connection = connection.get()
-        mailbox.python, mailbox.version = report.python, report.version
+        mailbox.python = report.python
+        mailbox.version = report.version
         self._remember(report)
         self._note_libraries(mailbox, "" if report.goodbye else report.installed)
         for outcome in report.finished:
@@ -111,7 +112,7 @@ class WorkerService:
     def _note_libraries(self, mailbox: Mailbox, installed: str) -> None:
         if installed != mailbox.installed:
             mailbox.installed = installed
-            digests = {one.installed for one in self._dispatcher.mailboxes.values()} - {""}
+            digests = {other.installed for other in self._dispatcher.mailboxes.values()} - {""}
             self._dispatcher.libraries_differ = len(digests) > 1
 
     def _remember(self, report: Report) -> None:
@@ -165,10 +166,10 @@ def _as_heartbeat(report: Report, draining: bool) -> events.WorkerReported:
         report.running,
         host=report.host,
         draining=draining,
-        progress=tuple((n.attempt, n.progress) for n in report.progress if n.progress is not None),
+        progress=tuple((p.attempt, p.progress) for p in report.progress if p.progress is not None),
         prefetch=report.prefetch,
         capacity=report.capacity,
-        usages=tuple((one.attempt, one.usage) for one in report.progress if one.usage),
+        usages=tuple((p.attempt, p.usage) for p in report.progress if p.usage),
     )
 
 

@@ -114,7 +114,7 @@ def _encoded(decision: Decision) -> str:
     if isinstance(decision, End):
         return f"{decision.state.value} {decision.error[:ERROR_CHARACTERS]}"
     data = msgspec.msgpack.encode(decision.entries), decision.rewritten
-    lines = (base64.b64encode(one).decode() for one in data)
+    lines = (base64.b64encode(field).decode() for field in data)
     return "\n".join([f"commit {json.dumps(decision.summary)}", *lines])
 
 

@@ -64,14 +64,14 @@ def packed(items: Iterable[bytes]) -> list[bytes]:
     [b'\\x92\\x01\\x02']
     """
     lists: list[list[msgspec.Raw]] = []
-    room_bytes = 0
+    free_bytes = 0
     for item in items:
-        if room_bytes < len(item) or not lists:
+        if free_bytes < len(item) or not lists:
             lists.append([])
-            room_bytes = KEY_BYTES
+            free_bytes = KEY_BYTES
         lists[-1].append(msgspec.Raw(item))
-        room_bytes -= len(item)
-    return [msgspec.msgpack.encode(some) for some in lists]
+        free_bytes -= len(item)
+    return [msgspec.msgpack.encode(batch) for batch in lists]
 
 
 def decode(value: bytes) -> Sequence[Entry]:
@@ -92,7 +92,7 @@ def put(store: Store, by_subjob: Mapping[str, Mapping[str, bytes]]) -> dict[str,
     This blocks. During an outage it raises `DynamoError`, and can be repeated.
     """
     try:
-        store.multi_put({key: value for one in by_subjob.values() for key, value in one.items()})
+        store.multi_put({key: value for own in by_subjob.values() for key, value in own.items()})
     except Exception as error:
         if is_outage(error):
             raise

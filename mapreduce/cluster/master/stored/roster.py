@@ -41,7 +41,7 @@ class Roster:
             self.inherited = msgspec.json.decode(stored, type=tuple[str, ...])
             self._names.update(self.inherited)
 
-    def add(self, worker: str, most_s: float) -> None:
+    def add(self, worker: str, timeout_s: float) -> None:
         """Add a worker's name if it is new, and wait until it is stored.
 
         The wait is limited, because the worker needs its reply even while the store is down.
@@ -49,7 +49,7 @@ class Roster:
         if worker not in self._names:
             self._names.add(worker)
             self._changed.set()
-            self._next_put.wait(most_s)
+            self._next_put.wait(timeout_s)
 
     def save_changes(self) -> None:
         """Store the names after each change, forever. Changes during a put share the next put."""

@@ -102,7 +102,8 @@ def save_whole(
     starts = range(0, len(data), journal.KEY_BYTES)
     for number, start in enumerate(starts):
         store.put(store_keys.journal(name, term, number), data[start : start + journal.KEY_BYTES])
-    if listings := _listing_items(run, name, (run.subjobs[one].step for one in subjobs), term):
+    steps = (run.subjobs[subjob].step for subjob in subjobs)
+    if listings := _listing_items(run, name, steps, term):
         store.multi_put(listings)
     store.put(store_keys.subjob_state(name, term), msgspec.msgpack.encode(len(starts)))
 
