@@ -480,10 +480,12 @@ def _ask_with_retries(*cleanup: Request[None]) -> Procedure:
 
 
 def _is_traceable(run: Run) -> bool:
-    """True if the results of a run name all that its attempts have stored: it has one subjob and
-    one master, and no attempt has failed, was killed or lost, or may have outlived a process.
-    The parts of an output keys:PREFIX are left to the second cleanup, because a later leader reads
-    them until the final record is stored."""
+    """Return whether the task results list all that the run stored, so no search is needed.
+
+    That holds if the run had one subjob and one leader, and every attempt succeeded in a
+    single process. A `keys:PREFIX` output always needs the second cleanup, because a later
+    leader may read its parts until the final record is stored.
+    """
     return (
         run.end == End(JobState.SUCCEEDED)
         and len(run.subjobs) == 1
