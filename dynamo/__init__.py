@@ -2,6 +2,8 @@
 
 `Client` connects to a running cluster. It has the methods of `dynamo.store.Store`, and
 `dynamo.files` stores files of any size through it.
+
+To read the source, start with `store.py`.
 """
 
 import sys
@@ -24,7 +26,7 @@ __all__ = ["Client"]
 
 
 def __getattr__(name: str) -> Any:
-    # Every command and every process of a cluster imports this package; few need a client.
+    # Import the client lazily: every command and server imports this package, but few need it.
     if name != "Client":
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     from dynamo.net.client import Client

@@ -1,7 +1,7 @@
 """The public errors of the store.
 
-A message has the cause and the remedy. Its numbers are attributes too, so programs need not parse
-the text.
+Each message states the cause and a remedy. Its numbers are also available as attributes, so
+programs need not parse the text.
 
     DynamoError
     ├── RequestError      the request is invalid; repeating it can't help
@@ -50,10 +50,10 @@ _PUBLIC = [
     "TooLarge",
     "Unreachable",
 ]
-"""Not `__all__`, which would take names away from programs that `import *`."""
+"""The public names. An `__all__` would hide the others from programs that use `import *`."""
 
 UNDECODABLE = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
-"""What msgspec raises for bytes that it can't decode."""
+"""The exceptions that msgspec raises for bytes that it can't decode."""
 
 
 class DynamoError(Exception):
@@ -65,9 +65,12 @@ class RequestError(DynamoError, ValueError):
 
 
 class TooLarge(RequestError):
-    """A key, a value, or all siblings that a key would have after a put, are over the limit.
+    """A key, a value, or the siblings that a put would leave exceed their size limit.
 
-    `what` is "key", "value" or "siblings".
+    Attributes:
+        what: "key", "value" or "siblings".
+        size_bytes: The actual size.
+        limit_bytes: The largest size allowed.
     """
 
     def __init__(self, what: str, size_bytes: int, limit_bytes: int) -> None:
@@ -86,9 +89,12 @@ class TooLarge(RequestError):
 
 
 class Conflict(RequestError):
-    """The condition of a put does not hold; nothing was written.
+    """The condition of a put or compare-and-set does not hold; nothing was written.
 
-    `context` is the key's current context, `values` its number of live values.
+    Attributes:
+        key: The key that was to be written.
+        context: The key's current context.
+        values: The number of values that the key has.
     """
 
     def __init__(self, key: str, context: Mapping[str, int], values: int) -> None:
@@ -104,7 +110,7 @@ class Conflict(RequestError):
 
 
 class NotPermitted(RequestError):
-    """The caller's key does not permit the request."""
+    """The caller's access key does not permit the request."""
 
 
 class OverQuota(RequestError):
@@ -141,8 +147,17 @@ class ConfigError(RequestError):
 class QuorumFailed(DynamoError):
     """Too few replicas answered before the deadline.
 
-    A put that fails with this error is stored on the nodes in `answered`, so a later get may return
-    it. Repeating the put is safe. `reason` says why replicas that are up could not take part.
+    A put that fails with this error is stored on the nodes in `answered`, so a later get may
+    return it. Repeating the put is safe.
+
+    Attributes:
+        operation: The name of the call, such as "put".
+        key: The key of the request.
+        needed: The number of replicas that had to answer.
+        answered: The names of the nodes that answered.
+        silent: The names of the nodes that did not answer.
+        after_s: Seconds until the request failed.
+        reason: Why replicas that are up could not take part, or "".
     """
 
     def __init__(
@@ -175,12 +190,16 @@ class QuorumFailed(DynamoError):
 class BatchFailed(DynamoError):
     """Some keys of a multi-key call failed; the others succeeded.
 
-    `done` has the results of the keys that succeeded, `failed` the errors of the others. In calls
-    with many files the keys are paths.
+    In calls on many files, the keys are paths.
+
+    Attributes:
+        operation: The name of the call, such as "put".
+        done: The result for each key that succeeded.
+        failed: The error for each key that failed.
     """
 
     SHOWN = 3
-    """Internal: how many keys and reasons the message has."""
+    """Internal: the maximum number of keys, and of reasons, that the message shows."""
 
     def __init__(
         self,
@@ -205,8 +224,10 @@ class BatchFailed(DynamoError):
 
 
 class Overloaded(DynamoError):
-    """A bounded queue stayed full until the timeout, or a client has too many asynchronous calls.
-    A put that was tried several times may have been stored."""
+    """A queue stayed full until the timeout, or a client has too many asynchronous calls.
+
+    A put that was tried several times may have been stored.
+    """
 
 
 class ReadOnly(DynamoError):
@@ -222,8 +243,14 @@ class Unreachable(DynamoError):
 
 
 class Overtaken(DynamoError):
-    """A write that must keep its time (`dynamo.fencing`) was not stored: the key has a newer one,
-    of `newer_at` in seconds since 1970."""
+    """A write with a fixed timestamp was not stored, because the key has a newer write.
+
+    Only fenced writes (`dynamo.fencing`) have fixed timestamps.
+
+    Attributes:
+        key: The key that was to be written.
+        newer_at: The Unix time of the newer write.
+    """
 
     def __init__(self, key: str, newer_at: float) -> None:
         super().__init__(f"{key!r} was not written: it has a write with a later time")
@@ -232,13 +259,20 @@ class Overtaken(DynamoError):
 
 
 class OutcomeUnknown(Unreachable):
-    """A put or delete met a write with a later time, and no node can tell which came first.
+    """No node can tell whether a write has taken effect.
 
-    It was either replaced by that write or had no effect. The client does not write it again,
-    because it may have been read and deleted. As after any `Unreachable`, a get shows the result.
+    A put or delete raises this error if the key has a write with a later timestamp, and it is
+    unknown which came first. The put was either replaced by that write or had no effect. The
+    client does not repeat it, because it may already have been read and deleted. Get the key
+    to see the result.
 
-    Or a compare-and-set has ended without a verdict, for a `reason`. It may still take effect,
-    until `get_current` or `compare_and_set` of the same client and key has an answer.
+    A compare-and-set raises this error if it ends without a decision. It may still take effect
+    until the same client completes a `get_current` or `compare_and_set` of that key.
+
+    Attributes:
+        operation: The name of the call, such as "put".
+        key: The key that was to be written.
+        later_s: For a put or delete, how many seconds later the other write's timestamp is.
     """
 
     def __init__(self, operation: str, key: str, later_s: float = 0.0, reason: str = "") -> None:

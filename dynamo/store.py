@@ -24,7 +24,7 @@ from dynamo.values.lifetimes import UpdateContext
 from dynamo.values.versions import Context, Siblings
 
 _PUBLIC = ["Current", "MemoryStore", "Reading", "Store", "Written"]
-"""Not `__all__`, which would take names away from programs that `import *`."""
+"""The public names. An `__all__` would hide the others from programs that use `import *`."""
 
 KEY_LIMIT_BYTES = 1024
 VALUE_LIMIT_BYTES = 8 << 20
@@ -34,12 +34,15 @@ _Result = TypeVar("_Result")
 
 
 class Reading(msgspec.Struct, frozen=True):
-    """The result of a get: live values, newest first, their context, and the nodes that answered.
-
-    `values` is empty if the key was never written, or was deleted. Several values are siblings,
-    from concurrent writes. Put a value with `context` to replace them.
+    """The result of a get.
 
     A reading is true even if the key is missing, so `if store.get(key):` warns. Test `values`.
+
+    Attributes:
+        values: The key's values, newest first. Several values are siblings from concurrent
+            writes. There are none if the key was never written, was deleted or has expired.
+        context: The versions that the get has seen. Pass it to `put` to replace them.
+        nodes: The names of the nodes that answered.
     """
 
     values: tuple[bytes, ...]
@@ -56,20 +59,26 @@ class Reading(msgspec.Struct, frozen=True):
 
 
 class Written(msgspec.Struct, frozen=True):
-    """The result of a put or delete: the nodes known to have stored it.
+    """The result of a put or delete.
 
-    It has no context: that would also cover siblings which the writer has not read. Get the key
-    before you write it again.
+    It contains no context, because that would also cover siblings which the writer has not
+    read. To obtain a context for the next write, get the key.
+
+    Attributes:
+        nodes: The names of the nodes that are known to have stored the write.
     """
 
     nodes: tuple[str, ...]
 
 
 class Current(msgspec.Struct, frozen=True):
-    """The result of `get_current`: the live values, and the version that `compare_and_set` takes.
+    """The result of `Store.get_current`.
 
-    `version` is None if the key has no value. Only plain puts make several values. As with a
-    `Reading`, test `values` to see whether the key exists.
+    Like a `Reading`, it is always true. Test `values` to see whether the key exists.
+
+    Attributes:
+        values: The key's values, newest first. Only plain puts can leave more than one.
+        version: The version to pass to `compare_and_set`, or None if the key has no value.
     """
 
     values: tuple[bytes, ...]
@@ -85,60 +94,72 @@ class Current(msgspec.Struct, frozen=True):
 
 
 class Sightings(msgspec.Struct, frozen=True):
-    """What the witnesses of uploading clients see."""
+    """What the nodes report about clients that are uploading files.
+
+    Nodes act as *witnesses*: an open connection tells them that a silent client still exists,
+    so the collector must keep the chunks of its upload.
+    """
 
     witnesses: set[str]
-    """Their ids. A node has a new one after each start, as it has lost its connections."""
+    """The ids of the node processes. A restart loses the connections, so it changes the id."""
     stopped: set[str]
-    """The clients that are connected but don't call, as after Ctrl-Z or while a machine sleeps."""
+    """The ids of clients that are connected but silent, for example after Ctrl-Z."""
 
 
 class Dropped(msgspec.Struct, frozen=True):
     """The result of `drop_ephemeral`."""
 
     copies: int
-    """On the members that have confirmed it."""
+    """The number of copies removed by the members that confirmed the drop."""
     is_confirmed: bool
-    """True if all have."""
+    """Whether all members confirmed the drop."""
 
 
 class Scanned(msgspec.Struct, frozen=True):
-    """Some keys of a `scan`, each with its newest value."""
+    """A batch of keys from a `scan`, each with its newest value."""
 
     pairs: list[tuple[str, bytes]]
     with_siblings: int = 0
-    """How many of them have further values."""
+    """The number of keys in `pairs` that have more than one value."""
     own_keys: int = 0
-    """How many keys of the cluster itself were left out."""
+    """The number of the cluster's internal keys that were skipped."""
 
     @classmethod
     def of(cls, read: Iterable[tuple[str, Sequence[bytes]]]) -> "Scanned":
-        """From keys with the values that gets have returned."""
+        """Build a batch from (key, values) pairs, skipping keys without a value."""
         live = [(key, values) for key, values in read if values]
         with_siblings = sum(len(values) > 1 for _, values in live)
         return cls([(key, values[0]) for key, values in live], with_siblings)
 
 
 class Store:
-    """The interface of the key-value store. `dynamo.Client` implements it for a cluster, and
-    `MemoryStore` for tests. All methods are thread-safe.
+    """The interface of the key-value store.
 
-    A key is a string of 1 to 1,024 bytes in UTF-8, and a value has at most 8 MiB; `dynamo.files`
-    stores larger ones. `n`, `r` and `w` default to the cluster's number of replicas, read quorum
-    and write quorum (or `n` if that is less), and `timeout_s` to the cluster's timeout. Every call
-    may raise the errors of `dynamo.errors`. docs/reference/consistency.md says what each call
-    promises.
+    `dynamo.Client` implements it for a cluster, and `MemoryStore` for tests. All methods are
+    thread-safe, and may raise the errors of `dynamo.errors`. docs/reference/consistency.md says
+    what each call promises.
+
+    A key is a string of 1 to 1,024 bytes in UTF-8. A value is `bytes` of at most 8 MiB;
+    `dynamo.files` stores larger data.
+
+    Most methods share these arguments:
+
+    - `n` is the key's number of replicas, by default the cluster's. A key that was put with
+      another `n` must be read and deleted with the same `n`, and may be missing from listings.
+    - `r` and `w` are the numbers of replicas that must answer a read and store a write. They
+      default to the cluster's quorums, or to `n` if that is less.
+    - `timeout_s` is the time limit of a request in seconds. Without it, the limits that were
+      passed to `Client` apply.
     """
 
-    # An implementation has `_read`, `_write`, `_list` and `locate`. They get valid arguments. A
-    # call with many keys makes one call for each, unless `_read_many` and `_write_many` do better.
-    # A listing reads all keys that it passes, unless `_entries` replaces `_list`. Only backups need
-    # `_read_versions`. `update` keeps a time to live only with `_read_with_versions`.
+    # A subclass must implement `_read`, `_write`, `_list` and `locate`. The private hooks receive
+    # validated arguments. The others are optional: `_read_many` and `_write_many` avoid one call
+    # per key, and `_entries` avoids reading every key of a group in a listing. Backups need
+    # `_read_versions`, and `update` needs `_read_with_versions` to preserve a time to live.
 
     @property
     def person(self) -> str:
-        """The name in the client's key, which is recorded as the writer of files; "" without
-        one."""
+        """The user name in the client's access key, or "". Files record it as their writer."""
         return ""
 
     def get(
@@ -150,11 +171,32 @@ class Store:
         timeout_s: float | None = None,
         resolver: Resolver = "siblings",
     ) -> Reading:
-        """Read one key. The reading of a missing key has no values.
+        """Read a key from a quorum of its replicas.
 
-        `resolver` decides how siblings are returned: "siblings" returns all, "last_write" the
-        newest, and a function gets their values and returns one. The context always covers all of
-        them, so a put of the resolved value with this context replaces them all.
+        Args:
+            key: The key to read.
+            n: Number of replicas. See `Store` for the defaults of `n`, `r` and `timeout_s`.
+            r: Number of replicas that must answer.
+            timeout_s: Time limit in seconds.
+            resolver: How to treat siblings, the values of concurrent writes. "siblings" returns
+                all of them, and "last_write" the newest. A function receives them, newest
+                first, and returns one merged value.
+
+        Returns:
+            The values, and the context to pass to the next `put`. A missing key has no values.
+            The context covers all siblings, even when a resolver has merged them.
+
+        Raises:
+            QuorumFailed: Fewer than `r` replicas answered.
+            Unreachable: No node answered.
+
+        Examples:
+            >>> store = MemoryStore()
+            >>> written = store.put("cart:7", b"book")
+            >>> store.get("cart:7").value
+            b'book'
+            >>> store.get("cart:8").value is None
+            True
         """
         check_key(key)
         check_resolver(resolver)
@@ -175,22 +217,44 @@ class Store:
         if_absent: bool = False,
         if_context: Context | None = None,
     ) -> Written:
-        """Write one key; returns when `w` replicas have stored it.
+        """Write a key, and wait until a quorum of its replicas has stored it.
 
-        With the context of a get, the put replaces the values which that get returned; concurrent
-        writes remain as siblings. Without a context it replaces all values with an older timestamp,
-        by the writers' clocks. `durable=False` does not wait for fsync: use it for data that can be
-        recomputed.
+        Pass at most one of `context`, `if_absent` and `if_context`. The two conditions are best
+        effort (docs/reference/consistency.md#puts), so use `compare_and_set` for locks.
 
-        The value expires `ttl_s` seconds after the put, by the writer's clock. With
-        `ephemeral=True` as well, nodes then drop the key without a tombstone. An ephemeral put
-        waits for fsync only with `durable=True`, and is refused if the key has, or had, a value
-        that is not ephemeral. A key put with an `n` other than the default must be read and deleted
-        with the same `n`, and may be missing from lists.
+        Args:
+            key: The key to write.
+            value: At most 8 MiB of bytes. Encode a string first.
+            context: The context of an earlier get. The put replaces the values which that get
+                saw, and concurrent writes remain as siblings. Without a context, the put
+                replaces all values with an older timestamp, by the writers' clocks.
+            n: Number of replicas. See `Store` for the defaults of `n`, `w` and `timeout_s`.
+            w: Number of replicas that must store the value.
+            timeout_s: Time limit in seconds.
+            durable: Whether to wait for fsync. The default is True, except for ephemeral
+                values. Use False for data that can be recomputed.
+            ttl_s: Seconds until the value expires, by the writer's clock. By default it never does.
+            ephemeral: Leave no tombstone when the value expires. This requires `ttl_s`, and is
+                refused if the key has or had a non-ephemeral value.
+            if_absent: Write only if the key has no value.
+            if_context: Write only if the key is unchanged since the get that returned this context.
 
-        `if_absent=True` puts only if the key has no value, `if_context` only if the key has not
-        been written since the get that returned this context. Otherwise the put raises `Conflict`.
-        Conditions are best effort: see docs/reference/consistency.md.
+        Returns:
+            The nodes that have stored the value.
+
+        Raises:
+            Conflict: The condition does not hold. Nothing was written.
+            TooLarge: The key, the value or the key's siblings together exceed their limit.
+            QuorumFailed: Fewer than `w` replicas stored the value. A get may still return it.
+            Unreachable: No node answered. The value may have been stored.
+
+        Examples:
+            >>> store = MemoryStore()
+            >>> written = store.put("cart:7", b"book")
+            >>> cart = store.get("cart:7")
+            >>> written = store.put("cart:7", cart.value + b", lamp", context=cart.context)
+            >>> store.get("cart:7").value
+            b'book, lamp'
         """
         check_key(key)
         check_value(value)
@@ -214,18 +278,57 @@ class Store:
         timeout_s: float | None = None,
         durable: bool = True,
     ) -> Written:
-        """Delete one key by writing a tombstone. Deleting a missing key is not an error."""
+        """Delete a key by writing a tombstone. Deleting a missing key is not an error.
+
+        Args:
+            key: The key to delete.
+            context: The context of an earlier get, to delete only the values which that get saw.
+            n: Number of replicas. See `Store` for the defaults of `n`, `w` and `timeout_s`.
+            w: Number of replicas that must store the tombstone.
+            timeout_s: Time limit in seconds.
+            durable: Whether to wait for fsync.
+
+        Returns:
+            The nodes that have stored the tombstone.
+
+        Examples:
+            >>> store = MemoryStore()
+            >>> written = store.put("cart:7", b"book")
+            >>> deleted = store.delete("cart:7")
+            >>> store.get("cart:7").values
+            ()
+        """
         check_key(key)
         return self._write(key, None, PutOptions(context, n, w, timeout_s, durable))
 
     def get_current(
         self, key: str, *, settle: bool = False, timeout_s: float | None = None
     ) -> Current:
-        """Read one key for `compare_and_set`. Unlike a get, this never returns a state that an
-        earlier call has already seen replaced. It needs a majority of the key's owners.
+        """Read a key's value and version, for use with `compare_and_set`.
 
-        It settles this client's own unknown outcomes. With `settle` it also settles those of
-        others, such as a process that has crashed, and takes as long as a compare-and-set.
+        Unlike `get`, this read is linearizable: it never returns a state that an earlier call
+        has seen replaced. It also *settles* this client's compare-and-sets of the key that
+        raised `OutcomeUnknown`: afterwards, they have either taken effect or never will.
+
+        Args:
+            key: The key to read.
+            settle: Also settle the compare-and-sets of other clients, such as a process that
+                has crashed. The read then takes as long as a compare-and-set.
+            timeout_s: Time limit in seconds. See `Store` for the default.
+
+        Returns:
+            The key's `value` and `version`. Both are None if the key is missing.
+
+        Raises:
+            QuorumFailed: No majority of the key's owners answered.
+
+        Examples:
+            >>> store = MemoryStore()
+            >>> current = store.get_current("visits")
+            >>> visits = int(current.value or 0) + 1
+            >>> version = store.compare_and_set("visits", current.version, b"%d" % visits)
+            >>> store.get_current("visits").value
+            b'1'
         """
         check_key(key)
         values, version = self._read_current(key, settle, timeout_s)
@@ -240,19 +343,36 @@ class Store:
         ttl_s: float | None = None,
         timeout_s: float | None = None,
     ) -> str | None:
-        """Write `value` if the key still has `version`; returns the new version. None stands for no
-        value in all three, so `version=None` creates a key, and `value=None` deletes it.
+        """Atomically write a key if it still has the expected version.
 
-        Of several callers that expect the same version, at most one succeeds, whatever fails. The
-        others get `Conflict`, and have written nothing. Without a majority of the key's owners the
-        call raises `OutcomeUnknown`. Don't put a key while others compare and set it: see
-        docs/reference/consistency.md.
+        Of several callers that expect the same version, at most one succeeds, even if nodes or
+        links fail. Don't `put` a key while others compare and set it: see
+        docs/reference/consistency.md#compare-and-set.
 
-        >>> store = MemoryStore()
-        >>> mine = store.compare_and_set("lock", None, b"ann", ttl_s=30)
-        >>> store.get_current("lock") == Current((b"ann",), mine)
-        True
-        >>> store.compare_and_set("lock", mine, None)
+        Args:
+            key: The key to write.
+            version: The version from `get_current` or an earlier `compare_and_set`. None
+                expects the key to be missing.
+            value: The new value, or None to delete the key.
+            ttl_s: Seconds until the value expires. By default it never does.
+            timeout_s: Time limit in seconds. See `Store` for the default.
+
+        Returns:
+            The new version, or None if the key was deleted.
+
+        Raises:
+            Conflict: The key has another version. Nothing was written.
+            OutcomeUnknown: The write may or may not take effect, for example because most of
+                the key's owners are down. Call `get_current` before you retry.
+
+        Examples:
+            Take a lock for at most 30 seconds, and release it:
+
+            >>> store = MemoryStore()
+            >>> mine = store.compare_and_set("lock", None, b"ann", ttl_s=30)
+            >>> store.get_current("lock") == Current((b"ann",), mine)
+            True
+            >>> store.compare_and_set("lock", mine, None)
         """
         check_key(key)
         if value is not None:
@@ -273,10 +393,28 @@ class Store:
         timeout_s: float | None = None,
         resolver: Resolver = "siblings",
     ) -> dict[str, Reading]:
-        """Read many keys in few round trips; `timeout_s` is for each of them.
+        """Read many keys in few round trips.
 
-        If some keys can't be read, raises `BatchFailed` with the readings of the others and the
-        errors of these.
+        Args:
+            keys: A list or other iterable of keys, not a single string.
+            n: Number of replicas. See `Store` for the defaults of `n`, `r` and `timeout_s`.
+            r: Number of replicas that must answer for each key.
+            timeout_s: Time limit in seconds for each round trip.
+            resolver: How to treat siblings, as in `get`.
+
+        Returns:
+            A reading for each key, including missing keys.
+
+        Raises:
+            BatchFailed: Some keys could not be read. It contains the readings of the others.
+                A call with only one key raises that key's error instead.
+
+        Examples:
+            >>> store = MemoryStore()
+            >>> written = store.put("cart:7", b"book")
+            >>> readings = store.multi_get(["cart:7", "cart:8"])
+            >>> {key: reading.value for key, reading in readings.items()}
+            {'cart:7': b'book', 'cart:8': None}
         """
         check_resolver(resolver)
         keys = _distinct_keys("multi_get", keys)
@@ -286,8 +424,24 @@ class Store:
     def multi_get_versions(
         self, keys: Iterable[str], *, r: int | None = None, timeout_s: float | None = None
     ) -> dict[str, Siblings]:
-        """Like `multi_get`, with the time at which each value was written and expires. Deleted and
-        expired versions have the value None."""
+        """Read many keys like `multi_get`, with each value's write time and expiry time.
+
+        Args:
+            keys: A list or other iterable of keys, not a single string.
+            r: Number of replicas that must answer for each key. See `Store` for the default.
+            timeout_s: Time limit in seconds for each round trip.
+
+        Returns:
+            For each key, an object with its `versions`. A version has a `value`, which is None
+            if deleted or expired, and the Unix times `written_at` and `expires_at` (0 for never).
+
+        Examples:
+            >>> store = MemoryStore()
+            >>> written = store.put("session:7", b"ann", ttl_s=3600)
+            >>> version = store.multi_get_versions(["session:7"])["session:7"].versions[0]
+            >>> version.value, round(version.expires_at - version.written_at)
+            (b'ann', 3600)
+        """
         keys = _distinct_keys("multi_get_versions", keys)
         return self._read_versions(keys, ReadOptions(None, r, timeout_s))
 
@@ -302,10 +456,31 @@ class Store:
         ttl_s: float | None = None,
         ephemeral: bool = False,
     ) -> dict[str, Written]:
-        """Write many keys, each like `put` without a context.
+        """Write many keys in few round trips, each like a `put` without a context.
 
-        The keys are independent: if some can't be written, the others are, and `BatchFailed` names
-        the failed ones. All keys and values are checked before the first is written.
+        The call is not atomic, but all keys and values are validated before any is written.
+
+        Args:
+            items: The value to write for each key.
+            n: Number of replicas. See `Store` for the defaults of `n`, `w` and `timeout_s`.
+            w: Number of replicas that must store each value.
+            timeout_s: Time limit in seconds for each round trip.
+            durable: Whether to wait for fsync, as in `put`.
+            ttl_s: Seconds until the values expire. By default they never do.
+            ephemeral: Leave no tombstones when the values expire, as in `put`.
+
+        Returns:
+            For each key, the nodes that have stored it.
+
+        Raises:
+            BatchFailed: Some keys failed, and the others were written. A call with only one
+                key raises that key's error instead.
+
+        Examples:
+            >>> store = MemoryStore()
+            >>> written = store.multi_put({"cart:7": b"book", "cart:8": b"lamp"})
+            >>> store.get("cart:8").value
+            b'lamp'
         """
         for key, value in items.items():
             check_key(key)
@@ -322,7 +497,29 @@ class Store:
         timeout_s: float | None = None,
         durable: bool = True,
     ) -> dict[str, Written]:
-        """Delete many keys, each like `delete` without a context; see `multi_put`."""
+        """Delete many keys in few round trips, each like a `delete` without a context.
+
+        Args:
+            keys: A list or other iterable of keys, not a single string.
+            n: Number of replicas. See `Store` for the defaults of `n`, `w` and `timeout_s`.
+            w: Number of replicas that must store each tombstone.
+            timeout_s: Time limit in seconds for each round trip.
+            durable: Whether to wait for fsync.
+
+        Returns:
+            For each key, the nodes that have stored its tombstone.
+
+        Raises:
+            BatchFailed: Some keys failed, and the others were deleted. A call with only one
+                key raises that key's error instead.
+
+        Examples:
+            >>> store = MemoryStore()
+            >>> written = store.multi_put({"cart:7": b"book", "user:7": b"ann"})
+            >>> deleted = store.multi_delete(store.list("cart:"))
+            >>> list(store.list(""))
+            ['user:7']
+        """
         items = dict.fromkeys(_distinct_keys("multi_delete", keys))
         return self._write_many(items, PutOptions(None, n, w, timeout_s, durable))
 
@@ -337,19 +534,32 @@ class Store:
         r: int | None = None,
         timeout_s: float | None = None,
     ) -> Iterator[str]:
-        """The live keys that begin with `prefix` and sort after `after`, in order of code points.
+        """Iterate over the keys that begin with a prefix, sorted by code point.
 
-        Keys are fetched page by page. A key that is written or deleted during the listing may or
-        may not be included. Give a `limit` if you need only the first few: nodes then read no more.
+        Keys are fetched page by page. A key that is written or deleted during the listing may
+        or may not be included.
 
-        Keys that have the `delimiter` after the prefix are listed once for each *group*, by their
-        beginning up to that delimiter. Nodes skip the rest of a group. If `after` is in a group,
-        the listing begins behind it.
+        Args:
+            prefix: The beginning of the keys. "" matches all keys.
+            after: List only what sorts after this string, to continue an earlier listing. If
+                the string lies within a group, that whole group is skipped.
+            limit: The maximum number of results. A small limit saves the nodes work.
+            delimiter: Group the keys like folders. A key that contains the delimiter after
+                the prefix is cut off after that delimiter, and each such group is listed once.
+                Nodes skip the rest of the group.
+            n: Number of replicas. See `Store` for the defaults of `n`, `r` and `timeout_s`.
+            r: Number of replicas of each partition that must answer.
+            timeout_s: Time limit in seconds for each page.
 
-        >>> store = MemoryStore()
-        >>> _ = store.multi_put(dict.fromkeys(["/a", "/b/c", "/b/d", "/e"], b""))
-        >>> list(store.list("/", delimiter="/")), list(store.list("/b/", limit=1))
-        (['/a', '/b/', '/e'], ['/b/c'])
+        Examples:
+            >>> store = MemoryStore()
+            >>> written = store.multi_put({"cart:7": b"book", "cart:8": b"lamp", "motd": b"hi"})
+            >>> list(store.list("cart:"))
+            ['cart:7', 'cart:8']
+            >>> list(store.list("cart:", limit=1))
+            ['cart:7']
+            >>> list(store.list("", delimiter=":"))
+            ['cart:', 'motd']
         """
         if limit is not None and not (isinstance(limit, int) and limit >= 0):
             raise RequestError(f"limit is a number of keys, 0 or more, not {limit!r}")
@@ -360,27 +570,47 @@ class Store:
     def locate(
         self, key: str, *, n: int | None = None, timeout_s: float | None = None
     ) -> tuple[str, ...]:
-        """The names of the nodes on `key`'s preference list, the owner of its partition first."""
+        """Return the names of the nodes that own a key, in the order of its preference list.
+
+        Args:
+            key: The key, which need not exist.
+            n: Number of replicas. See `Store` for the defaults of `n` and `timeout_s`.
+            timeout_s: Time limit in seconds, if the client must first fetch the ring.
+
+        Examples:
+            >>> MemoryStore().locate("cart:7")  # a cluster returns `n` names
+            ('memory',)
+        """
         raise NotImplementedError
 
     def stay_connected(self, is_needed: Callable[[], bool], *, wait: bool) -> str:
-        """Internal: let some nodes see that this process exists, for as long as `is_needed`, which
-        must not block. With `wait` they do before it returns, else in a few seconds. Returns the id
-        that `Sightings` has while the process is stopped; "" if the store has no connections."""
+        """Internal: keep connections open, so that some nodes can see that this process exists.
+
+        The connections are kept while `is_needed()` is true; that function must not block. With
+        `wait`, they are open when this call returns, and otherwise within a few seconds.
+
+        Returns:
+            The id that appears in `Sightings.stopped` while this process is stopped, or "" if
+            the store uses no connections.
+        """
         return ""
 
     def witnesses(self) -> tuple[str, ...]:
-        """Internal: the ids of the node processes to which `stay_connected` has connected last."""
+        """Internal: return the ids of the node processes that `stay_connected` last reached."""
         return ()
 
     def sightings(self) -> Sightings:
-        """Internal: what the nodes know of the clients that `stay_connected`. Raises `Unreachable`
-        unless all nodes answer that this store was given."""
+        """Internal: ask the nodes which clients that called `stay_connected` are stopped.
+
+        Raises `Unreachable` unless the nodes at all of the client's addresses answer.
+        """
         return Sightings(set(), set())
 
     def corrupt_keys(self) -> set[str]:
-        """Internal: the keys of which a node that answers has found a corrupt copy, and not
-        repaired it yet. Other replicas may be intact."""
+        """Internal: return the keys of which a reachable node has an unrepaired corrupt copy.
+
+        Other replicas of these keys may be intact.
+        """
         return set()
 
     def _start_threads(self) -> None:
@@ -403,12 +633,12 @@ class Store:
         raise NotImplementedError
 
     def _entries(self, listing: Listing, options: ReadOptions) -> Iterator[tuple[str, bytes]]:
-        """A group may come several times in a row."""
+        """Iterate over a listing's (name, summary) pairs. A group's name may be repeated."""
         keys = self._list(listing.prefix, listing.after, options)
         return ((listing.group_of(key) or key, b"") for key in keys)
 
     def _partition_owners(self) -> Sequence[tuple[str, ...]]:
-        """A store without a ring is one partition."""
+        """Return the owners of each partition. A store without a ring has one partition."""
         return [()]
 
     def _scan(self, prefix: str, partition: int) -> Iterator[Scanned]:
@@ -422,7 +652,7 @@ class Store:
     def _read_current(
         self, key: str, settle: bool, timeout_s: float | None
     ) -> tuple[tuple[bytes, ...], str]:
-        """The values and the version, as in `dynamo.values.register`."""
+        """Return a key's values and its compare-and-set version (`dynamo.values.register`)."""
         raise RequestError(f"{type(self).__name__} has no compare-and-set")
 
     def _swap(self, key: str, version: str, value: bytes | None, options: PutOptions) -> str:
@@ -435,7 +665,7 @@ class Store:
         raise NotImplementedError
 
     def _now(self) -> float:
-        """By the clock with which values expire."""
+        """Return the current time by the clock that decides when values expire."""
         return time.time()
 
     def _read_with_versions(self, key: str) -> tuple[Reading, Siblings]:
@@ -457,7 +687,10 @@ class Store:
     def _write_each(
         self, items: Mapping[str, bytes | None], options: PutOptions
     ) -> dict[str, Written]:
-        """Write all keys that are not overtaken, as a cluster does."""
+        """Write each key with the fixed timestamp in `options`.
+
+        As in a cluster, a key that has a newer write fails without affecting the other keys.
+        """
         done = {}
         overtaken = {}
         for key, value in items.items():
@@ -471,14 +704,17 @@ class Store:
 
 
 _OWN_GET = Store.get
-"""A test may patch the class itself."""
+"""The original `Store.get`, saved in order to detect when a user's test patches the class."""
 
 
 def entries_of(
     store: Store, listing: Listing, options: ReadOptions = _DEFAULTS
 ) -> Iterator[tuple[str, bytes]]:
-    """The names that `Store.list` returns, each with the summary that nodes have made of its value;
-    b"" if they have not. `dynamo.files.listing` reads summaries."""
+    """List keys like `Store.list`, as (name, summary) pairs.
+
+    The summary is a short description of the value that nodes compute on request, or b"" if
+    they made none. See `dynamo.files.listing`.
+    """
     last = listing.group_of(listing.after)
     if last:
         listing = msgspec.structs.replace(listing, after=max(listing.after, end_of(last)))
@@ -492,21 +728,24 @@ def start_threads(store: Store) -> None:
 
 
 def partition_owners(store: Store) -> Sequence[tuple[str, ...]]:
-    """The preference list of each partition of the ring."""
+    """Return the preference list of each partition of the ring."""
     return store._partition_owners()
 
 
 def scan(store: Store, prefix: str, partition: int) -> Iterator[Scanned]:
-    """The keys with `prefix` in one partition, except the cluster's own; in no order.
+    """Read one partition's keys with `prefix`, unordered, skipping the cluster's internal keys.
 
-    A key that a get would find throughout comes once, with a value that a get could have returned
-    meanwhile. Any other key comes at most once.
+    A key that exists throughout the scan appears exactly once, with a value that a get could
+    have returned during the scan. Any other key appears at most once.
     """
     return store._scan(prefix, partition)
 
 
 def read_with_versions(store: Store, key: str) -> tuple[Reading, Siblings | None]:
-    """One get: its reading, and its versions unless a program has replaced the store's `get`."""
+    """Read a key once, and return the reading and the stored versions.
+
+    If the user has overridden or patched `get`, that `get` is called, and the versions are None.
+    """
     get: Any = store.get
     if getattr(get, "__func__", None) is not _OWN_GET:
         return get(key), None
@@ -515,23 +754,28 @@ def read_with_versions(store: Store, key: str) -> tuple[Reading, Siblings | None
 
 
 def proposed_values(store: Store, prefix: str) -> Iterator[bytes]:
-    """The values that unfinished compare-and-sets may still give to keys with `prefix`. Raises
-    `Unreachable` unless all nodes answer that the store was given."""
+    """Return the values that unfinished compare-and-sets may still write under `prefix`.
+
+    Raises `Unreachable` unless the nodes at all of the client's addresses answer.
+    """
     return store._proposed_values(prefix)
 
 
 def drop_ephemeral(store: Store, prefix: str) -> Dropped | None:
-    """Remove the ephemeral values of all keys with `prefix`, without tombstones. Only servers may.
-    Returns None, and removes nothing, if the store or a node that answers can't do that.
+    """Remove the ephemeral values of all keys with `prefix`, without writing tombstones.
 
-    A drop is not ordered with writes: it may take a later put, and miss an earlier one that is
-    still in flight. Use it only for keys that will never be needed again.
+    Only servers are permitted to do this. If the store or a reachable node does not support
+    drops, nothing is removed and None is returned.
+
+    A drop is not ordered with writes: it may remove a later put, or miss an earlier put that
+    is still in flight. Use it only for keys that will never be needed again.
     """
     check_key(prefix)
     return store._drop_ephemeral(prefix)
 
 
 def _each_once(entries: Iterable[tuple[str, bytes]], last: str) -> Iterator[tuple[str, bytes]]:
+    """Skip each entry that repeats the previous name. `last` is the name before the first."""
     for entry in entries:
         if entry[0] != last:
             last = entry[0]
@@ -539,8 +783,11 @@ def _each_once(entries: Iterable[tuple[str, bytes]], last: str) -> Iterator[tupl
 
 
 def _true_with_a_warning(call: str) -> bool:
-    """Programs may rely on the truth, as in `reading and reading.context`. The text of a warning
-    never varies, so Python shows it once for each line that causes it."""
+    """Warn that testing a read's result does not show whether the key exists, and return True.
+
+    The result must remain true because programs may write `reading and reading.context`. The
+    warning does not name the key, so Python shows it only once per calling line.
+    """
     warnings.warn(
         f"the result of {call} is always true, even for a missing key: to see whether the key "
         f"exists, write `if store.{call}(key).values:`; to rule out None, write `is not None`",
@@ -551,7 +798,7 @@ def _true_with_a_warning(call: str) -> bool:
 
 
 def _distinct_keys(call: str, keys: Iterable[str]) -> list[str]:
-    """The checked keys of a multi-key call."""
+    """Validate the keys of a multi-key call, and return them without duplicates."""
     if isinstance(keys, str):
         warnings.warn(
             f"{call} got one string, and takes each of its characters as a key: for one key, "
@@ -586,7 +833,7 @@ def check_value(value: bytes) -> None:
 
 
 def resolved(reading: Reading, resolver: Resolver) -> Reading:
-    """`reading` with its siblings resolved into one value; the context still covers them all.
+    """Apply a resolver to a reading's siblings. The context still covers all of them.
 
     >>> both = Reading((b"milk", b"eggs"), {"a": 2})
     >>> resolved(both, lambda values: b" ".join(sorted(values))).values
@@ -610,15 +857,18 @@ def _completed(call: Callable[[], _Result]) -> RemoteResult[_Result]:
 
 
 class MemoryStore(Store):
-    """A `Store` in memory, for tests: one replica, with the versions and errors of a cluster.
+    """An in-memory `Store` for tests: one replica, with a cluster's versioning and errors.
 
-    `clock` returns the time in seconds, by which values expire. There is no collector, so the
-    contents of removed files stay in memory.
+    There is no collector, so the contents of removed files stay in memory.
 
-    >>> store = MemoryStore()
-    >>> written = store.put("colour", b"green")
-    >>> store.get("colour").value
-    b'green'
+    Args:
+        clock: A function that returns the time in seconds. Pass your own to test expiry.
+
+    Examples:
+        >>> store = MemoryStore()
+        >>> written = store.put("colour", b"green")
+        >>> store.get("colour").value
+        b'green'
     """
 
     def __init__(self, clock: Callable[[], float] = time.time) -> None:
@@ -732,6 +982,7 @@ class MemoryStore(Store):
         return register.version_of(copy)
 
     def _register(self, key: str, now: float) -> Siblings:
+        """Return a key's copy as compare-and-set sees it, without expired values."""
         copy = self._copy(key, now)
         if versions.is_ephemeral(copy):
             raise RequestError(f"{key!r} was refused: {register.NOT_EPHEMERAL}")
@@ -745,8 +996,10 @@ class MemoryStore(Store):
         return versions.EMPTY
 
     def _actor(self, copy: Siblings, ephemeral: bool, value: bytes | None) -> str:
-        """The actor of a write. Each ephemeral copy has its own, because it leaves no tombstone and
-        the next copy of the key counts from one again. Deleting such a copy uses its actor too.
+        """Return the actor under which a write is counted in the key's version vector.
+
+        Each ephemeral copy needs its own actor, because it leaves no tombstone, so the key's
+        next copy counts from 1 again. A delete of an ephemeral copy uses that copy's actor.
         """
         if not (ephemeral or (value is None and versions.is_ephemeral(copy))):
             return "memory"

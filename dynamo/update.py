@@ -10,7 +10,7 @@ from dynamo.store import Reading, Store, Written, read_with_versions
 from dynamo.values.lifetimes import UpdateContext
 
 _PUBLIC = ["update"]
-"""Not `__all__`, which would take names away from programs that `import *`."""
+"""The public names. An `__all__` would hide the others from programs that use `import *`."""
 
 LONGEST_PAUSE_S = 2.0
 
@@ -25,26 +25,35 @@ def update(
     attempts: int = 10,
     ttl_s: float | None = None,
 ) -> Written:
-    """Read `key` and put the result of `change(reading)`; retry if another client was faster.
+    """Read a key and write back a changed value, retrying if another client wrote first.
 
-    `change` may be called several times. If the key is absent or has expired, `reading.value` is
-    None. The new value expires `ttl_s` seconds after the put. By default it expires when the old
-    value would have, and never if there was none.
+    This is best effort, like every conditional put: writers that use different nodes may leave
+    siblings. Where that matters, use `Store.compare_and_set`.
 
-    `store` may be your own wrapper or subclass: only its `get(key)` and its
-    `put(key, value, if_context=...)` are called, the latter with `ttl_s` if you give that. With a
-    `get` of your own, finding the time to live takes a second read.
+    Args:
+        store: A store, or your own wrapper of one. Only `get(key)` and
+            `put(key, value, if_context=...)` are called, the latter with `ttl_s` if you pass it.
+            With your own `get`, finding the time to live takes a second read.
+        key: The key to update.
+        change: A function that receives the `Reading` and returns the new value. It may be
+            called several times. If the key is missing or has expired, `reading.value` is None.
+        attempts: The maximum number of attempts.
+        ttl_s: Seconds until the new value expires. By default it expires when the old value
+            would have, and never if there was no old value.
 
-    Raises the last `Conflict` after `attempts` attempts. This is best effort, like every
-    conditional put: writers that use different nodes may leave siblings. Where that matters, use
-    `Store.compare_and_set`.
+    Returns:
+        The result of the successful put.
 
-    >>> from dynamo.store import MemoryStore
-    >>> store = MemoryStore()
-    >>> for _ in range(3):
-    ...     written = update(store, "hits", lambda seen: b"%d" % (int(seen.value or 0) + 1))
-    >>> store.get("hits").value
-    b'3'
+    Raises:
+        Conflict: Another client wrote first in every attempt.
+
+    Examples:
+        >>> from dynamo.store import MemoryStore
+        >>> store = MemoryStore()
+        >>> for _ in range(3):
+        ...     written = update(store, "hits", lambda seen: b"%d" % (int(seen.value or 0) + 1))
+        >>> store.get("hits").value
+        b'3'
     """
     options: dict[str, Any] = {} if ttl_s is None else {"ttl_s": ttl_s}
     attempt = 0
@@ -60,6 +69,7 @@ def update(
         except Conflict:
             if attempt >= attempts:
                 raise
-        # Others take about as long for their attempts. Each conflict doubles the room for them.
+        # Back off exponentially, in units of this attempt's duration, because the attempts of
+        # competing clients take about as long.
         room_s = (time.monotonic() - began_at) * 2 ** min(attempt, 20)
         time.sleep(_random.uniform(0.0, min(room_s, LONGEST_PAUSE_S)))

@@ -82,29 +82,43 @@ Result = TypeVar("Result")
 
 class Client(Store):
     """A connection to the store of a running cluster, with the methods of `dynamo.store.Store`.
-    `Cluster.store` is such a client.
 
     ```python
-    with Client(["127.0.0.1:7401"]) as store:
+    with Client("127.0.0.1:7401") as store:
         store.put("colour", b"green")
     ```
 
-    - `addresses` are "host:port" of one, some or all nodes; the first that answers tells the client
-      about the others. An invalid address raises `RequestError`.
-    - `prefer` names the node to ask first, for the keys that it stores.
-    - `silence_s`: a request fails after so long without an answer or progress. So a slow link is
-      only slow, and calls wait for an overloaded cluster.
-    - `timeout_s`, here or in a call: a request fails after so long even if it makes progress.
-    - `key` is the path of a key file, by default the one that the environment variable DYNAMO_KEY
-      names; "" for none.
-    - `cluster`: nodes refuse the client unless their cluster has this name.
-    - `relay` is for sandboxed tasks without a network: the folder with the sockets of their
-      worker's proxy.
+    Any number of threads or gevent greenlets can share a client. It connects at its first use,
+    and again in a forked child, so a module may create it at import. An unclosed client is
+    closed when it is garbage-collected; unfinished requests, listings and open files keep it
+    alive.
 
-    Any number of threads can share a client, and so can programs that gevent has patched. The
-    client connects at its first use, and again in a forked child, so a module may create it at
-    import. A client that nobody closes is closed when it is garbage-collected; its unfinished
-    requests, listings and open files keep it alive.
+    Args:
+        addresses: The "host:port" of one or more nodes. The first node that answers tells the
+            client about the others.
+        prefer: The name of the node to ask first, for the keys that it stores.
+        timeout_s: A request fails after this many seconds, even if it is making progress. Each
+            call can override it. By default only `silence_s` applies.
+        silence_s: Without a `timeout_s`, a request fails after this many seconds with neither
+            an answer nor progress. Calls therefore wait for a slow link or a busy cluster.
+        relay: For sandboxed tasks without a network, the folder that contains the sockets of
+            their worker's proxy.
+        key: The path of an access key file, or "" for none. Defaults to the environment
+            variable `DYNAMO_KEY`.
+        cluster: If set, nodes refuse the client unless their cluster has this name.
+
+    Raises:
+        RequestError: An address is invalid.
+
+    Examples:
+        `Cluster.store` is a client with the addresses from a cluster.ini:
+
+        >>> from mapreduce import Cluster
+        >>> cluster = Cluster("cluster.ini")
+        >>> store = cluster.store
+        >>> written = store.put("colour", b"green")
+        >>> store.get("colour").value
+        b'green'
     """
 
     def __init__(
@@ -154,12 +168,21 @@ class Client(Store):
         self.close()
 
     def close(self) -> None:
-        """Wait for unfinished `put_async`s, up to their timeouts, and close the connections. If
-        some of these puts fail, a warning is logged. All other waiting calls, and later ones, raise
-        `Unreachable` immediately. A normal exit of the program does the same.
+        """Wait for unfinished `put_async` calls, and close the connections.
 
-        After Ctrl-C the puts fail immediately too. In a future's callback `close` returns at once,
-        and the puts finish in the background.
+        Leaving a `with` block or exiting the program normally does the same. The puts may take
+        until their timeouts, and a warning is logged if any fail. All other waiting calls, and
+        later calls, raise `Unreachable` immediately.
+
+        After Ctrl-C the puts fail immediately too. In a future's callback, `close` returns at
+        once, and the puts finish in the background.
+
+        Examples:
+            >>> client = Client(cluster.config.nodes[0].address)
+            >>> future = client.put_async("colour", b"green")
+            >>> client.close()
+            >>> future.done()
+            True
         """
         self._sessions.close()
 
@@ -171,22 +194,48 @@ class Client(Store):
         return ring.preference_list(key, n or default_n)
 
     def status(self, timeout_s: float = 2.0) -> StatusByAddress:
-        """The status of each node in `addresses` as a dict, by address. For a node that does not
-        answer, a string says why."""
+        """Fetch the status of each node whose address was passed to this client.
+
+        Args:
+            timeout_s: Seconds to wait for the nodes.
+
+        Returns:
+            For each address, the node's status as a dict, or a string that says why the node
+            did not answer.
+
+        Examples:
+            Find the nodes that are down:
+
+            >>> [address for address, status in store.status().items() if isinstance(status, str)]
+            []
+        """
         statuses = self._hub.call(lambda: statuses_of(self._addresses, timeout_s, self._context))
         note_other_versions(statuses)
         return statuses
 
     def last_hour(self, timeout_s: float = 2.0) -> LoadByAddress:
-        """The puts, gets and latency of each node in the last hour, by address. For a node that
-        does not answer, a string says why."""
+        """Fetch the last hour's load of each node whose address was passed to this client.
+
+        Args:
+            timeout_s: Seconds to wait for the nodes.
+
+        Returns:
+            For each address, a list with `[puts, gets, p99 latency in ms]` for each ten-second
+            period, oldest first, or a string that says why the node did not answer.
+
+        Examples:
+            >>> periods = store.last_hour()[cluster.config.nodes[0].address]
+            >>> puts_last_minute = sum(puts for puts, gets, p99_ms in periods[-6:])
+        """
         return self._hub.call(
             lambda: statuses_of(self._addresses, timeout_s, self._context, "last_hour")
         )
 
     def log_deletion(self, path: str, files: int, size_bytes: int, purge: bool) -> bool:
-        """Internal: True if a node has logged that this user is about to delete the folder
-        `path`."""
+        """Internal: ask the nodes to log that this user is about to delete the folder `path`.
+
+        Returns whether any node has logged it.
+        """
         arguments = self._addresses, self._context, path, files, size_bytes, purge
         return self._hub.call(lambda: tell_nodes(*arguments))
 
@@ -256,12 +305,35 @@ class Client(Store):
         if_absent: bool = False,
         if_context: Context | None = None,
     ) -> RemoteResult[Written]:
-        """Start a put; returns a `concurrent.futures.Future` with the result or the error of `put`.
-        Under asyncio, write `await store.put_async(key, value)`.
+        """Start a `put` without waiting for it.
 
-        The future completes within the timeout and can't be cancelled. Its callbacks run in the
-        client's thread and must not block. It fails with `Overloaded` if the client has 512 MiB of
-        such calls in progress. `close` and a normal exit wait for unfinished puts.
+        `close` and a normal exit of the program wait for unfinished puts.
+
+        Args:
+            key: The key to write.
+            value: At most 8 MiB of bytes.
+            context: The context of the get whose values are to be replaced. `Store.put` has
+                the rules for this and the following arguments.
+            n: Number of replicas.
+            w: Number of replicas that must store the value.
+            timeout_s: Time limit in seconds.
+            durable: Whether to wait for fsync.
+            ttl_s: Seconds until the value expires.
+            ephemeral: Leave no tombstone when the value expires.
+            if_absent: Write only if the key has no value.
+            if_context: Write only if the key is unchanged since the get that returned this context.
+
+        Returns:
+            A `concurrent.futures.Future` with the put's result or error, which asyncio code can
+            also `await`. It completes within the timeout and can't be cancelled. Its callbacks
+            run in the client's thread and must not block. It fails with `Overloaded` if the
+            client has 512 MiB of asynchronous calls in progress.
+
+        Examples:
+            >>> futures = [store.put_async(f"seat:{number}", b"free") for number in range(3)]
+            >>> written = [future.result() for future in futures]  # raises if a put failed
+            >>> store.get("seat:2").value
+            b'free'
         """
         check_key(key)
         check_value(value)
@@ -278,7 +350,23 @@ class Client(Store):
         r: int | None = None,
         timeout_s: float | None = None,
     ) -> RemoteResult[Reading]:
-        """Start a get; the future has the result or the error of `get`. See `put_async`."""
+        """Start a `get` without waiting for it.
+
+        Args:
+            key: The key to read.
+            n: Number of replicas. See `Store` for the defaults of `n`, `r` and `timeout_s`.
+            r: Number of replicas that must answer.
+            timeout_s: Time limit in seconds.
+
+        Returns:
+            A future with the get's `Reading` or error. It behaves like that of `put_async`.
+
+        Examples:
+            >>> written = store.put("colour", b"green")
+            >>> future = store.get_async("colour")
+            >>> future.result().value  # in a coroutine: (await future).value
+            b'green'
+        """
         check_key(key)
         return self._begin_read(key, ReadOptions(n, r, timeout_s), is_async=True)
 
@@ -363,6 +451,7 @@ class Client(Store):
         timeout_s: float | None,
         settle: bool = False,
     ) -> RoundReply:
+        """Run a compare-and-set or `get_current`, which may take several Paxos rounds."""
         limit_s = timeout_s or self._timeout_s
         is_strict = bool(timeout_s) or self._is_strict
         tried: set[str] = set()
@@ -381,7 +470,7 @@ class Client(Store):
         return self._get_all(_Tally("get", _readings, kind), keys, options)
 
     def _read_versions(self, keys: Sequence[str], options: ReadOptions) -> dict[str, Siblings]:
-        """Backups read with this, a few keys at a time if the values are large."""
+        # This is bulk work even for a few keys, because backups read large values in small batches.
         tally = _Tally("get", lambda reply: cast(GetReply, reply).siblings, Traffic.BULK)
         return self._get_all(tally, keys, options)
 
@@ -446,7 +535,7 @@ class Client(Store):
     def _batches(
         self, name: str, keys: Sequence[str], size_bytes: SizeBytes, timeout_s: float | None
     ) -> Iterable[Batch]:
-        """`keys` in batches. A single key needs no ring, so it does not wait for one."""
+        """Split `keys` into batches by their owners. A single key does not wait for the ring."""
         if len(keys) <= 1:
             return [keys] if keys else []
         ring, _ = self._known_ring(name, keys[0], timeout_s)
@@ -495,7 +584,7 @@ class Client(Store):
         self._window_keys = sender.max_keys
 
     def _known_ring(self, name: str, key: str, timeout_s: float | None) -> tuple[Ring, int]:
-        """The latest known ring, and the cluster's n."""
+        """Return the latest known ring and the cluster's N, fetching them if necessary."""
         if self._router.known is None:  # the router fetches the ring before it sends any request
             self._ask(name, key, GetRing(next(self._ids)), timeout_s)
         assert self._router.known
@@ -522,8 +611,11 @@ class Client(Store):
         keeps_time: bool = False,
         is_async: bool = False,
     ) -> Call[Result]:
-        """Pass requests to the hub, which completes the future by its deadline. Puts need
-        `began_at` and `keeps_time`: see `Operation`."""
+        """Hand requests to the socket thread, which completes the call's future by its deadline.
+
+        `finish` turns the outcomes into the future's result. Only writes need `began_at` and
+        `keeps_time`: see `Operation`.
+        """
         limit_s = timeout_s or self._timeout_s
         is_strict = bool(timeout_s) or self._is_strict
         operations = [
@@ -541,15 +633,20 @@ class Client(Store):
 
 
 def count_as_task(store: Store) -> None:
-    """No request of `store` counts as an application's from now on. A master or a restore writes
-    users' keys, some in small batches, and must not yield to itself."""
+    """Classify all further requests of `store` as a task's traffic, not an application's.
+
+    A master or a restore writes users' keys, sometimes in small batches. If those looked like
+    an application's requests, its own bulk work would yield to them.
+    """
     if isinstance(store, Client):
         store._in_task = True
 
 
 class _Tally(Generic[Result]):
-    """The results and errors of a multi-key call, by key. `results` takes the results of a batch
-    from the reply to it."""
+    """The results and errors of a multi-key call, by key.
+
+    The function `results` extracts the result for each key of a batch from a node's reply.
+    """
 
     def __init__(
         self, operation: str, results: Callable[[Message], Iterable[Result]], kind: Traffic
@@ -570,7 +667,7 @@ class _Tally(Generic[Result]):
             self.done.update(zip(batch, self._results(outcome)))
 
     def result(self, keys: Iterable[str]) -> dict[str, Result]:
-        """The results of `keys`, in their order. Raises `BatchFailed` if some failed.
+        """Return the results in the order of `keys`, or raise `BatchFailed` if any key failed.
 
         A call with one key raises the error of that key.
         """
@@ -582,7 +679,7 @@ class _Tally(Generic[Result]):
 
 
 def _only(outcomes: Sequence[Outcome]) -> Message:
-    """The reply to the only operation of a call; raises its error."""
+    """Return the reply to a call's only operation, or raise that operation's error."""
     (outcome,) = outcomes
     if isinstance(outcome, DynamoError):
         raise outcome
@@ -592,13 +689,13 @@ def _only(outcomes: Sequence[Outcome]) -> Message:
 
 
 def _readings(reply: Message) -> list[Reading]:
-    """The readings in the reply to a get, in the order of the keys."""
+    """Return the readings in the reply to a get, in the order of the keys."""
     got = cast(GetReply, reply)
     return [Reading(copy.values, copy.context, got.nodes) for copy in got.siblings]
 
 
 def _written(reply: Message) -> Iterator[Written]:
-    """The result of each key in a put."""
+    """Repeat a put's result endlessly, because all keys of the batch share it."""
     return repeat(Written(cast(PutReply, reply).nodes))
 
 
