@@ -71,5 +71,5 @@ def update(
                 raise
         # Back off exponentially, in units of this attempt's duration, because the attempts of
         # competing clients take about as long.
-        room_s = (time.monotonic() - began_at) * 2 ** min(attempt, 20)
-        time.sleep(_random.uniform(0.0, min(room_s, LONGEST_PAUSE_S)))
+        backoff_s = (time.monotonic() - began_at) * 2 ** min(attempt, 20)
+        time.sleep(_random.uniform(0.0, min(backoff_s, LONGEST_PAUSE_S)))

@@ -253,13 +253,13 @@ class Client(Store):
 
     def sightings(self) -> Sightings:
         arguments = self._addresses, self._timeout_s, self._context, "sightings"
-        found = Sightings(set(), set())
+        sightings = Sightings(set(), set())
         for address, answer in self._hub.call(lambda: statuses_of(*arguments)).items():
             if isinstance(answer, str):
                 raise Unreachable(f"the node at {address} may know a stopped client: {answer}")
-            found.witnesses.add(answer["witness"])
-            found.stopped.update(answer["stopped"])
-        return found
+            sightings.witnesses.add(answer["witness"])
+            sightings.stopped.update(answer["stopped"])
+        return sightings
 
     def corrupt_keys(self) -> set[str]:
         arguments = self._addresses, 2.0, self._context, "corrupt_keys"
@@ -287,7 +287,8 @@ class Client(Store):
             return probe.ask_each(addresses, request, dropping.SILENCE_S, context)
 
         self._known_ring("drop", prefix, None)
-        members, context = self._hub.call(self._router.reachable_members), self._context
+        members = self._hub.call(self._router.reachable_members)
+        context = self._context
         return self._hub.call(lambda: self._dropper.drop(prefix, members, ask_each))
 
     def put_async(
@@ -457,9 +458,11 @@ class Client(Store):
         tried: set[str] = set()
         kind = traffic.of_key(request.key, self._in_task)
 
-        def begin(one: KeyRequest, left_s: float) -> "Future[Message]":
-            left_s = round(left_s, 3) if is_strict else limit_s  # messages show it
-            operation = Operation(name, one.key, one, left_s, is_strict=is_strict, traffic=kind)
+        def begin(attempt: KeyRequest, left_s: float) -> "Future[Message]":
+            left_s = round(left_s, 3) if is_strict else limit_s  # rounded for error messages
+            operation = Operation(
+                name, attempt.key, attempt, left_s, is_strict=is_strict, traffic=kind
+            )
             operation.tried = tried  # after a failure, the next try goes to another node
             return self._dispatch(Call([operation], _only)).future
 
@@ -690,8 +693,8 @@ def _only(outcomes: Sequence[Outcome]) -> Message:
 
 def _readings(reply: Message) -> list[Reading]:
     """Return the readings in the reply to a get, in the order of the keys."""
-    got = cast(GetReply, reply)
-    return [Reading(copy.values, copy.context, got.nodes) for copy in got.siblings]
+    get_reply = cast(GetReply, reply)
+    return [Reading(copy.values, copy.context, get_reply.nodes) for copy in get_reply.siblings]
 
 
 def _written(reply: Message) -> Iterator[Written]:
