@@ -1,5 +1,7 @@
-"""Addresses of servers: host:port, with a name, an IPv4 address, or an IPv6 address in brackets as
-host. A name stands for its IPv4 address."""
+"""Parsing and validation of "host:port" server addresses.
+
+The host is a name, an IPv4 address, or an IPv6 address in brackets. Names resolve to IPv4 only.
+"""
 
 import ipaddress
 import re
@@ -28,7 +30,7 @@ def check(text: str) -> str:
 
 
 def check_all(addresses: str | Iterable[str]) -> tuple[str, ...]:
-    """Check one address or several. Raises `RequestError`, also if there is none."""
+    """Validate one or more addresses. Raise `RequestError` if any is invalid, or there are none."""
     checked = tuple(map(check, [addresses] if isinstance(addresses, str) else addresses))
     if not checked:
         raise RequestError(f"no address given: {EXPECTED}")
@@ -36,7 +38,7 @@ def check_all(addresses: str | Iterable[str]) -> tuple[str, ...]:
 
 
 def split(address: str) -> tuple[str, int]:
-    """The host and the port, as sockets want them.
+    """Split an address into the (host, port) pair that sockets take.
 
     >>> split("127.0.0.1:7401"), split("[::1]:7401")
     (('127.0.0.1', 7401), ('::1', 7401))
@@ -46,7 +48,7 @@ def split(address: str) -> tuple[str, int]:
 
 
 def join(host: str, port: int) -> str:
-    """The reverse of `split`.
+    """Join a host and a port into an address, with brackets around an IPv6 host.
 
     >>> join("db1", 7401), join("::1", 7401)
     ('db1:7401', '[::1]:7401')
@@ -71,7 +73,7 @@ def family(address: str) -> socket.AddressFamily:
 
 
 def ip_of(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
-    """None for a name."""
+    """Parse `host` as an IP address, or return None if it is a host name."""
     try:
         return ipaddress.ip_address(host)
     except ValueError:
@@ -79,7 +81,7 @@ def ip_of(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
 
 
 def is_loopback(address: str) -> bool:
-    """True if only this machine reaches the address.
+    """Return whether the address can be reached only from this machine.
 
     >>> [is_loopback(f"{host}:1") for host in ("localhost", "[::1]", "[::]", "db1")]
     [True, True, False, False]
@@ -90,7 +92,7 @@ def is_loopback(address: str) -> bool:
 
 
 def _wrong(text: object) -> str:
-    """Why an address is invalid; "" if it is valid."""
+    """Return why an address is invalid, or "" if it is valid."""
     if not isinstance(text, str):
         return "is not a string"
     if "://" in text:

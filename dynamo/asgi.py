@@ -1,10 +1,10 @@
-"""What the dashboard and the S3 gateway both tell uvicorn."""
+"""HTTP server settings shared by the dashboard and the S3 gateway."""
 
 from collections.abc import Mapping
 from typing import Any
 
 VERSION_HEADER = "x-dynamo-version"
-"""In each reply of a gateway, for `mapreduce status`."""
+"""The response header in which a gateway reports its version to `mapreduce status`."""
 
 PLAIN_HTTP: Mapping[str, Any] = {
     "log_config": None,
@@ -14,5 +14,8 @@ PLAIN_HTTP: Mapping[str, Any] = {
     "lifespan": "off",
     "ws": "none",
 }
-"""Requests and nothing else. URLs may hold credentials, so they are not logged, and any client can
-forge the headers of a proxy."""
+"""Options that make uvicorn serve plain HTTP requests and nothing else.
+
+The access log is off because URLs may contain credentials. Proxy headers are ignored because
+any client can forge them.
+"""

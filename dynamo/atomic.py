@@ -1,9 +1,9 @@
-"""Writes local files that appear complete or not at all: under another name first, then renamed.
+"""Atomic writes of local files: each is written under a temporary name, and then renamed.
 
-Nothing here syncs. A file that must outlast a power failure needs an fsync inside the block.
+Nothing here calls fsync. If a file must survive a power failure, sync it in the `with` block.
 """
 
-# Paths are texts inside: pathlib would take longer than writing a small file.
+# The helpers use strings as paths, because pathlib would take longer than writing a small file.
 # ruff: noqa: PTH105, PTH108, PTH116, PTH120, PTH123
 
 import io
@@ -20,11 +20,11 @@ _DESCRIPTORS = ("/dev/stdout", "/dev/stderr", "/dev/fd/", "/proc/self/fd/")
 
 @contextmanager
 def replacing(path: Path, partial: Path | None = None) -> Iterator[Path]:
-    """Yield the name of a file for the block to create. Then rename it to `path`, or after an error
-    delete it. A link at `path` is replaced, not followed.
+    """Yield a temporary path for the block to create, and then rename that file to `path`.
 
-    The name is a hidden one next to `path`, or `partial`, which must be in the same file system. A
-    process that is killed leaves that file behind.
+    The temporary file is `partial`, which must be on the same file system, or by default a
+    hidden file next to `path`. It is deleted after an error, but is left behind if the process
+    is killed. A symbolic link at `path` is replaced, not followed.
     """
     partial = partial or Path(_hidden_name(path))
     with _renaming(str(partial), path):
@@ -32,7 +32,7 @@ def replacing(path: Path, partial: Path | None = None) -> Iterator[Path]:
 
 
 def write(path: Path, data: bytes, mode: int = 0o666) -> None:
-    """Replace `path` with a new file, which has `mode` less the umask from its first byte."""
+    """Replace `path` atomically with a new file, created with `mode` minus the umask."""
     with _renaming(_hidden_name(path), path) as partial, _open_new(partial, mode) as file:
         file.write(data)
 
@@ -52,27 +52,33 @@ def _renaming(partial: str, path: Path) -> Iterator[str]:
 
 def _hidden_name(path: Path) -> str:
     folder, slash, name = str(path).rpartition("/")
-    return f"{folder}{slash}.{name[:50]}.{os.urandom(6).hex()}"  # within 255 bytes
+    # The name is truncated so that the result fits the limit of 255 bytes for file names.
+    return f"{folder}{slash}.{name[:50]}.{os.urandom(6).hex()}"
 
 
 def _open_new(path: str, mode: int) -> BinaryIO:
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
-    return open(descriptor, "wb", io.DEFAULT_BUFFER_SIZE)  # a size saves a system call
+    return open(descriptor, "wb", io.DEFAULT_BUFFER_SIZE)  # an explicit size saves a system call
 
 
 # Paths that users name ---------------------------------------------------------------------------
 
 
 def create(path: Path) -> AbstractContextManager[BinaryIO]:
-    """Open a new file that will replace the file or link at `path`, as with `mv`. Pipes and devices
-    are written in place."""
+    """Open a new file that will replace the file or link at `path`, as `mv` would.
+
+    Pipes and devices are written in place.
+    """
     old = _status(path)
     return open(path, "wb") if old and _is_stream(path, old) else _open_replacement(path)
 
 
 def overwrite(path: Path) -> AbstractContextManager[BinaryIO]:
-    """Open a file for new contents, as with `cp`: links are followed, and permissions stay. It is
-    written in place only if a rename can't do that."""
+    """Open a file to replace its contents as `cp` would, following links and keeping permissions.
+
+    The write is atomic, unless a rename would change more than the contents, such as the
+    owner or hard links. In that case the file is written in place.
+    """
     old = _status(path)
     if old and stat.S_ISLNK(old.st_mode):
         if path.exists() and _is_stream(path, path.stat()):
@@ -89,7 +95,7 @@ def _open_replacement(path: Path, old: os.stat_result | None = None) -> Iterator
     mode = 0o600 if old else 0o666
     with _renaming(_hidden_name(path), path) as partial, _open_new(partial, mode) as file:
         if old:
-            with suppress(OSError):  # some file systems have none
+            with suppress(OSError):  # some file systems don't support permissions
                 _copy_permissions(path, old, file.fileno())
         yield file
 
@@ -116,7 +122,7 @@ def _is_stream(path: Path, status: os.stat_result) -> bool:
 
 
 def _is_replaceable(path: Path, old: os.stat_result) -> bool:
-    """True if this process can put a file at `path` that differs only in its contents."""
+    """Return whether a rename can replace the file while changing nothing but its contents."""
     folder = os.path.dirname(path) or "."
     return (
         stat.S_ISREG(old.st_mode)

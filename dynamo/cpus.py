@@ -1,5 +1,6 @@
-"""The CPUs and the memory that this process may use. A container or a batch job has only a part of
-its machine.
+"""Finds how many CPUs and how much memory this process may use.
+
+A container or a batch job may use only a part of its machine.
 
 Sources: sched_getaffinity(2), cgroups(7), proc(5) for the format of mountinfo, and srun(1).
 """
@@ -12,56 +13,59 @@ from collections.abc import Iterator
 from pathlib import Path
 
 _QUOTA_FILES = {"cgroup": ("cpu.cfs_quota_us", "cpu.cfs_period_us"), "cgroup2": ("cpu.max",)}
-"""Type of file system -> the files that contain the quota and its period, in microseconds."""
+"""For each cgroup version, the files with the CPU quota and its period, in microseconds."""
 _MEMORY_FILES = {"cgroup": "memory.limit_in_bytes", "cgroup2": "memory.max"}
 
 
 def usable_cpus() -> int:
-    """The `allowed_cpus`, or this process's part of its Slurm job if that is less."""
+    """Return the number of CPUs that both the kernel and Slurm allow this process."""
     allowed = allowed_cpus()
     return min(allowed, slurm_cpus() or allowed)
 
 
 def usable_memory_bytes(process: Path = Path("/proc/self")) -> int:
-    """The `allowed_memory_bytes`, or this process's part of its Slurm job if that is less."""
+    """Return the amount of memory that both the kernel and Slurm allow this process."""
     allowed = allowed_memory_bytes(process)
     return min(allowed, slurm_memory_bytes() or allowed)
 
 
 def slurm_cpus() -> int:
-    """The CPUs of this Slurm task, which many sites don't enforce; 0 on a host outside the job."""
+    """Return this Slurm task's share of the host's allocated CPUs, or 0 outside a job.
+
+    Many sites don't enforce this share, so the kernel's limits may not show it.
+    """
     on_host = slurm_number("CPUS_ON_NODE")
     return on_host and max(1, on_host // slurm_tasks_here())
 
 
 def slurm_memory_bytes() -> int:
-    """The same for memory; also 0 if Slurm names no limit."""
+    """Return this Slurm task's share of the host's allocated memory, or 0 without a limit."""
     cpus = slurm_number("CPUS_ON_NODE")
     on_host_mib = cpus and (slurm_number("MEM_PER_NODE") or cpus * slurm_number("MEM_PER_CPU"))
     return on_host_mib // slurm_tasks_here() << 20
 
 
 def slurm_tasks_here() -> int:
-    """How many tasks of this Slurm step share this host."""
+    """Return the number of tasks of this Slurm step that run on this host."""
     return os.environ.get("SLURM_GTIDS", "").count(",") + 1
 
 
 def slurm_number(name: str) -> int:
-    """The variable SLURM_`name`; 0 unless it is a number."""
+    """Return the environment variable `SLURM_<name>` as a number, or 0 if it is not one."""
     text = os.environ.get(f"SLURM_{name}", "")
     return int(text) if text.isdecimal() else 0
 
 
 def allowed_cpus() -> int:
-    """The number of CPUs in this process's affinity mask, or its cgroup quota if that is lower."""
+    """Return the number of CPUs in this process's affinity mask, capped by its cgroup quota."""
     allowed = os.cpu_count() or 1
-    if hasattr(os, "sched_getaffinity"):  # macOS has none
+    if hasattr(os, "sched_getaffinity"):  # missing on macOS
         allowed = len(os.sched_getaffinity(0))
     return math.ceil(min(allowed, cgroup_quota(Path("/proc/self"))))
 
 
 def allowed_memory_bytes(process: Path = Path("/proc/self")) -> int:
-    """The machine's memory, or the lowest limit of a process's cgroups if that is less."""
+    """Return the machine's memory size, capped by the limits of a process's cgroups."""
     sizes = [os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")]
     with contextlib.suppress(OSError):  # not Linux
         for kind, folder in _folders(process, "memory"):
@@ -71,7 +75,7 @@ def allowed_memory_bytes(process: Path = Path("/proc/self")) -> int:
 
 
 def cgroup_quota(process: Path) -> float:
-    """The lowest quota of a process's cgroup and its ancestors, in CPUs; infinity without one.
+    """Return the lowest quota of a process's cgroup and its ancestors, in CPUs, or infinity.
 
     `process` is the folder of the process in /proc.
     """
@@ -82,12 +86,12 @@ def cgroup_quota(process: Path) -> float:
 
 
 def _folders(process: Path, controller: str = "cpu") -> list[tuple[str, Path]]:
-    """The type and the folder of each cgroup that may limit a process."""
+    """Return the file system type and the folder of each cgroup that may limit a process."""
     texts = ((process / name).read_text(errors="replace") for name in ("cgroup", "mountinfo"))
     return _folders_in(*texts, controller=controller)
 
 
-@functools.lru_cache(maxsize=2)  # each local run asks
+@functools.lru_cache(maxsize=2)  # cached because every local run needs the limits
 def _folders_in(cgroups: str, mounts: str, controller: str) -> list[tuple[str, Path]]:
     groups = dict(_groups(cgroups, controller))
     folders = []

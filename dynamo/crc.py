@@ -1,7 +1,7 @@
 """CRC-32 for records, chunks and blocks: the values of `zlib.crc32`, in a quarter of its time.
 
-zlib-ng uses the processor's carry-less multiplication. For a few bytes, such as a key, it gains
-nothing.
+zlib-ng is faster because it uses the CPU's carry-less multiplication. It gains nothing on
+short inputs such as keys.
 
 >>> hex(crc32(b"123456789"))
 '0xcbf43926'

@@ -1,9 +1,9 @@
-"""How a command ends on a signal: Ctrl-C, SIGTERM (`timeout`, `docker stop`, systemd) or SIGHUP
-(its terminal was closed).
+"""Clean shutdown of a command on Ctrl-C, SIGTERM or SIGHUP.
 
-Each of them raises KeyboardInterrupt, so there is one way to clean up. Then the process ends itself
-with SIGTERM or SIGHUP, which schedulers expect; after Ctrl-C its exit code is 1, on which users'
-scripts rely.
+SIGTERM comes from `timeout`, `docker stop` or systemd, and SIGHUP from a closed terminal. All
+three signals raise KeyboardInterrupt, so there is only one cleanup path. After SIGTERM or
+SIGHUP, the process then kills itself with that signal, as schedulers expect. After Ctrl-C it
+exits with code 1, on which users' scripts rely.
 """
 
 import atexit
@@ -26,13 +26,14 @@ Handler = Callable[[int, FrameType | None], object]
 
 @contextlib.contextmanager
 def by_signal() -> Iterator[None]:
-    """Let signals end the block, which is the whole work of the process.
+    """Turn termination signals into KeyboardInterrupt. Wrap the process's whole work in this.
 
     `timeout` and terminals often send a signal twice: further signals during the cleanup have no
     effect. Signals that the caller ignores (`nohup`) or handles keep their handlers.
     """
     received: list[int] = []
-    last = atexit.register(lambda: _die_of(received[0]))  # runs after all later exit handlers
+    # Exit handlers run in reverse order, so this one runs after all that the block registers.
+    last = atexit.register(lambda: _die_of(received[0]))
 
     def interrupt(number: int, _: FrameType | None) -> None:
         received.append(number)
@@ -56,8 +57,10 @@ def by_signal() -> Iterator[None]:
 
 @contextlib.contextmanager
 def held_back(numbers: Iterable[int] = SIGNALS) -> Iterator[list[int]]:
-    """Delay signals until the end of the block, so that they don't interrupt it half-way. Returns
-    the list of delayed signals."""
+    """Delay signals until the end of the block, so that they don't interrupt it half-way.
+
+    Yields the list in which the delayed signals are collected.
+    """
     waiting: list[int] = []
     chosen = [number for number in numbers if signal.getsignal(number) != signal.SIG_IGN]
     try:
@@ -69,10 +72,11 @@ def held_back(numbers: Iterable[int] = SIGNALS) -> Iterator[list[int]]:
 
 
 def prepare_server() -> None:
-    """Let a server, which handles SIGTERM itself, handle SIGHUP in the same way.
+    """Set up signals and garbage collection for a long-running server.
 
-    Also let it collect garbage as often as Python does by default. `dynamo.cli.options` stops that,
-    for short commands."""
+    SIGHUP is turned into SIGTERM, which the server handles itself. Garbage collection, which
+    `dynamo.cli.options` suppresses to speed up short commands, runs at its usual rate again.
+    """
     gc.set_threshold(700, 10, 10)
 
     def end(_number: int, _frame: FrameType | None) -> None:
@@ -85,7 +89,7 @@ def prepare_server() -> None:
 
 @contextlib.contextmanager
 def handled(handler: Handler, numbers: Iterable[int]) -> Iterator[None]:
-    """Install `handler` for the block. No effect outside the main thread, which gets no signals."""
+    """Install a signal handler during the block. Outside the main thread, do nothing."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return
@@ -108,6 +112,7 @@ def _leave_terminal() -> None:
 
 
 def _die_of(number: int) -> None:
+    """Flush the output, and kill this process with the signal `number`."""
     for stream in (sys.stdout, sys.stderr):
         with contextlib.suppress(OSError, ValueError):
             stream.flush()

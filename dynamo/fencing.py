@@ -1,15 +1,16 @@
-"""A store for a writer that may lose its right to write at any moment, such as an elected leader.
+"""Fenced writes, for a writer that may be replaced at any moment, such as an elected leader.
 
-No check before a put is enough, as the writer may be paused between the two. So each write gets its
-time first, then the right is confirmed, and then the write is sent *with that time*:
+Checking the leadership before a put is not enough, because the writer may be paused between
+the check and the put. So each write first receives its timestamp, then the leadership is
+confirmed, and then the write is sent *with that timestamp*:
 
     former leader   time t, confirmed ........ paused ........ the put arrives, and loses
     successor                           elected, writes after t
 
-A confirmed write is therefore older than all writes of the successors, however late it arrives, and
-was decided without knowledge of any of them. The store orders writes by their times, so it changes
-no key that a successor has put or deleted without a context. Any other key it changes as a write
-does that was delayed in the network: a successor must write all keys that it wants to be sure of.
+A confirmed write is therefore older than all writes of the successors, however late it arrives,
+and was decided without knowledge of them. The store orders writes by timestamp, so a late write
+can't change a key that a successor has put or deleted without a context. It can still change
+any other key, so a successor must write every key that it wants to be sure of.
 """
 
 import threading
@@ -27,20 +28,26 @@ from dynamo.store import Dropped, Reading, Scanned, Store, Written
 from dynamo.values.versions import Siblings
 
 STEP_S = 2e-6
-"""The store tells times apart that differ by this much."""
+"""A timestamp increment that is large enough for the store to distinguish two writes."""
 SKEW_LIMIT_S = 60.0
-"""How far the times of a predecessor are followed into the future. Without a limit, one wrong clock
-would move the times of all its successors."""
+"""How far ahead of its own clock a writer may start, to follow its predecessor's timestamps.
+
+Without a limit, one wrong clock would shift the timestamps of all later writers.
+"""
 TRIES = 4
-"""A write that is overtaken so often in a row meets a key that others write all the time. It counts
-as the earlier of two concurrent writes."""
+"""How often a write is tried if its key keeps turning out to have a newer write.
+
+After that, others are evidently writing the key all the time. The write is then reported as
+successful, as the earlier of two concurrent writes.
+"""
 
 
 class FencedStore(Store):
-    """`store` as one writer uses it.
+    """A wrapper of a store that confirms the writer's leadership before each write.
 
-    `confirm(written_at)` raises a `DynamoError` unless the writer still had its right after the
-    call began. Each successor gets the latest confirmed time as `after`, so clocks need not agree.
+    `confirm(written_at)` must raise a `DynamoError` unless the writer was still the leader at
+    some moment during that call. Pass the predecessor's latest confirmed timestamp as `after`,
+    so that the writers' clocks need not agree.
 
     >>> from dynamo.store import MemoryStore
     >>> store = MemoryStore()
@@ -73,7 +80,7 @@ class FencedStore(Store):
         return self._store.person
 
     def confirmed_time(self, after: float = 0.0) -> float:
-        """The time for one write, later than `after`. Raises if the writer has lost its right."""
+        """Return a write timestamp later than `after`, or raise if the leadership is lost."""
         with self._lock:
             self._latest_at = max(self._clock(), self._latest_at + STEP_S)
             written_at = max(self._latest_at, after + STEP_S)
@@ -86,8 +93,11 @@ class FencedStore(Store):
     def _write_many(
         self, items: Mapping[str, bytes | None], options: PutOptions
     ) -> dict[str, Written]:
-        """Only a confirmation gives an overtaken write a later time: the newer one may be that of a
-        successor, or of a user whose clock is ahead."""
+        """Write the items, retrying with a later timestamp where a key has a newer write.
+
+        Each retry confirms the leadership again, because the newer write may come from a
+        successor and not just from a user whose clock is ahead.
+        """
         done: dict[str, Written] = {}
         failed: calls.Errors = {}
         left = items
@@ -110,9 +120,12 @@ class FencedStore(Store):
         return done
 
     def _drop_ephemeral(self, prefix: str) -> Dropped | None:
-        """A drop has no time, so a late one also takes what a successor has put. The confirmation
-        only ensures that every successor finds what this writer has stored before: that must tell
-        it not to use the prefix."""
+        """Confirm the leadership, and then drop the ephemeral values under `prefix`.
+
+        A drop has no timestamp, so a delayed drop also removes a successor's values. The
+        confirmation only ensures that successors see this writer's earlier writes. The caller
+        must therefore first store a record that tells them not to use the prefix.
+        """
         self.confirmed_time()
         return self._store._drop_ephemeral(prefix)
 

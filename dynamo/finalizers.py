@@ -1,4 +1,4 @@
-"""Finalizers that may block."""
+"""Runs blocking cleanup code from a finalizer without risking a deadlock."""
 
 import threading
 from collections.abc import Callable

@@ -1,8 +1,8 @@
-"""Looks up the names of hosts, each in a thread of its own.
+"""Resolves host names, each in its own thread.
 
-ZeroMQ would do it in the one thread that moves the messages of all sockets, and gevent in the pool
-that also commits to the disk. There one slow name would stop everything else, so both get only IP
-addresses. All connections of a process share the lookup of a name.
+ZeroMQ would resolve names in the single I/O thread of all sockets, and gevent in the thread
+pool that also commits to disk. One slow lookup would stall everything else there, so both
+libraries are given only IP addresses. All connections of a process share the lookup of a name.
 """
 
 import math
@@ -16,11 +16,11 @@ from concurrent.futures import Future
 import dynamo.addresses as addresses
 
 BACKOFF_S = (0.1, 2.0)
-"""First and longest time for which a failure is remembered; it doubles each time."""
+"""The initial and the maximum time to cache a failed lookup. It doubles with each failure."""
 
 
 class _Lookup:
-    """One question to the system's resolver."""
+    """One query to the system's resolver. `before` is the previous lookup of the same name."""
 
     def __init__(self, host: str, before: "_Lookup | None") -> None:
         first_s, longest_s = BACKOFF_S
@@ -51,12 +51,14 @@ class _Lookup:
 
 
 _lookups: dict[str, _Lookup] = {}
-"""The latest one for each name. Threads that race only ask twice."""
+"""The latest lookup of each host name. It needs no lock: a race only repeats a lookup."""
 os.register_at_fork(after_in_child=_lookups.clear)
 
 
 def look_up(address: str) -> Future[str]:
-    """The IP address of the host in "host:port"; "" if it has none, and `problems` says why.
+    """Resolve the host in "host:port", and return a future of its IP address.
+
+    If the lookup fails, the result is "", and `problems` returns the reason.
 
     >>> look_up("[::1]:7401").result()
     '::1'
@@ -73,7 +75,7 @@ def look_up(address: str) -> Future[str]:
 
 
 def problems(among: Iterable[str]) -> str:
-    """Which of these addresses had no IP address at their latest lookup, and why; or ""."""
+    """Describe the failed or unanswered lookups among these addresses, or return ""."""
     lookups = map(_lookups.get, dict.fromkeys(map(addresses.host_of, among)))
     found = ", ".join(one.problem for one in lookups if one and one.problem)
     return found and f"{found}: check the spelling, and DNS or /etc/hosts on this machine"

@@ -19,14 +19,14 @@ _COMMENT = re.compile(r"(^|\s)[#;].*")
 
 
 class Setting(NamedTuple):
-    """The value of a key as text, and its line."""
+    """A key's unparsed value and its line number."""
 
     text: str
     line: int
 
 
 class Section(NamedTuple):
-    """One section: the text in its brackets, their line, and its keys in lower case."""
+    """An INI section: its name, its header's line number, and its settings by lower-case key."""
 
     header: str
     line: int
@@ -34,7 +34,7 @@ class Section(NamedTuple):
 
 
 def read(path: Path, keys: Collection[str] = ()) -> list[Section]:
-    """The sections of a file, in order; raises `ConfigError`.
+    """Return the sections of an INI file in order, or raise `ConfigError`.
 
     An indented line continues the value of the key above it, unless it begins with one of `keys` or
     with a section.
@@ -80,7 +80,7 @@ def _parse(path: Path, text: str) -> configparser.RawConfigParser:
 
 
 def _line_numbers(text: str) -> dict[tuple[str, str | None], int]:
-    """(header, key) -> line, and (header, None) -> the line of the header."""
+    """Return the line number of each (header, key). The key None stands for the header itself."""
     numbers: dict[tuple[str, str | None], int] = {}
     header = ""
     for number, line in enumerate(text.split("\n"), start=1):
@@ -94,7 +94,7 @@ def _line_numbers(text: str) -> dict[tuple[str, str | None], int]:
 
 
 def _text(path: Path) -> str:
-    """The text of the file, without byte-order marks, and with "\\n" as line ending."""
+    """Read and decode a file, removing byte-order marks and normalizing line endings."""
     try:
         data = path.read_bytes()
     except FileNotFoundError:

@@ -1,4 +1,4 @@
-"""How to recognise Ctrl-C, and what notebooks show after it."""
+"""Detects Ctrl-C, and shortens its traceback in notebooks."""
 
 import traceback
 from collections.abc import Generator
@@ -10,7 +10,7 @@ Result = TypeVar("Result")
 
 
 def is_interrupt(error: BaseException | None) -> bool:
-    """True for Ctrl-C, and for an error that was raised while the program handled it."""
+    """Return whether `error` is a KeyboardInterrupt, or was raised while handling one."""
     seen = set()
     while error is not None and id(error) not in seen:
         if isinstance(error, KeyboardInterrupt):
@@ -21,8 +21,10 @@ def is_interrupt(error: BaseException | None) -> bool:
 
 
 class OneLineInterrupt(ContextDecorator):
-    """Notebooks show a `KeyboardInterrupt` from this block, or from a function decorated with it,
-    as one line, without the calls down to the sockets. Programs get it unchanged."""
+    """A context manager or decorator that makes notebooks show Ctrl-C as a single line.
+
+    The traceback down to the sockets is hidden. Programs still receive the `KeyboardInterrupt`.
+    """
 
     def __enter__(self) -> None: ...
 
@@ -35,8 +37,10 @@ class OneLineInterrupt(ContextDecorator):
 
 
 class RemoteResult(Future[Result]):
-    """The future of a request to a server, which coroutines of asyncio can await. Ctrl-C during
-    `result` is a `OneLineInterrupt`."""
+    """The future of a request to a server, which asyncio coroutines can also await.
+
+    If Ctrl-C interrupts `result`, notebooks show one line instead of a traceback.
+    """
 
     def result(self, timeout: float | None = None) -> Result:
         with OneLineInterrupt():

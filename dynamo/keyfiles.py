@@ -1,14 +1,14 @@
-"""Key files: who one is for a cluster, and how one recognises its servers.
+"""Access key files, which identify a user to a cluster and the cluster's servers to the user.
 
 A key file is a JSON object, for example
 
     {"cluster": "example", "name": "ann", "role": "user",
      "public": "...", "secret": "...", "servers": ["..."]}
 
-`public` and `secret` are a CURVE key pair, `servers` the public keys of the cluster's servers; all
-are in Z85, 40 characters. Whoever has the file can act as this person, so only its owner may read
-it. The servers of a cluster share one key, `server.key` in the folder `keys` of cluster.ini. A
-person's file also has `addresses`, so that it needs no cluster.ini.
+`public` and `secret` are a CURVE key pair, and `servers` lists the servers' public keys. Each is
+40 characters in the Z85 encoding. Whoever has the file can act as this user, so only its owner
+may read it. A cluster's servers share one key, `server.key` in the `keys` folder of cluster.ini.
+A user's file also contains `addresses`, so that the user needs no cluster.ini.
 """
 
 import enum
@@ -26,7 +26,7 @@ from dynamo.errors import UNDECODABLE, ConfigError
 
 SERVER_KEY = "server.key"
 ENVIRONMENT = "DYNAMO_KEY"
-"""The variable that names the key file of a program's clients."""
+"""The environment variable with the path of the clients' default key file."""
 
 Z85Key = Annotated[str, msgspec.Meta(pattern=r"^[0-9a-zA-Z.\-:+=^!/*?&<>()\[\]{}@%$#]{40}$")]
 
@@ -35,16 +35,17 @@ class Role(enum.StrEnum):
     """What a key permits. Each role includes those before it."""
 
     READER = "reader"
-    """Read all data, and the state of the cluster and its jobs."""
+    """May read all data, and the state of the cluster and its jobs."""
     USER = "user"
-    """Also write data, and create and control jobs of one's own."""
+    """May also write data, and create and control the user's own jobs."""
     ADMIN = "admin"
-    """Also change the members, the keys, and everyone's jobs."""
+    """May also change the cluster's members, the access keys, and everyone's jobs."""
     SERVER = "server"
-    """Also speak as a member of the cluster."""
+    """May also act as one of the cluster's servers."""
 
     def includes(self, role: "Role") -> bool:
-        """
+        """Return whether this role permits everything that `role` does.
+
         >>> Role.ADMIN.includes(Role.USER), Role.READER.includes(Role.USER)
         (True, False)
         """
@@ -55,7 +56,7 @@ _ORDER = {role: position for position, role in enumerate(Role)}
 
 
 class Place(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A node or a master, as in its section of cluster.ini."""
+    """The name and location of a node or master, copied from its section of cluster.ini."""
 
     name: str
     address: str
@@ -64,7 +65,7 @@ class Place(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Addresses(msgspec.Struct, frozen=True, kw_only=True):
-    """What a client needs of cluster.ini, as it was when the key was made."""
+    """The parts of cluster.ini that a client needs, as they were when the key was created."""
 
     cluster: str
     timeout_s: Annotated[float, msgspec.Meta(gt=0)]
@@ -76,21 +77,21 @@ class KeyFile(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The contents of a key file. Its `repr` lacks the secret."""
 
     cluster: str
-    """The name of the cluster, for people."""
+    """The cluster's name, for display in messages."""
     name: str
     role: Role
     public: Z85Key
     secret: Z85Key
     servers: Annotated[tuple[Z85Key, ...], msgspec.Meta(min_length=1)]
-    """The public keys of the cluster's servers. They have several while their key is changed."""
+    """The servers' public keys. There are several while the server key is being rotated."""
     accepts_plain: bool = False
-    """For the servers' key: they listen without keys. See `plain_until`."""
+    """In the server key: whether servers listen without encryption. See `plain_until`."""
     plain_until: float = 0.0
-    """Connections to servers that have no keys yet are allowed until then (seconds since 1970)."""
+    """The Unix time until which connections to servers that have no key yet are allowed."""
     addresses: Addresses | None = None
-    """None in the servers' key, and in files of earlier releases."""
+    """Where to find the cluster. None in the server key, and in files of earlier releases."""
     path: str = ""
-    """Where it was read."""
+    """The path from which this key was read. It is not stored in the file."""
 
     def __str__(self) -> str:
         return f"the key of {self.name} ({self.role}) for the cluster {self.cluster}"
@@ -103,8 +104,11 @@ class KeyFile(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def read(path: str | os.PathLike[str]) -> KeyFile:
-    """Read a key file. Raises `ConfigError` if it is missing or invalid, or if others may read it.
-    No message quotes the file."""
+    """Read a key file.
+
+    Raises `ConfigError` if the file is missing, invalid or readable by other users. Error
+    messages never quote the file's contents, which are secret.
+    """
     path = Path(path).expanduser()
     try:
         with path.open("rb") as file:
@@ -127,8 +131,10 @@ def read(path: str | os.PathLike[str]) -> KeyFile:
 
 
 def _is_open(mode: int, owner: int) -> bool:
-    """True if a key file has too many readers. Root may let a group read one: the servers of a
-    machine may run as several users.
+    """Return whether a key file's permissions give other users too much access.
+
+    A file owned by root may be group-readable, because a machine's servers may run as
+    different users.
 
     >>> [_is_open(mode, owner=1000) for mode in (0o600, 0o640)]
     [False, True]
@@ -149,8 +155,7 @@ def write(path: Path, key: KeyFile) -> None:
 
 
 def replace(path: Path, key: KeyFile) -> None:
-    """Replace the contents of a key file atomically. Running processes that use it notice within
-    seconds."""
+    """Replace a key file atomically. Running processes that use it notice within seconds."""
     before = path.stat()
     with replacing(path) as new:
         write(new, key)
@@ -162,15 +167,17 @@ _default: str | None = None
 
 
 def use(path: str | None) -> None:
-    """Make `path` the key file of this process, instead of the one that DYNAMO_KEY names; "" for
-    none."""
+    """Set this process's default key file, overriding DYNAMO_KEY.
+
+    "" means no key, and None removes the override.
+    """
     global _default
     _default = path
 
 
 @contextmanager
 def used(path: str | os.PathLike[str]) -> Iterator[None]:
-    """`use` a key file during the block."""
+    """Make `path` this process's default key file during the block."""
     use(str(path))
     try:
         yield
@@ -179,7 +186,7 @@ def used(path: str | os.PathLike[str]) -> Iterator[None]:
 
 
 def chosen(path: str | os.PathLike[str] | KeyFile | None = None) -> KeyFile | None:
-    """Read the key file `path`, or that of this process if it is None. None if there is none."""
+    """Read the key file `path`, by default this process's. Return None if no file is set."""
     if isinstance(path, KeyFile):  # a key that has no file
         return path
     if path is None:
@@ -188,12 +195,14 @@ def chosen(path: str | os.PathLike[str] | KeyFile | None = None) -> KeyFile | No
 
 
 def person(path: str | os.PathLike[str] | None = None) -> str:
-    """The name in the `chosen` key file; "" if there is none."""
+    """Return the user name in the key file `path` (by default this process's), or ""."""
     key = chosen(path)
     return key.name if key else ""
 
 
 def of_cluster(folder: Path | None) -> str:
-    """The key file for a client of a cluster that has its keys in `folder`: the one that DYNAMO_KEY
-    names, or that of its servers. "" if there is neither."""
+    """Return the path of the key file for a client of the cluster whose keys are in `folder`.
+
+    DYNAMO_KEY takes precedence over the server key in `folder`. Without either, return "".
+    """
     return os.environ.get(ENVIRONMENT) or ("" if folder is None else str(folder / SERVER_KEY))

@@ -1,4 +1,4 @@
-"""Pickles of earlier releases name these classes here; they are in `dynamo.files.manifest`."""
+"""The former location of `dynamo.files.manifest`, kept so that old pickles still load."""
 
 from dynamo.files.manifest import Chunk, Extent, Manifest
 

@@ -1,4 +1,4 @@
-"""The limit on the open files of this process. Often it starts at 1,024, and may be raised."""
+"""Reads and raises this process's limit on open files, which often starts at 1,024."""
 
 import resource
 
@@ -6,14 +6,16 @@ MOST = 1 << 16
 
 
 def limit() -> int:
-    """The soft limit; `MOST` if there is none."""
+    """Return the soft limit on open files, or `MOST` if it is unlimited."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return MOST if soft == resource.RLIM_INFINITY else soft
 
 
 def allow_many_files() -> None:
-    """Raise the limit to `MOST`, or as far as the hard limit allows. A server needs four files for
-    each of thousands of links."""
+    """Raise the limit on open files to `MOST`, or as far as the hard limit allows.
+
+    A server may have thousands of links, and needs four file descriptors for each.
+    """
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = MOST if hard == resource.RLIM_INFINITY else min(hard, MOST)
     if limit() < wanted:

@@ -10,14 +10,17 @@ from dynamo.values.groups import group_of
 from dynamo.values.versions import Context
 
 FOREVER_S = 1e10
-"""About 300 years. A `ttl_s` must be less."""
+"""The exclusive upper limit of `ttl_s`: about 300 years."""
 
 PAGE_KEYS = 1000
-"""Keys in one page of a long listing."""
+"""The number of keys in one page of a long listing."""
 
 Resolver = Literal["siblings", "last_write"] | Callable[[Sequence[bytes]], bytes]
-"""How a get returns siblings: all of them, only the newest by the writers' clocks, or the result of
-a function that gets the values, newest first."""
+"""How a get treats siblings.
+
+It returns all of them, only the newest by the writers' clocks, or the result of a function
+that receives the values, newest first.
+"""
 
 
 class ReadOptions(msgspec.Struct, frozen=True):
@@ -56,8 +59,11 @@ class PutOptions(msgspec.Struct, frozen=True):
     if_absent: bool = False
     if_context: Context | None = None
     written_at: float = 0.0
-    """A time that the write must keep, in seconds since 1970: if a key has a newer write, it fails
-    with `Overtaken`. With 0 the store chooses the time. See `dynamo.fencing`."""
+    """A fixed Unix timestamp for the write, or 0 to let the store choose it.
+
+    With a fixed timestamp, the write fails with `Overtaken` if the key has a newer write. See
+    `dynamo.fencing`.
+    """
 
     def __post_init__(self) -> None:
         is_number = isinstance(self.ttl_s, int | float)
@@ -80,7 +86,7 @@ class PutOptions(msgspec.Struct, frozen=True):
         return not self.ephemeral if self.durable is None else self.durable
 
     def expires_at(self, written_at: float) -> float:
-        """When a put written at `written_at` expires, in seconds since 1970; 0 for never."""
+        """Return the Unix time at which a put made at `written_at` expires, or 0 for never."""
         return 0.0 if self.ttl_s is None else written_at + self.ttl_s
 
 

@@ -1,13 +1,13 @@
-"""The keys that the cluster keeps for itself, beside those of applications.
+"""Distinguishes the cluster's internal keys from those of applications.
 
     /PATH                     the manifest of a file
     file:{...}, file-meta:    chunks, and records about them: see `dynamo.files.catalog.keys`
     job:, piece:              jobs and their data: see `mapreduce.engine.plan.store_keys`
-    access:                   people, and the rules and sizes of folders
+    access:                   users, and the rules and sizes of folders
 
-An application's key may begin alike, as piece:rook and job:42:owner do. Where a mistake would lose
-such a key, `is_own` and `is_transient` match the exact forms. Elsewhere a prefix decides. The lists
-of prefixes differ, and programs rely on each: a longer list would refuse what has worked.
+An application's key may have the same prefix, as piece:rook and job:42:owner do. Where a mistake
+would lose such a key, `is_own` and `is_transient` match the exact forms. Elsewhere the prefix
+decides. Don't unify the prefix lists: extending one would refuse keys that programs already use.
 """
 
 import re
@@ -19,25 +19,29 @@ FOLDER_SIZES = "access:sizes"
 # Prefixes, by purpose ----------------------------------------------------------------------------
 
 OF_ADMINS = (PEOPLE, FOLDER_RULES, FOLDER_SIZES)
+"""The prefixes that require the admin role to write, in a cluster with access keys."""
 OF_SERVERS = ("job:", "piece:")
-"""In a cluster with access keys, writing needs the role that these two name."""
+"""The prefixes that require the server role to write, in a cluster with access keys."""
 
 DATA = ("file:{", "piece:{")
-"""Chunks and pieces, which are bulk work."""
+"""The prefixes of chunks and pieces. Requests for these keys are bulk work."""
 RECORDS = ("job:", "file-meta:", "access:")
-"""Journals, leases and the like, which must never wait."""
+"""The prefixes of journals, leases and similar records, whose requests are never throttled."""
 NOT_OF_APPLICATIONS = ("/", "piece:", *DATA, *RECORDS)
-"""Bulk work does not yield to requests for these."""
+"""The prefixes whose requests are not application traffic, so bulk work does not yield to them."""
 
 _OF_FILES = ("/", "file:{", "file-meta:")
 _OF_PIECES = ("piece:{", "piece:cache:", "piece:deleting:", "piece:dropping:")
 NOT_INPUT = (*_OF_FILES, "job:", *_OF_PIECES)
-"""The input keys:PREFIX leaves these out."""
+"""The prefixes that a job's `keys:PREFIX` input skips."""
 NOT_OUTPUT = (*NOT_INPUT, "piece:", *OF_ADMINS)
-"""The output keys:PREFIX refuses these. A master may write them, but not on a user's behalf."""
+"""The prefixes that a job's `keys:PREFIX` output refuses.
+
+A master is permitted to write these keys, but must not do so on a user's behalf.
+"""
 
 NOT_BROWSED = ("/", "access:", "file-meta:", "file:", "job:", "piece:")
-"""The dashboard's overview of plain keys skips these."""
+"""The prefixes that the dashboard's overview of plain keys skips."""
 
 # Exact forms -------------------------------------------------------------------------------------
 
@@ -62,13 +66,13 @@ _OTHER_FORMS = (
     rf"job:{_SUBJOB}:(result|(begun|plan|journal|log):.*)",
     FOLDER_RULES,
 )
-# `re` compiles these at their first use, which most programs never reach.
+# These patterns are not compiled at import, because most programs never use them.
 _TRANSIENT = "|".join(_TRANSIENT_FORMS)
 _OWN = "|".join((*_TRANSIENT_FORMS, *_OTHER_FORMS))
 
 
 def is_own(key: str) -> bool:
-    """True if `key` has the exact form of one of the cluster's keys.
+    """Return whether `key` has the exact form of one of the cluster's internal keys.
 
     >>> [is_own(key) for key in ("job:report:status", "job:report:owner", "piece:rook", "/a")]
     [True, False, False, True]
@@ -77,14 +81,14 @@ def is_own(key: str) -> bool:
 
 
 def is_transient(key: str) -> bool:
-    """True for the own keys that mean something only in the running cluster. Backups lack them."""
+    """Return whether `key` matters only to the running cluster, so that backups skip it."""
     return _matches(_TRANSIENT, key)
 
 
 def is_own_prefix(prefix: str) -> bool:
-    """True if `prefix` lies within the cluster's keys, and does not just begin like them.
+    """Return whether `prefix` selects only internal keys, and doesn't just begin like them.
 
-    >>> [is_own_prefix(one) for one in ("/logs", "piece:{", "access:people", "piece:", "job:", "")]
+    >>> [is_own_prefix(p) for p in ("/logs", "piece:{", "access:people", "piece:", "job:", "")]
     [True, True, True, False, False, False]
     """
     return prefix.startswith((*_OF_FILES, *_OF_PIECES)) or is_own(prefix)

@@ -1,4 +1,4 @@
-"""The people whose keys the servers of a cluster accept: one value in the store.
+"""The list of users whose access keys a cluster accepts, stored as a single value.
 
 Servers read it every few seconds (`dynamo.net.transport.access`). An entry stays after its key is
 revoked, so that merging concurrent changes never brings a revoked key back.
@@ -16,11 +16,11 @@ from dynamo.store import Reading, Store
 from dynamo.update import update
 
 KEY = PEOPLE
-"""Only administrators may write it."""
+"""The store key that contains the user list. Only administrators may write it."""
 
 
 class Person(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A key that was handed out. Times are in seconds since 1970."""
+    """The record of an access key that was issued to a user. Times are in seconds since 1970."""
 
     name: str
     role: Role
@@ -28,17 +28,19 @@ class Person(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     added_at: float
     added_by: str = ""
     revoked_at: float = 0.0
-    """0: the key is valid."""
+    """When the key was revoked, or 0 while it is valid."""
     revoked_by: str = ""
     access_key: str = ""
-    """For a person's second key, with which S3 gateways act for them: what clients call it.
+    """The S3 access key id, if this is a user's second key, with which gateways act for them.
 
-    A *tool* has only such a key, and its buckets follow, as in "DY.../models/runs". A separate
-    field would not do: 0.2.0 would drop that, and the tool could read everything."""
+    A *tool* has only an S3 key, and its permitted buckets are appended, as in
+    "DY.../models/runs". They are not a separate field, because 0.2.0 would drop an unknown
+    field, and the tool could then read everything.
+    """
 
     @property
     def buckets(self) -> tuple[str, ...]:
-        """The only ones that a tool may use. Empty for a person, who may use all."""
+        """The buckets to which a tool's S3 key is restricted. Empty for an unrestricted user."""
         return tuple(self.access_key.split("/")[1:])
 
     @property
@@ -50,13 +52,16 @@ class Person(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 People = dict[str, Person]
-"""By public key."""
+"""The records of all issued keys, by public key."""
 
 _decoder = msgspec.json.Decoder(list[Person])
 
 
 def decode(values: Iterable[bytes]) -> People:
-    """Merge the values of `KEY`: concurrent changes leave several. Raises `CorruptData`."""
+    """Decode and merge the siblings of the user list, or raise `CorruptData`.
+
+    A key that is revoked in any sibling is revoked in the result.
+    """
     people: People = {}
     for value in values:
         try:
@@ -75,8 +80,11 @@ def encode(people: People) -> bytes:
 
 
 def add(store: Store, key: KeyFile, by: str = "", access_key: str = "") -> None:
-    """Accept `key`; `by` is the name of the administrator. Raises `RequestError` if its name has a
-    valid key already, unless this is the one for a person's `access_key`."""
+    """Add `key` to the accepted keys. `by` is the administrator's name.
+
+    Raises `RequestError` if the name already has a valid key, unless the new key is that
+    user's S3 key (an `access_key` without buckets).
+    """
 
     def change(reading: Reading) -> bytes:
         people = decode(reading.values)
@@ -99,8 +107,10 @@ def add(store: Store, key: KeyFile, by: str = "", access_key: str = "") -> None:
 
 
 def revoke(store: Store, name: str, by: str = "") -> None:
-    """Accept the key of `name` no longer; `by` is the name of the administrator. Raises
-    `RequestError` if there is none."""
+    """Revoke all keys of the user `name`. `by` is the administrator's name.
+
+    Raises `RequestError` if the user has no valid key.
+    """
 
     def change(reading: Reading) -> bytes:
         people = decode(reading.values)
@@ -126,7 +136,7 @@ def _as_revoked(keys: Iterable[Person], by: str) -> People:
 
 
 def everyone(store: Store) -> list[Person]:
-    """All keys that were handed out, the oldest first."""
+    """Return the records of all issued keys, including revoked ones, oldest first."""
     return sorted(decode(store.get(KEY).values).values(), key=lambda person: person.added_at)
 
 
@@ -134,14 +144,17 @@ _acting_for = ""
 
 
 def act_for(name: str) -> None:
-    """Let this process's clients with the servers' key write files as the person `name`, and keep
-    to the rules of folders; "" ends that. That is against mistakes: nodes see only the key."""
+    """Make this process's clients that use the server key write files as the user `name`.
+
+    They then obey the folder rules for that user. Pass "" to stop. This only guards against
+    mistakes, because nodes still see the server key.
+    """
     global _acting_for
     _acting_for = name
 
 
 def acting(key: KeyFile | None) -> str:
-    """The name in which a client with `key` writes files."""
+    """Return the user name under which a client with `key` writes files."""
     if key is None:
         return ""
     return _acting_for if _acting_for and key.role is Role.SERVER else key.name

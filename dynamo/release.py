@@ -47,10 +47,10 @@ on. If no release has had the current number yet, keep the number and add `--unr
 from collections.abc import Iterable, Mapping
 
 VERSION = "0.6.0.dev0"
-"""The only place that has it: pyproject.toml reads it from here."""
+"""This release's version. pyproject.toml reads it from here."""
 
 PROTOCOLS = {"client": 14, "node": 14, "job": 18, "worker": 18}
-"""Before 0.2.0, one number up to 13 stood for all four."""
+"""The current number of each protocol. Before 0.2.0, all four shared one number, up to 13."""
 
 # The protocols that each kind of connection needs.
 CLIENT_TO_NODE = ("client",)
@@ -59,17 +59,20 @@ CLIENT_TO_MASTER = ("job",)
 SERVER_TO_MASTER = ("job", "worker")
 
 BEFORE_NUMBERS = "0.1.0"
-"""The version of all releases that don't tell theirs."""
+"""The version that is assumed for a peer too old to report its own."""
 
 
 def numbers(protocols: Iterable[str]) -> dict[str, int]:
-    """This release's number for each of `protocols`."""
+    """Return this release's number for each of `protocols`."""
     return {name: PROTOCOLS[name] for name in protocols}
 
 
 def mismatch(who: str, version: str, theirs: Mapping[str, int], me: str) -> str:
-    """Why this process, called `me`, can't work with `who`, which runs `version` and has the
-    numbers `theirs`; "" if it can. A number that is not known is 0."""
+    """Return an error message if a peer's protocol numbers differ from ours, and otherwise "".
+
+    The peer runs `version` and has the numbers `theirs`, where 0 means unknown. The message
+    calls the peer `who`, and this process `me`.
+    """
     differences = [
         f"the {name} protocol is {number or 'older'} for {who} "
         f"and {PROTOCOLS.get(name, 'unknown')} for {me}"

@@ -1,4 +1,4 @@
-"""Sizes in bytes, as people write and read them: in cluster.ini, in jobs and in messages.
+"""Parses and formats byte sizes for cluster.ini, job options and messages.
 
     size = number [" "] [("K" / "M" / "G" / "T" / "P") ["B" / "iB" / "i"]]
 
@@ -12,7 +12,9 @@ _SIZE = re.compile(rf"([0-9]{{1,18}}(?:\.[0-9]+)?) ?(?:([{_PREFIXES}])(IB|B|I|))
 
 
 def parse(text: str, *, letter_base: int = 1024) -> int:
-    """The bytes of a size. `letter_base` is for a unit of one letter. Raises ValueError.
+    """Parse a size such as "4GiB" into bytes, or raise ValueError.
+
+    `letter_base` is the base of one-letter units such as "G".
 
     >>> parse("1.5GiB"), parse("500 MB"), parse("2g"), parse("2g", letter_base=1000), parse("12")
     (1610612736, 500000000, 2147483648, 2000000000, 12)
@@ -26,7 +28,7 @@ def parse(text: str, *, letter_base: int = 1024) -> int:
 
 
 def shown(size_bytes: float) -> str:
-    """A size that was measured, for tables and progress.
+    """Format a measured size for tables and progress bars.
 
     >>> shown(812), shown(16 << 20), shown(3 << 50)
     ('812 B', '16.0 MiB', '3072.0 TiB')
@@ -39,7 +41,7 @@ def shown(size_bytes: float) -> str:
 
 
 def as_setting(size_bytes: int) -> str:
-    """An amount of memory as someone would ask for it.
+    """Format an amount of memory as a user would write it in a setting.
 
     >>> as_setting(3 << 29), as_setting(500 << 20)
     ('1.5 GiB', '500 MiB')
@@ -49,7 +51,7 @@ def as_setting(size_bytes: int) -> str:
 
 
 def in_mib(size_bytes: float, decimals: int = 0) -> str:
-    """A size for a message about a setting in MiB, such as `memory_mb`.
+    """Format a size in MiB, for messages about settings such as `memory_mb`.
 
     >>> in_mib(2 << 30), in_mib(3 << 19, decimals=1)
     ('2,048 MiB', '1.5 MiB')
