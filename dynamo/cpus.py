@@ -87,8 +87,8 @@ def cgroup_quota(process: Path) -> float:
 
 def _folders(process: Path, controller: str = "cpu") -> list[tuple[str, Path]]:
     """Return the file system type and the folder of each cgroup that may limit a process."""
-    texts = ((process / name).read_text(errors="replace") for name in ("cgroup", "mountinfo"))
-    return _folders_in(*texts, controller=controller)
+    contents = ((process / name).read_text(errors="replace") for name in ("cgroup", "mountinfo"))
+    return _folders_in(*contents, controller=controller)
 
 
 @functools.lru_cache(maxsize=2)  # cached because every local run needs the limits

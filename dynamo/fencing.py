@@ -107,7 +107,9 @@ class FencedStore(Store):
                 break
             dated = replace(options, written_at=self.confirmed_time(after))
             written, errors = calls.attempt(partial(self._store._write_many, left, dated), left)
-            newer = {key: one.newer_at for key, one in errors.items() if isinstance(one, Overtaken)}
+            newer = {
+                key: error.newer_at for key, error in errors.items() if isinstance(error, Overtaken)
+            }
             done |= written
             failed |= {key: error for key, error in errors.items() if key not in newer}
             left = {key: items[key] for key in newer}

@@ -23,14 +23,14 @@ class _Lookup:
     """One query to the system's resolver. `before` is the previous lookup of the same name."""
 
     def __init__(self, host: str, before: "_Lookup | None") -> None:
-        first_s, longest_s = BACKOFF_S
+        first_s, max_s = BACKOFF_S
         self.ip: Future[str] = Future()
         self.problem: str = f"the lookup of the name {host} has no answer yet"
         self.expires_at = math.inf
         self._backoff_s: float = first_s
         if before and before.problem:
             self.problem = before.problem
-            self._backoff_s = min(2 * before._backoff_s, longest_s)
+            self._backoff_s = min(2 * before._backoff_s, max_s)
         try:
             threading.Thread(target=self._run, args=[host], name="lookup", daemon=True).start()
         except RuntimeError:  # the process is exiting, or can have no further thread
@@ -43,9 +43,12 @@ class _Lookup:
         except (OSError, UnicodeError) as error:
             reason = getattr(error, "strerror", None) or error
             self.problem = f"the name {host} can't be resolved ({reason})"
-            ip, kept_s = "", self._backoff_s
-        else:  # a slow answer stays for callers that have given up on it, and will try again
-            self.problem, kept_s = "", time.monotonic() - began_at
+            ip = ""
+            kept_s = self._backoff_s
+        else:
+            self.problem = ""
+            # Cache the answer for as long as it took, for callers that timed out and will retry.
+            kept_s = time.monotonic() - began_at
         self.expires_at = time.monotonic() + kept_s
         self.ip.set_result(ip)
 
@@ -77,5 +80,5 @@ def look_up(address: str) -> Future[str]:
 def problems(among: Iterable[str]) -> str:
     """Describe the failed or unanswered lookups among these addresses, or return ""."""
     lookups = map(_lookups.get, dict.fromkeys(map(addresses.host_of, among)))
-    found = ", ".join(one.problem for one in lookups if one and one.problem)
-    return found and f"{found}: check the spelling, and DNS or /etc/hosts on this machine"
+    reasons = ", ".join(lookup.problem for lookup in lookups if lookup and lookup.problem)
+    return reasons and f"{reasons}: check the spelling, and DNS or /etc/hosts on this machine"

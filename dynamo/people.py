@@ -124,15 +124,15 @@ def revoke(store: Store, name: str, by: str = "") -> None:
 
 def revoke_access_keys(store: Store, by: str = "") -> list[Person]:
     """Revoke the keys of all S3 credentials, and return them."""
-    revoked = [one for one in everyone(store) if one.access_key and not one.revoked_at]
+    revoked = [key for key in everyone(store) if key.access_key and not key.revoked_at]
     if revoked:
         update(store, KEY, lambda now: encode(decode(now.values) | _as_revoked(revoked, by)))
     return revoked
 
 
 def _as_revoked(keys: Iterable[Person], by: str) -> People:
-    end = {"revoked_at": time.time(), "revoked_by": by}
-    return {one.public: msgspec.structs.replace(one, **end) for one in keys}
+    revocation = {"revoked_at": time.time(), "revoked_by": by}
+    return {key.public: msgspec.structs.replace(key, **revocation) for key in keys}
 
 
 def everyone(store: Store) -> list[Person]:

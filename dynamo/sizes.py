@@ -19,10 +19,10 @@ def parse(text: str, *, letter_base: int = 1024) -> int:
     >>> parse("1.5GiB"), parse("500 MB"), parse("2g"), parse("2g", letter_base=1000), parse("12")
     (1610612736, 500000000, 2147483648, 2000000000, 12)
     """
-    found = _SIZE.fullmatch(text.strip().upper())
-    if not found:
+    match = _SIZE.fullmatch(text.strip().upper())
+    if not match:
         raise ValueError(f"{text!r} is not a size, such as 4GiB or 500MB")
-    number, prefix, ending = found.groups("")
+    number, prefix, ending = match.groups("")
     base = {"": letter_base, "B": 1000}.get(ending, 1024)
     return int(float(number) * base ** (_PREFIXES.index(prefix) + 1 if prefix else 0))
 
