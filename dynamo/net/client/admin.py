@@ -35,7 +35,7 @@ from dynamo.values.cluster import Change, ClusterState, Layout, RingVersion, mer
 GIVE_UP_S = 5.0
 """How long `give_up` retries. A node needs about this long for an attempt to repair the copy."""
 RETRY_S = 0.2
-"""Interval between its requests."""
+"""The interval between two attempts of `give_up`."""
 
 
 class ClusterReport(NamedTuple):
@@ -46,9 +46,9 @@ class ClusterReport(NamedTuple):
     by_node: Mapping[str, ClusterState]
     """The state that each node returned, by name."""
     unreachable: Mapping[str, str]
-    """The other nodes, with the reason why there is no answer."""
+    """For each node that returned no usable state, the reason."""
     addresses: Mapping[str, str]
-    """The addresses of all of them, by name."""
+    """The address of each node that was asked, by name."""
 
 
 def survey(
@@ -57,7 +57,7 @@ def survey(
     without: Collection[str] = (),
     cluster_name: str = "",
 ) -> ClusterReport:
-    """Ask the nodes at `addresses` (name -> "host:port"), and all members that they know.
+    """Fetch the cluster state from `addresses` (name -> "host:port") and all members they know.
 
     Nodes in `without` may belong to another cluster: their states are not merged into `cluster`,
     and members that only they know are not asked. Raises `Unreachable` if no other node answers.
@@ -107,8 +107,10 @@ def commit(
     timeout_s: float = TIMEOUT_S,
     layout: Layout | None = None,
 ) -> ClusterState:
-    """Carry out the plan, and the change to `layout`, if the ring still has version `rank`; else
-    raise `RequestError`."""
+    """Start the planned membership changes, and the change to `layout` if one is given.
+
+    Raises `RequestError` if the ring's version is no longer `rank`.
+    """
     leaving = [change.node for change in report.cluster.ring_state.staged]
     return _request(report, CommitPlan(REQUEST_ID, rank, layout), leaving, timeout_s)
 
@@ -135,8 +137,10 @@ def give_up(key: str, owners: Mapping[str, str], timeout_s: float = GIVE_UP_S) -
 
 
 def give_up_partitions(partitions: Collection[int], nodes: Mapping[str, str]) -> None:
-    """Make `nodes` (name -> "host:port") serve these unknown partitions with the copies that are
-    left. Raises `DynamoError` if one of them does not."""
+    """Accept data loss in unknown partitions, so that their remaining copies are served.
+
+    Raises `DynamoError` unless all `nodes` (name -> "host:port") confirm.
+    """
     answers = ask_each(nodes, GiveUpPartitions(REQUEST_ID, tuple(partitions)))
     for node, answer in answers.items():
         result = expected(GiveUpPartitionsReply, answer, "give-up", node)
@@ -145,7 +149,7 @@ def give_up_partitions(partitions: Collection[int], nodes: Mapping[str, str]) ->
 
 
 def statuses(addresses: Mapping[str, str]) -> dict[str, dict[str, Any] | str]:
-    """The status of each node, by name; a string with the reason if it does not answer."""
+    """Return each node's status by name, or a string with the reason if it does not answer."""
     by_address: StatusByAddress = in_hub(
         lambda context: statuses_of(list(addresses.values()), TIMEOUT_S, context)
     )
@@ -153,7 +157,7 @@ def statuses(addresses: Mapping[str, str]) -> dict[str, dict[str, Any] | str]:
 
 
 def _strangers(answers: Mapping[str, ClusterState | DynamoError]) -> dict[str, DynamoError]:
-    """An error for each node that belongs to another cluster than most do."""
+    """Return an error for each node whose cluster id differs from the most common one."""
     ids = {
         name: cluster.ring_state.cluster_id
         for name, cluster in answers.items()

@@ -1,4 +1,4 @@
-"""Batches: keys that one request carries because the same nodes store them.
+"""Groups keys into batches, which travel in one request because the same nodes store them.
 
 A call with many keys is cut into batches of one partition each, which have the same owners even
 while partitions move to other nodes. `dynamo.net.client.windows` sends them.
@@ -20,23 +20,28 @@ from dynamo.values.ring import Ring
 
 BATCH_KEYS = 500
 BATCH_BYTES = 1 << 20
-"""Limits of one batch; a single value may be larger."""
+"""The maximum size of a batch's values. A single larger value is a batch of its own."""
 SHORT_BATCH_KEYS = 50
-"""The limit beside an application, whose requests wait while a node handles a batch."""
+"""The maximum keys per batch while the cluster serves an application.
+
+It is small because the application's requests wait while a node handles a batch.
+"""
 FEW_KEYS = 8
-"""A get of a batch with at most this many keys becomes one request for each key: values that are
-read a few at a time may be large, and the size of a reply is limited."""
+"""A batch with at most this many keys is read with one request per key.
+
+Values that are read a few at a time may be large, and the size of a reply is limited.
+"""
 SMALL_BYTES = 4096
-"""Larger values are not coalesced: they gain nothing in a batch."""
+"""The maximum value size of a put that is coalesced. Larger values gain nothing in a batch."""
 BATCH_MEMBERS = BATCH_BYTES // SMALL_BYTES
 LARGE_BATCH = 100
-"""A batch with at least this many members gains little from travelling with others."""
+"""A batch of at least this many operations gains little from sharing a call with others."""
 LATER_S = 0.1
-"""How much later the deadline of a batch is than those of its members, which time out alone."""
+"""How much later a batch times out than its operations, so that each times out individually."""
 
 Batch = Sequence[str]
 SizeBytes = Callable[[str], int]
-"""Returns the size of a key's value."""
+"""A function that returns the size of a key's value."""
 
 
 def batches_of(
@@ -45,7 +50,10 @@ def batches_of(
     size_bytes: SizeBytes,
     is_short: Callable[[], bool] = lambda: False,
 ) -> Iterator[Batch]:
-    """Cut `keys` into batches. `is_short` is asked for each partition: a call may take minutes.
+    """Split `keys` into batches that each lie within one partition.
+
+    `is_short()` selects the smaller batch size. It is called again for each partition, because
+    its answer can change during a call that takes minutes.
 
     >>> [len(batch) for batch in batches_of(map(str, range(1000)), Ring(("n1",)), lambda key: 0)]
     [500, 500]
@@ -58,7 +66,7 @@ def batches_of(
 
 
 def singly(batches: Iterable[Batch]) -> Iterator[Batch]:
-    """Large batches unchanged, small ones as single keys."""
+    """Yield large batches unchanged, and split those of up to `FEW_KEYS` into single keys."""
     for batch in batches:
         if len(batch) > FEW_KEYS:
             yield batch
@@ -82,7 +90,7 @@ def _cut(keys: Sequence[str], size_bytes: SizeBytes, most_keys: int) -> Iterator
 
 
 class CoalescedOperation(Operation):
-    """A batch of puts, or of gets. Its members are the callers' operations."""
+    """One request that carries the puts, or the gets, of several callers: its `members`."""
 
     __slots__ = ("members",)
 
@@ -117,7 +125,7 @@ class CoalescedOperation(Operation):
         self.deadline = max(member.deadline for member in self.members) + LATER_S
 
     def shares(self, outcome: Outcome) -> Iterator[tuple[Operation, Outcome | None]]:
-        """Each member with its part of the outcome, or with None if it must be sent again."""
+        """Yield each member with its part of the outcome, or with None if it must be resent."""
         if isinstance(outcome, GetReply):
             copies = list(outcome.siblings)
             for member, copy in zip(self.members, copies):
@@ -135,8 +143,10 @@ class CoalescedOperation(Operation):
                 yield member, None if again else outcome
 
     def _pass_on_time(self) -> None:
-        """Give the batch's time to the puts that it may have written, the last of each key. With
-        its own time each would be another write."""
+        """Copy the batch's timestamp to the puts that it may have written: the last per key.
+
+        If such a put were resent with its own timestamp, nodes would take it for a new write.
+        """
         if isinstance(self.request, Put):
             written_at = self.request.written_at
             for member in {member.key: member for member in self.members}.values():
@@ -147,8 +157,10 @@ class CoalescedOperation(Operation):
 def coalesce(
     operations: Iterable[Operation], ring: Ring, n: int, next_id: Callable[[], int]
 ) -> Iterator[Operation]:
-    """The operations to send: those that fit together as batches, the others unchanged. `n` is the
-    cluster's."""
+    """Merge compatible operations into batches, and yield the others unchanged.
+
+    `n` is the cluster's default number of replicas.
+    """
     groups: dict[Hashable, list[Operation]] = {}
     for operation in operations:
         group = _group_of(operation, ring, n)
@@ -163,7 +175,7 @@ def coalesce(
 
 
 def _group_of(operation: Operation, ring: Ring, n: int) -> Hashable | None:
-    """What the operations of a batch have in common; None if this one must be sent alone."""
+    """Return a value that is equal for operations that may share a batch, or None to send alone."""
     request = operation.request
     if operation.has_many_keys or operation.keeps_time or not isinstance(request, Put | Get):
         return None

@@ -1,4 +1,4 @@
-"""A call that a thread waits for. It has one or more operations, each with one request."""
+"""The state of a client's unfinished calls. A `Call` has one `Operation` for each request."""
 
 import math
 import random
@@ -33,7 +33,7 @@ from dynamo.protocol.settings import LONGEST_REQUEST_S
 
 
 class PartlyWritten(NamedTuple):
-    """The outcome of a put of which some keys have failed. `reply` is that of the others."""
+    """The outcome of a put in which some keys failed. `reply` applies to the other keys."""
 
     reply: PutReply
     failed: Mapping[str, DynamoError]
@@ -45,12 +45,15 @@ Outcome = Message | DynamoError | PartlyWritten
 Result = TypeVar("Result")
 
 RACING_BYTES = 64 << 10
-"""A larger request is never sent to two nodes at once: its size may be what makes it slow."""
+"""The maximum size of a hedged request. A larger request may be slow just because of its size."""
 
 
 class Operation:
-    """One request in progress. It ends at the latest when the process has run for `timeout_s`:
-    since its begin if it `is_strict`, else since its last `Progress`."""
+    """One request in progress, with the state of its retries.
+
+    It times out after `timeout_s`, not counting time in which the process was stopped. Unless
+    `is_strict` is set, each `Progress` message restarts the timeout.
+    """
 
     __slots__ = (
         "again_at",
@@ -96,41 +99,41 @@ class Operation:
         self.timeout_s = timeout_s
         self.is_strict = is_strict
         self.is_moving = False
-        """True once it has been on a slow link, or has waited as bulk work."""
+        """Whether progress was reported: the request is on a slow link, or waits as bulk work."""
         self.deadline = math.inf
-        """The time runs from when the router takes it: a pause before that does not count."""
+        """When the operation times out. The router sets this, so earlier delays don't count."""
         now = time.monotonic()
         self.ends_by = now + LONGEST_REQUEST_S
         self.began_at = began_at or now
-        """For a put, the monotonic clock just before it got its time."""
+        """The monotonic start time. For a put, it is taken just before the put's timestamp."""
         self.keeps_time = keeps_time
-        """True for a put that must get no later time, also not that of a batch."""
+        """Whether the put's timestamp is fixed, so neither a retry nor a batch may advance it."""
         self.sent_at = 0.0
         """When the request was first sent; 0.0 while no node can have it."""
         self.tried: set[str] = set()
-        """Nodes that did not answer, gave it back, or did not reach a quorum."""
+        """The nodes that did not answer, declined the request, or did not reach a quorum."""
         self.asked: dict[str, float] = {}
-        """The nodes whose replies it waits for, at most two, and since when."""
+        """The nodes whose replies are awaited, at most two, with the time when each was asked."""
         self.may_return = False
-        """True if there is a further node to ask."""
+        """Whether a slow node may give the request back, because another node can be asked."""
         self.refusal: ErrorReply | None = None
-        """The last reply of a node that was overloaded or overdue."""
+        """The latest reply from a node that declined because it was overloaded or too slow."""
         self.was_delayed = False
-        """True if later puts of its client may have passed it, because a node was too slow."""
+        """Whether a slow node delayed the request, so the client's later puts may be ahead."""
         self.failed: ErrorReply | None = None
-        """The best of the quorum errors so far; see `dynamo.net.client.router`."""
+        """The quorum error of the try that came closest to success, if any try had one."""
         self.sent_as = request.id
-        """The id of the request that carries it: its own, or that of its batch."""
+        """The request id under which the operation is sent: its own, or that of its batch."""
         self.overtaken: tuple[OvertakenPut, PutReply] | None = None
-        """The rounds of a put that was overtaken, and the reply to the first."""
+        """For a put that met a write with a later timestamp: its retry state and first reply."""
         self.again_at = 0.0
-        """When all nodes may be tried again."""
+        """When a postponed operation is retried, including on the nodes already tried."""
         self.weight = wire.estimated_bytes(Envelope("", "", request))
         self.call: Call[Any]
 
     @property
     def is_large(self) -> bool:
-        """True if it would gain little from travelling with others."""
+        """Whether the request is so large that it gains little from sharing a call with others."""
         return self.has_many_keys
 
     @property
@@ -142,25 +145,29 @@ class Operation:
 
     @property
     def round(self) -> Round | None:
-        """Set for one try of a compare-and-set, or of its read: see `dynamo.net.client.rounds`."""
+        """The Paxos round of a compare-and-set or `get_current`; None for other requests."""
         return self.request.round if isinstance(self.request, KeyRequest) else None
 
     @property
     def may_race(self) -> bool:
-        """True if a second node may get the request while the first still has it. The slower one
-        may carry it out at any later time, which only reads and blind puts don't mind: a put with
-        a context is recognised for a limited number of later writes, and two coordinators could
-        both find that a condition holds."""
+        """Whether the request may be hedged: sent to a second node while the first still has it.
+
+        The slower node may execute it at any later time, which is harmless only for reads and
+        blind puts. A put with a context is recognised as a duplicate only for a limited number
+        of later writes, and two coordinators could both find that a put's condition holds.
+        """
         request = self.request
         if len(self.asked) != 1 or self.is_moving or self.overtaken or self.weight > RACING_BYTES:
             return False
         if not isinstance(request, Put):
-            return not self.round  # a ballot is for one proposer
+            return not self.round  # two nodes must not propose with the same Paxos ballot
         return not request.condition and all(item.context is None for item in request.items)
 
     def envelope(self, sender: str, node: str, request: ClientRequest) -> Envelope:
-        """`request`, with the marks of this operation. If `Progress` does not renew its timeout,
-        bulk work may wait for half of it."""
+        """Wrap `request` in an envelope that tells the node its priority and how long it may wait.
+
+        Bulk work whose timeout can't be renewed by `Progress` may wait for half of that timeout.
+        """
         may_wait_s = 0.0
         if self.traffic is Traffic.BULK and not isinstance(request, GetRing):
             is_fixed = self.is_strict or self.failed
@@ -169,13 +176,17 @@ class Operation:
         return Envelope(sender, node, request, self.may_return, is_application, may_wait_s)
 
     def leave_race(self, node: str, last: Message | None) -> None:
-        """`node` has not decided the request, and the other node still may. `last` is its reply."""
+        """Stop waiting for one of the two nodes of a hedged request.
+
+        `last` is that node's inconclusive reply, or None if it was lost. Unless the reply proves
+        that nothing was written, the request is marked as a repetition.
+        """
         self.asked.pop(node, None)
         if not _has_written_nothing(self.request, last):
             self.request = repeated(self.request)
 
     def on_declined(self, refusal: ErrorReply) -> None:
-        """The only node that had the request is overloaded, or has given it back."""
+        """Record that the only node asked was overloaded, or gave the request back."""
         self.refusal = refusal
         self.was_delayed = True
         self.request = with_dots(self.request, refusal)
@@ -183,7 +194,7 @@ class Operation:
             self.sent_at = 0.0
 
     def renumber(self, id: int) -> None:
-        """Take another id, so that no late reply to an earlier request counts."""
+        """Give the request a new id, so that late replies to earlier tries are ignored."""
         self.request = msgspec.structs.replace(self.request, id=id)
         self.sent_as = id
 
@@ -192,17 +203,22 @@ class Operation:
         self.renew(now)
 
     def renew(self, now: float) -> None:
-        """Begin the timeout again, unless a node has found that a quorum is missing."""
+        """Restart the timeout, unless it is strict or a node has reported a missing quorum."""
         if not self.is_strict and not self.failed:
             renewed = min(now + self.timeout_s, self.ends_by)
             self.deadline = max(self.deadline, renewed)
 
     def next_round(self, reply: PutReply, id: int) -> bool:
-        """Take a reply to an overtaken put. True if there is another request, which has `id`."""
+        """Handle a reply to a put that met a later timestamp, and return whether to send again.
+
+        If so, `self.request` is now the next request, with the given `id`.
+        """
         put: Put = self.request  # type: ignore[assignment]
         age_s = time.monotonic() - self.began_at
         if self.was_delayed and any(one.age_s <= age_s for one in reply.overtakers):
-            put = repeated(put)  # a later time would put it after writes that have followed it
+            # A repetition keeps its timestamp. A later one could order the put after writes
+            # that really followed it.
+            put = repeated(put)
         if self.overtaken is None:
             self.overtaken = OvertakenPut(self.began_at, random.random, self.keeps_time), reply
         rounds, _ = self.overtaken
@@ -215,7 +231,7 @@ class Operation:
         return following is not None
 
     def outcome_after(self, last: Outcome) -> Outcome:
-        """The outcome of the whole operation, given that of its last request."""
+        """Return the outcome of the whole operation, given the outcome of its last request."""
         if self.overtaken is None:
             return last
         rounds, reply = self.overtaken
@@ -239,12 +255,11 @@ def _has_written_nothing(request: ClientRequest, reply: Message | None) -> bool:
 
 
 class Call(Generic[Result]):
-    """The operations of one call.
+    """A group of operations that complete one future.
 
-    `finish` receives their outcomes, replies or errors, in the order of the operations. `future`
-    has its result, or the error that it raises. The thread of a call that `is_async` does not wait
-    for it, and may make any number of further ones. The call keeps its `client` alive until it is
-    complete.
+    `finish` receives their replies or errors, in the order of the operations. Its result or
+    exception completes `future`. If `is_async` is set, the calling thread does not wait, and
+    may start any number of further calls. An unfinished call keeps its `client` alive.
     """
 
     def __init__(
@@ -271,8 +286,8 @@ class Call(Generic[Result]):
     def settle(self, operation: Operation, outcome: Outcome) -> None:
         """Record the outcome of one operation; the last one completes the future.
 
-        An error reply becomes an exception, unless other keys of the batch may succeed alone, or
-        it ends a round, whose caller decides.
+        An error reply is converted to an exception, except where the caller may retry: in a
+        Paxos round, and in a batch whose other keys may succeed on their own.
         """
         if isinstance(outcome, ErrorReply) and not (
             operation.round or (outcome.concerns_one_key and operation.has_many_keys)
@@ -286,11 +301,11 @@ class Call(Generic[Result]):
 
     def _complete(self) -> None:
         outcomes = [self._outcomes[operation.request.id] for operation in self.operations]
-        # This ends a reference cycle. With many callers the garbage collector would otherwise take
-        # half of the client's processor time.
+        # Break the reference cycle. With many callers, the garbage collector would otherwise
+        # take half of the client's CPU time.
         for operation in self.operations:
             del operation.call
-        with suppress(SystemExit):  # raised by a callback, it would end the client's thread
+        with suppress(SystemExit):  # a callback's sys.exit() must not end the client's thread
             try:
                 result = self._finish(outcomes)
             except Exception as error:

@@ -1,4 +1,4 @@
-"""Has the nodes log a recursive delete. It is a plain call, so it works on full disks too."""
+"""Asks the nodes to log a recursive delete. No key is written, so this works on full disks."""
 
 import getpass
 import socket
@@ -23,7 +23,10 @@ def tell_nodes(
     size_bytes: int,
     purge: bool,
 ) -> bool:
-    """True if a node has logged the delete. Call it in the hub of `context`."""
+    """Ask all nodes to log the delete, and return whether any did.
+
+    This must run in the hub thread that owns `context`.
+    """
     user = "?"
     with suppress(KeyError, OSError):  # a user id without a name
         user = getpass.getuser()

@@ -1,8 +1,9 @@
-"""A client that reads one key after the other coordinates these reads itself, which saves a trip.
+"""Client-coordinated reads, which save a network hop when keys are read one after another.
 
-It asks R owners at once. The first sends its copy, and the others theirs without the values. If all
-are equal, that is the answer. In any other case the get goes to a coordinator like all others,
-which merges and repairs the copies. Concurrent gets gain more from sharing a coordinator's calls.
+The client asks R owners at once. The first sends its copy, and the others send only their
+versions. If all agree, that copy is the answer. Otherwise the get goes to a coordinator as
+usual, which merges and repairs the copies. Concurrent gets always use a coordinator, because
+they gain more from being batched.
 
 Source: the Dynamo paper, section 6.4.
 """
@@ -21,12 +22,18 @@ from dynamo.protocol.messages import Get, GetReply, Message
 from dynamo.values.versions import without_values
 
 REST_S = 10.0
-"""For so long coordinators get all reads after an owner was slow or has refused: unlike this
-client they ask all owners, and take the fastest."""
+"""How long direct reads are suspended after an owner was slow or refused.
+
+A coordinator copes better with that, because it asks all owners and uses the fastest replies.
+"""
 
 
 class DirectReads:
-    """At most one read at a time. `settle` gets its answer, and `hand_over` one without."""
+    """Coordinates a client's direct reads, one at a time.
+
+    `settle` is called with the reply if the owners agree. Otherwise `hand_over` is called to
+    send the get to a coordinator.
+    """
 
     def __init__(
         self,
@@ -42,18 +49,21 @@ class DirectReads:
         self._settle = settle
         self._hand_over = hand_over
         self.id: int | None = None
-        """That of the requests of the read in progress."""
+        """The request id of the direct read in progress, or None."""
         self._operation: Operation
         self._replies: dict[str, GetReply | None] = {}
         self._turns = count()
         self._last_get_at = self._began_at = self._rests_until = -math.inf
 
     def begin(self, operation: Operation, now: float) -> bool:
-        """`operation` is the only one of its client. False if it must go to a coordinator."""
+        """Try to start the client's only open operation as a direct read.
+
+        Returns False if the operation must go to a coordinator instead.
+        """
         get = operation.request
         if type(get) is not Get or len(get.keys) > 1 or get.n or get.round or self.id:
             return False
-        # An occasional get is in no hurry, and a coordinator would repair all N copies.
+        # Leave occasional gets to a coordinator: they are in no hurry, and it repairs all N copies.
         is_in_loop = now - self._last_get_at < LEAST_WAIT_S
         self._last_get_at = now
         if not is_in_loop or now < self._rests_until:
@@ -75,7 +85,7 @@ class DirectReads:
         return True
 
     def on_reply(self, node: str, reply: Message | None, now: float) -> None:
-        """None for a request that is lost."""
+        """Record an owner's reply, or None for a lost request. Finish when all have answered."""
         if not isinstance(reply, GetReply) or not reply.siblings:
             self._give_up(now)
             return

@@ -1,8 +1,8 @@
-"""The client's side of a drop; `dynamo.protocol.replica.drops` has the node's.
+"""The client's side of a *drop*, which removes all ephemeral keys with a prefix.
 
-A node of 0.2.0 can't read the request, so each member is first asked whether it can. If one can't,
-none drops: the caller then deletes by name, and a node without the copy would write a lasting
-tombstone.
+`dynamo.protocol.replica.drops` has the node's side. Nodes of 0.2.0 don't support drops, so each
+member is asked first. If any lacks support, no member drops anything. The caller then deletes
+key by key, and a node that had already dropped its copy would write a non-ephemeral tombstone.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -22,22 +22,26 @@ from dynamo.protocol.messages import (
 from dynamo.store import Dropped
 
 SILENCE_S = 2.0
-"""How long to wait for a member that reports no progress. Its sweep goes on without the caller."""
+"""How long to wait for a member that reports no progress. It continues the drop regardless."""
 
 Replies = Mapping[str, Message | DynamoError]
 AskEach = Callable[[Collection[str], Request], Replies]
-"""Sends a request to these members at the same time, and returns their replies by name."""
+"""A function that sends a request to members in parallel, and returns their replies by name."""
 
 
 class Dropper:
-    """The drops of one client."""
+    """Drops ephemeral keys by prefix, and remembers which members support that."""
 
     def __init__(self) -> None:
         self._able: frozenset[str] = frozenset()
-        """The members that have confirmed the last drop, and need not be asked first."""
+        """The members that confirmed the last drop, and so are known to support drops."""
 
     def drop(self, prefix: str, members: Collection[str], ask_each: AskEach) -> Dropped | None:
-        """See `dynamo.store.drop_ephemeral`. If `members` lacks one, the drop is not confirmed."""
+        """Ask `members` to drop a prefix, as `dynamo.store.drop_ephemeral` describes.
+
+        The drop is confirmed only if every member of the cluster confirms it, including any
+        that `members` omits.
+        """
         able = [name for name in members if name in self._able]
         unknown = [name for name in members if name not in able]
         for name, reply in ask_each(unknown, GetRing(0)).items():

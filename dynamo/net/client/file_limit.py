@@ -1,5 +1,7 @@
-"""Checks that a process can open the files of another client. ZeroMQ and libev abort the process if
-they can't open theirs."""
+"""Checks that the process has enough free file descriptors for another client.
+
+ZeroMQ and libev abort the whole process if they can't open theirs.
+"""
 
 import gc
 import os
@@ -8,14 +10,14 @@ import dynamo.open_files as open_files
 from dynamo.errors import Unreachable
 
 CLIENT_FILES = 12
-"""The open files of a client with one connection."""
+"""The number of file descriptors that a client with one connection uses."""
 
 
 def make_room() -> None:
-    """Raise `Unreachable` if this process has no files left for a client.
+    """Raise `Unreachable` if this process has too few free file descriptors for a client.
 
-    Beyond half of the limit, collect garbage: reference cycles, as of a traceback, may hold
-    forgotten clients, and Python's collector knows nothing of a shortage of files.
+    If over half are in use, collect garbage. Reference cycles, as in a traceback, may keep
+    forgotten clients open, and a shortage of descriptors does not trigger Python's collector.
     """
     limit = open_files.limit()
     try:
@@ -30,7 +32,10 @@ def make_room() -> None:
 
 
 def _open_with_a_client() -> int:
-    """At least so many files would be open, because each new one gets the lowest free number."""
+    """Return a lower bound on the number of open files if another client were created.
+
+    Each new descriptor has the lowest free number, so all numbers below it are in use.
+    """
     numbers: list[int] = []
     try:
         while len(numbers) < CLIENT_FILES:
@@ -38,4 +43,4 @@ def _open_with_a_client() -> int:
         return max(numbers)
     finally:
         for number in numbers:
-            os.closerange(number, number + 1)  # gevent's `os.close` may defer it
+            os.closerange(number, number + 1)  # gevent's patched `os.close` may close it later

@@ -33,7 +33,7 @@ from dynamo.values.versions import Siblings
 TIMEOUT_S = 2.0
 """How long a node that accepts connections may take to answer."""
 REQUEST_ID = 1
-"""Each requester sends one request to a node, so all may have the same id."""
+"""The id of all these requests. One id suffices, because each sender asks a node only once."""
 
 Result = TypeVar("Result")
 
@@ -41,8 +41,10 @@ Result = TypeVar("Result")
 def rings(
     addresses: Sequence[str], timeout_s: float = TIMEOUT_S, cluster: str = ""
 ) -> dict[str, GetRingReply | DynamoError]:
-    """The ring as known to the node at each of `addresses` ("host:port"), or its error. With
-    `cluster`, only nodes of a cluster with this name answer."""
+    """Return the ring known to the node at each "host:port" address, or that node's error.
+
+    With `cluster`, only nodes of a cluster with this name answer.
+    """
     nodes = {address: address for address in addresses}
     replies = ask_each(nodes, GetRing(REQUEST_ID), timeout_s, Identity(cluster))
     return {
@@ -54,7 +56,7 @@ def rings(
 def copies(
     key: str, addresses: Mapping[str, str], timeout_s: float = TIMEOUT_S
 ) -> dict[str, Siblings | DynamoError]:
-    """The copy of `key` on each node, by node name; `addresses` has name -> "host:port".
+    """Return the copy of `key` on each node of `addresses` (name -> "host:port"), by name.
 
     It is `dynamo.values.versions.EMPTY` if the node has none, `CorruptData` if the copy fails its
     checksum, and `Unreachable` if the node does not answer.
@@ -70,7 +72,7 @@ def copies(
 
 
 def hints(key: str, addresses: Mapping[str, str]) -> dict[str, dict[str, Siblings] | DynamoError]:
-    """The hints for `key` on each node, by the name of the owner they are for."""
+    """Return each node's hints for `key`, by the name of the owner that they are meant for."""
     replies = ask_each(addresses, FetchHints(REQUEST_ID, key))
     fetched = {
         node: expected(FetchHintsReply, reply, "fetch", key) for node, reply in replies.items()
@@ -87,7 +89,7 @@ def ask_each(
     timeout_s: float = TIMEOUT_S,
     cluster: Identity = ANY_CLUSTER,
 ) -> dict[str, Message | DynamoError]:
-    """The reply of each node to `request`, whose id is `REQUEST_ID`. Asks all in parallel."""
+    """Send `request`, whose id must be `REQUEST_ID`, to all nodes at once; return the replies."""
 
     def ask_all(context: SocketContext) -> dict[str, Message | DynamoError]:
         context.cluster = cluster
@@ -97,7 +99,7 @@ def ask_each(
 
 
 def answering(addresses: Collection[str], key: KeyFile | None) -> set[str]:
-    """Those of `addresses` whose servers, nodes or masters, answer a client with `key`."""
+    """Return the addresses at which a node or master answers a client with the access key `key`."""
     answers = in_hub(
         lambda context: statuses_of(list(addresses), TIMEOUT_S, context, "_zerorpc_ping"), key
     )
@@ -105,8 +107,10 @@ def answering(addresses: Collection[str], key: KeyFile | None) -> set[str]:
 
 
 def in_hub(work: Callable[[SocketContext], Result], key: KeyFile | None = None) -> Result:
-    """Run `work` in a temporary hub with its own context, by default with the key of this process;
-    return its result."""
+    """Run `work` in a temporary socket thread, and return its result.
+
+    `work` receives a new socket context that uses `key`, by default this process's access key.
+    """
     context = SocketContext(key or keyfiles.chosen())
     hub = HubThread("dynamo-inspect", context)
     try:
@@ -118,7 +122,7 @@ def in_hub(work: Callable[[SocketContext], Result], key: KeyFile | None = None) 
 def expected(
     kind: type[Result], reply: Message | DynamoError, operation: str, key: str
 ) -> Result | DynamoError:
-    """The reply to `operation` if it has type `kind`, else an error."""
+    """Return `reply` if it has the type `kind`. Otherwise return an error, without raising it."""
     if isinstance(reply, kind | DynamoError):
         return reply
     if isinstance(reply, ErrorReply):

@@ -1,4 +1,4 @@
-"""Which node a client asks."""
+"""Chooses the node to which a client sends a request."""
 
 from collections.abc import Mapping, Sequence
 
@@ -8,21 +8,27 @@ from dynamo.net.client.second_requests import SecondRequests
 from dynamo.protocol.messages import Envelope, KeyRequest, ListKeys, Put
 
 SPILL_OVER_AT = 200
-"""Requests queued for one node before another owner of the key is used instead."""
+"""The queue length for one node at which requests go to another owner of the key instead."""
 
 
 def _keeps_order(operation: Operation) -> bool:
-    """True if all clients ask the owners in the same order. Then one node sees conflicting puts,
-    and runs rounds in turn that would outbid each other. A look may go to any owner at first; after
-    a failure it follows the rounds of its call, so that each owner is asked."""
+    """Return whether the operation must try the key's owners in preference-list order.
+
+    If all clients use that order, one node sees conflicting conditional puts, and serializes
+    Paxos rounds that would outbid each other. A read without a ballot may go to any owner at
+    first. After a failure it uses the order too, so that its call asks every owner.
+    """
     if operation.round:
         return bool(operation.round.ballot or operation.tried)
     return isinstance(operation.request, Put) and bool(operation.request.condition)
 
 
 def candidates_for(operation: Operation, nodes: RingRefresh, *, forwards: bool) -> list[str]:
-    """The nodes that can still be asked, in the order of preference: the owners of the key, or
-    if none is left and with `forwards`, the others."""
+    """Return the nodes that are up and have not yet been asked, best first.
+
+    These are owners of the key. If no owner is left and `forwards` is set, they are the other
+    nodes, which will forward the request.
+    """
     known = nodes.known
     links = nodes.links
     request = operation.request
@@ -54,7 +60,7 @@ def choose(
     chosen: Mapping[str, Sequence[Envelope]],
     now: float,
 ) -> str | None:
-    """The node to send `operation` to, or None if there is none now. Sets its `may_return`.
+    """Return the node to send `operation` to, or None, and set `operation.may_return`.
 
     Requests to one node travel together, so a client prefers the first of its favourites that
     owns the key, until `SPILL_OVER_AT` requests are queued for it. Large batches go to the
@@ -68,13 +74,14 @@ def choose(
     if not candidates:
         return None
     if _keeps_order(operation):
-        # Only that node knows whether it is overdue at this moment.
+        # Don't skip a node that was slow earlier: it gives the request back if it still is.
         return candidates[0]
     candidates = second.quick(candidates, now) or candidates
     if not isinstance(request, KeyRequest):
         return candidates[0]
     if operation.overtaken:
-        # A coordinator reports its own ages soonest, so each owner gets its turn.
+        # The put needs to learn from each owner how old the competing write is. A coordinator
+        # reports its own answer soonest, so the owners take turns.
         return candidates[operation.overtaken[0].rounds % len(candidates)]
     sent = {node: len(chosen.get(node, ())) for node in candidates}
     if not operation.is_large:

@@ -7,13 +7,16 @@ from dynamo.options import PAGE_KEYS, Listing, ReadOptions
 from dynamo.protocol.messages import PAGE_LIMIT, ListKeys, ListKeysReply
 
 GROWTH = 8
-"""If a short page was not enough, the next one is so many times as long."""
+"""The factor by which each page of a listing is longer than the last, up to `PAGE_KEYS`."""
 
 
 def entries(
     ask: Callable[[ListKeys], ListKeysReply], listing: Listing, options: ReadOptions
 ) -> Iterator[tuple[str, bytes]]:
-    """As `Store._entries`. `ask` gives a request its id, and returns the reply."""
+    """Yield a listing's (name, summary) pairs, fetching pages as needed.
+
+    `ask` assigns an id to a request, sends it, and returns the reply.
+    """
     prefix = listing.prefix
     after = listing.after
     delimiter = listing.delimiter
@@ -24,6 +27,7 @@ def entries(
         page = ask(ListKeys(0, prefix, after, limit, n, r, 0.0, delimiter, listing.summary))
         unsure = set(page.unsure)
         for entry in zip(page.keys, page.summaries or repeat(b"")):
+            # An "unsure" group may be empty, so check that it contains a key.
             if entry[0] not in unsure or any(entries(ask, Listing(entry[0], expected=1), options)):
                 yield entry
         if not page.after:

@@ -1,7 +1,8 @@
 """Connections by which nodes see that a client's process exists, even while it is stopped.
 
-They carry nothing but a regular call (`dynamo.net.server.witness`). Links would not do: they close
-their connection after each timeout.
+The collector keeps the chunks of such a client's upload. The connections carry only a periodic
+call (`dynamo.net.server.witness`). The client's ordinary links can't serve this purpose, because
+they close their connection after each timeout.
 """
 
 import os
@@ -23,7 +24,7 @@ from dynamo.net.transport.connection import Connection, HandshakeFailed
 from dynamo.net.transport.sockets import SocketContext
 
 WITNESSES = 3
-"""So many nodes get a connection. A stopped process can't connect again to one that restarts."""
+"""How many nodes to stay connected to. A stopped process can't reconnect if a node restarts."""
 CALL_S = 2.0
 """The time between two calls on a connection."""
 RETRY_S = 0.5
@@ -58,14 +59,19 @@ _forks = _Forks()
 
 
 class Presence:
-    """The connections of the client `me`, in its hub."""
+    """Keeps the client `me` connected to a few nodes, which then witness that it exists.
+
+    It runs in the client's hub thread.
+    """
 
     def __init__(
         self, me: str, ring_refresh: RingRefresh, context: SocketContext, relay: str
     ) -> None:
         self.witnesses: list[str] = []
-        """The id of the node's process for each connection, also for one that has failed and is not
-        replaced yet. Any thread may copy the list."""
+        """The id of the node process behind each connection. Any thread may copy this list.
+
+        A failed connection is included until it has been replaced.
+        """
         self._me = me
         self._ring_refresh = ring_refresh
         self._context = context
@@ -76,22 +82,24 @@ class Presence:
         self._is_awaited = Event()
         self._is_ready = Event()
         self._first_tries: list[bool] = []
-        """Whether the first try of each keeper has succeeded."""
+        """For each connection's greenlet, whether its first attempt to connect succeeded."""
         self._in_use: set[str] = set()
         self._failed_at: dict[str, float] = {}
-        """By address."""
+        """When the connection to each address last failed."""
         self._keepers = Group()
         """A greenlet for each connection."""
         self._greenlet = gevent.spawn(self._run)
 
     def keep(self, is_needed: Callable[[], bool]) -> None:
-        """Connect soon, and stay connected for as long as `is_needed`; never blocks."""
+        """Connect in the background, and stay connected while `is_needed()` is true."""
         self._is_needed = is_needed
         self._was_asked.set()
 
     def wait(self) -> None:
-        """Connect now, and wait until all connections but one are there, or each was tried. Call it
-        after `keep`, when the ring is known."""
+        """Connect now, and wait until all connections but one are open, or all were tried.
+
+        Call this after `keep`, once the ring is known.
+        """
         self._is_awaited.set()
         self._is_ready.wait(TIMEOUT_S)
 
@@ -113,8 +121,11 @@ class Presence:
             self._keepers.kill()
 
     def _keep_one(self) -> None:
-        """Stay connected to some node. A connection that has failed is closed only when the next
-        one is there: after a long stop the node answers no calls on it, but still watches it."""
+        """Keep one connection open, moving to another node when it fails.
+
+        A failed connection is closed only when its replacement is open. After this process was
+        stopped for long, the node answers no calls on that connection, but still watches it.
+        """
         with ExitStack() as kept:
             is_first = True
             while address := self._free_address():
@@ -133,7 +144,7 @@ class Presence:
                 gevent.sleep(RETRY_S)
 
     def _free_address(self) -> str:
-        """That of a node without a connection, if possible one that is up and has never failed."""
+        """Return an unconnected node's address, or "". Prefer nodes that never failed and are up."""
         links = map(self._ring_refresh.links.__getitem__, self._ring_refresh.favourites)
         free = [link for link in links if link.address not in self._in_use]
         free.sort(key=lambda link: (self._failed_at.get(link.address, 0.0), not link.up))
@@ -142,11 +153,14 @@ class Presence:
     def _replace(
         self, kept: ExitStack, address: str, is_awaited: bool
     ) -> Callable[[], object] | None:
-        """Replace the connection in `kept` with one that the node at `address` watches. Returns the
-        call to repeat on it; None if that has failed."""
+        """Replace the connection in `kept` with a new connection to `address`.
+
+        Returns the function that makes the periodic call, or None if connecting failed.
+        """
         with suppress(*_FAILURES):
             while True:
-                with suppress(HandshakeFailed), ExitStack() as new:  # then try the next key
+                # After a failed handshake, the next connection tries the next server key.
+                with suppress(HandshakeFailed), ExitStack() as new:
                     forks = _forks.count
                     connection = Connection(address, TIMEOUT_S, self._context, self._relay)
                     new.enter_context(closing(connection))
@@ -155,8 +169,8 @@ class Presence:
                     call = partial(connection, "witness", self._me, next(self._numbers))
                     call()
                     _forks.close_in_children(connection.fd)
-                    if forks == _forks.count:  # else a child has it already
-                        witness = call()  # only this one counts
+                    if forks == _forks.count:  # otherwise a forked child inherited the socket
+                        witness = call()  # the node watches a connection from its second call
                         self.witnesses.append(witness)
                         new.callback(self.witnesses.remove, witness)
                         kept.close()

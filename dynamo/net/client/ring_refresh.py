@@ -4,8 +4,8 @@ Members join and leave while a client runs; in the end none of its first address
 the client asks a member for the ring every few seconds, and immediately when a link fails, and
 adopts each newer version.
 
-One node is enough: it forwards the requests for those that the client can't reach. The address at
-which it has answered need not be that in the ring, so a tunnel will do.
+Reaching one node is enough, because it forwards requests to the others. The client keeps using
+the address at which that node answered, even if the ring lists another, so tunnels work.
 """
 
 import time
@@ -28,20 +28,22 @@ from dynamo.values.ring import Ring
 REFRESH_S = 3.0
 """Average interval between two requests for the ring."""
 LEAST_S = 0.25
-"""Minimum interval."""
+"""The minimum interval between two requests for the ring, once a ring is known."""
 ASK_S = 5.0
-"""For a new connection and its first answer. Behind a tunnel nothing shows progress until then."""
+"""The timeout for connecting and receiving the ring. A tunnel shows no progress before that."""
 REACH_S = 0.25
-"""A machine that has not reacted after this time is passed over, until it does. A link with a delay
-adds to it."""
+"""How long a machine may take to react to a connection before it is skipped until it does.
+
+The measured network delay is added to this.
+"""
 REQUEST_ID = 0
-"""The id of these requests; ids of the client's operations begin with 1."""
+"""The id of all requests for the ring. The ids of the client's operations begin at 1."""
 _random = SystemRandom()
-"""Programs may rely on Python's global generator, and forks must not share their numbers."""
+"""A generator that leaves the program's seeded `random` alone, and differs in forked children."""
 
 
 class RingRefresh:
-    """The latest ring, and a link to each member, in one hub.
+    """Maintains a client's copy of the ring and a link to each member, in the hub thread.
 
     `on_replies`, `on_lost` and `prepare` are those of `Link`, for the client's own requests;
     `on_ring_change` is called after each change of the ring or of the members' addresses.
@@ -73,22 +75,21 @@ class RingRefresh:
         self.known: tuple[Ring, int] | None = None
         """The ring and the number of replicas (N); None until the first node has answered."""
         self.refused: KeyRefused | Incompatible | None = None
-        """Set while no node answers, and one does not accept this client."""
+        """The error with which a node rejected this client, as long as no other node answers."""
         self.links: dict[str, Link] = {}
         self.favourites: list[str] = []
-        """All members in this client's order of preference. It is random, so that clients spread
-        over the nodes."""
+        """All members in this client's order of preference, which is random to spread the load."""
         self._preference: dict[str, float] = {}
-        """Each member's place in that order; it never changes."""
+        """Each member's fixed random sort key for `favourites`."""
         self._routes: dict[tuple[str, str], str] = {}
-        """A member and its address in the ring -> the address at which it has answered."""
+        """For each (member, address in the ring), the address at which it actually answered."""
         self.reach_s = REACH_S
-        """`REACH_S` with the delay of this client's link."""
+        """How long a machine may take to react: `REACH_S` plus the measured network delay."""
         self._retired: list[Link] = []
         """Links to members that have left, until their last reply has arrived."""
         self._is_stale = gevent.event.Event()
         self.application_until = 0.0
-        """Until when nodes are taken to have an application, by the monotonic clock."""
+        """The monotonic time until which the cluster is assumed to be serving an application."""
         self._greenlet = gevent.spawn(self._run)
 
     @property
@@ -151,8 +152,10 @@ class RingRefresh:
         note(reply)
         if isinstance(reply, GetRingReply):
             in_ring = reply.addresses.get(reply.node, address)
-            if address == in_ring:  # else the others are not reached over the same link
-                self.reach_s = REACH_S + (time.monotonic() - began_at) / 4  # about six round trips
+            # The delay of a tunnel says nothing about the way to the other members.
+            if address == in_ring:
+                # Connecting and asking took about six round trips; allow one and a half.
+                self.reach_s = REACH_S + (time.monotonic() - began_at) / 4
             if not self._relay:  # a relay has sockets for the addresses of the ring
                 self._routes[reply.node, in_ring] = address
             if reply.has_application:
@@ -160,7 +163,7 @@ class RingRefresh:
             self._update(reply)
 
     def _note_application(self) -> None:
-        """An idle client hears of it again with the next ring."""
+        """Remember that the cluster serves an application, until after the next ring refresh."""
         self.application_until = time.monotonic() + 1.5 * REFRESH_S
 
     def _on_replies(self, replies: list[Envelope]) -> None:
@@ -173,7 +176,10 @@ class RingRefresh:
         self._on_client_replies(_of_client(replies))
 
     def _forget_failed_routes(self) -> None:
-        """An address may have led to a member only for a while, as when containers restart."""
+        """Go back to the ring's address for each member whose link is down.
+
+        Another address may have led to the member only for a while, as when containers restart.
+        """
         down = {(node, link.address) for node, link in self.links.items() if not link.up}
         self._routes = {key: at for key, at in self._routes.items() if (key[0], at) not in down}
 
@@ -199,7 +205,7 @@ class RingRefresh:
             self._on_ring_change()
 
     def _relink(self, addresses: dict[str, str]) -> bool:
-        """Have links to exactly these members; returns False if nothing changed."""
+        """Open and retire links to match `addresses`, and return whether anything changed."""
         before = {node: link.address for node, link in self.links.items()}
         for node in [node for node, at in before.items() if addresses.get(node) != at]:
             self._retired.append(self.links.pop(node))

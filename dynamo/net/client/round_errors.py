@@ -1,4 +1,4 @@
-"""The error of a compare-and-set, or of its read, that has got no verdict.
+"""The errors of a `compare_and_set` or `get_current` that ended without a decision.
 
 The first base of each class here is the cause. The others are what 0.2.0 raised in that situation,
 so that the `except` clauses of its programs still apply.
@@ -24,7 +24,7 @@ _ON_FULL_DISKS = "until there is room, a plain get reads a lock, and a plain del
 
 
 class NoMajority(QuorumFailed, Overloaded):
-    """A read has reached too few owners."""
+    """A `get_current` reached too few of the key's owners."""
 
     def __init__(self, key: str, last: ErrorReply) -> None:
         super().__init__(
@@ -33,7 +33,7 @@ class NoMajority(QuorumFailed, Overloaded):
 
 
 class NoRoomToSettle(ReadOnly, NoMajority, Unreachable):
-    """A read needs a round, and too few owners can record one."""
+    """A `get_current` needs a Paxos round, but too few owners have disk space to record it."""
 
     def __init__(self, key: str, last: ErrorReply) -> None:
         NoMajority.__init__(self, key, last)
@@ -42,7 +42,7 @@ class NoRoomToSettle(ReadOnly, NoMajority, Unreachable):
 
 
 class NoRoomToSet(ReadOnly, OutcomeUnknown):
-    """Too few owners can record a compare-and-set; nothing was written."""
+    """Too few owners have disk space to record a compare-and-set; nothing was written."""
 
     def __init__(self, key: str, last: ErrorReply) -> None:
         OutcomeUnknown.__init__(self, NAME, key)
@@ -51,7 +51,10 @@ class NoRoomToSet(ReadOnly, OutcomeUnknown):
 
 
 class Setbacks:
-    """Why the tries of one call have failed. The latest alone would mislead: it had little time."""
+    """Collects the failures of a call's tries, in order to report the real cause.
+
+    The last failure alone would mislead, because that try had little time left.
+    """
 
     def __init__(self, request: KeyRequest) -> None:
         self._key = request.key
@@ -69,7 +72,7 @@ class Setbacks:
         after_s = time.monotonic() - self._began_at
         if isinstance(outcome, DynamoError):
             if isinstance(outcome, RequestError) or after_s >= 2 * self._answered_s:
-                self.latest = outcome  # a silence is the cause only if it took most of the time
+                self.latest = outcome  # blame missing replies only if they took most of the time
         elif isinstance(outcome, RoundReply):
             self._answered_s = after_s
             self._outbid += bool(outcome.promised)
@@ -93,10 +96,12 @@ class Setbacks:
         )
 
     def raise_error(self, may_have_written: bool) -> NoReturn:
+        """Raise the error that best explains why the call failed."""
         cause = self.latest
         key = self._key
         if isinstance(cause, RequestError):
-            # A node whose reply was lost has had the same reason to refuse.
+            # If no try was answered, a node whose reply was lost refused for the same reason,
+            # so nothing was written.
             if not (may_have_written and self._answered_s):
                 raise cause
         elif self.full and not may_have_written:

@@ -1,4 +1,7 @@
-"""Drives the calls of `dynamo.protocol.paxos.caller`, each in the thread that waits for it."""
+"""Retries the Paxos rounds of a compare-and-set or `get_current` until one is decided.
+
+The retry loop runs in the calling thread. `dynamo.protocol.paxos.caller` builds the requests.
+"""
 
 import secrets
 import time
@@ -17,13 +20,13 @@ FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.001, 0.25
 """A pause before each further try is random, up to a time that doubles from one to the other."""
 
 Begin = Callable[[KeyRequest, float], Future[Message]]
-"""Sends a request, given the seconds that are left. An `ErrorReply` is a result, not raised."""
+"""A function that sends a request with a timeout. An `ErrorReply` is returned, not raised."""
 
 _random = secrets.SystemRandom()
 
 
 class Rounds:
-    """The compare-and-sets of one client, and their reads. Thread-safe."""
+    """Runs one client's `compare_and_set` and `get_current` calls. It is thread-safe."""
 
     def __init__(self, next_id: Callable[[], int]) -> None:
         self._next_id = next_id
@@ -38,7 +41,7 @@ class Rounds:
         timeout_s: float,
         settle: bool = False,
     ) -> RoundReply:
-        """The reply with the verdict `YES`. Raises as `Store.compare_and_set` does."""
+        """Return the reply of the round that succeeds, or raise like `Store.compare_and_set`."""
         call = Call(
             request, version, secrets.randbits(63), self._doubts, time.time, time.monotonic, settle
         )

@@ -6,10 +6,10 @@
     takes unusually long          also goes to a second owner, if it `may_race`
     is overloaded                 is sent again after a pause, and its timeout begins again
 
-After a lost reply or a missing quorum, a round of compare-and-set is not sent again: the promises
-of its own ballot would outbid it. It ends, and `dynamo.net.client.rounds` tries another ballot.
+A compare-and-set's Paxos round is not resent after a lost reply or a missing quorum, because the
+owners may have promised its ballot already. `dynamo.net.client.rounds` tries a new ballot instead.
 
-Everything here runs in the client's hub; threads use `dynamo.net.client`.
+Everything here runs in the client's hub, the thread that owns the sockets.
 """
 
 import time
@@ -57,11 +57,15 @@ RETRY_S = 0.5
 TICK_S = 0.05
 """Interval at which deadlines are checked and unrouted operations are tried again."""
 PAUSE_S = 1.0
-"""Of a longer time between two ticks only this much counts towards timeouts: the process was
-stopped, as by Ctrl-Z, and no node could have been heard."""
+"""The most time between two ticks that counts towards timeouts.
+
+A longer gap means that the process was stopped, as by Ctrl-Z, and could not receive replies.
+"""
 IN_FLIGHT_LIMIT_BYTES = 512 << 20
-"""Size of a client's unfinished asynchronous calls; one beyond it is refused. Other calls need no
-limit: each has a thread that waits, and holds its values anyway."""
+"""The maximum total size of a client's unfinished asynchronous calls. Further calls are refused.
+
+Blocking calls need no limit, because each has a waiting thread that holds its values anyway.
+"""
 FIRST_BATCH_ID = 1 << 62
 """Request ids of the router's own batches and later rounds start here; the client's are lower."""
 GRACE_S = 1.0
@@ -72,7 +76,7 @@ _random = SystemRandom()
 
 
 class Router:
-    """The unfinished operations of one client."""
+    """Sends, retries and times out the operations of one client."""
 
     def __init__(
         self,
@@ -101,7 +105,7 @@ class Router:
         self._window = WriteWindow()
         self._second = SecondRequests()
         self._unrouted: list[Operation] = []
-        """Open operations without a node: the ring is unknown, or no node answers or has room."""
+        """Operations that wait for a retry: the ring is unknown, or all nodes are down or busy."""
         self._has_ring = False
         self._arrived: list[Operation] = []
         """New operations since the router last ran; they are sent together."""
@@ -111,7 +115,7 @@ class Router:
         )
         self._work = gevent.event.Event()
         self._closed = ""
-        """Why it is closed; "" while it is open."""
+        """The reason why the router was closed, or "" while it is open."""
         self._greenlets = [gevent.spawn(run) for run in (self._tick, self._run)]
 
     @property
@@ -120,14 +124,15 @@ class Router:
         return self._ring_refresh.known
 
     def has_application(self) -> bool:
-        """True if a node has lately told of an application, so bulk work may wait. Thread-safe."""
+        """Return whether a node recently reported application traffic. This is thread-safe."""
         return time.monotonic() < self._ring_refresh.application_until
 
     def _may_wait(self, operation: Operation) -> bool:
+        """Return whether nodes may delay the operation, as bulk work, for an application's sake."""
         return operation.traffic is Traffic.BULK and self.has_application()
 
     def reachable_members(self) -> dict[str, str]:
-        """The address of each member that is not known to be down, by name."""
+        """Return the address of each member that is not known to be down, by name."""
         return {name: link.address for name, link in self._ring_refresh.links.items() if link.up}
 
     def dispatch(self, call: Call[Any]) -> None:
@@ -152,13 +157,16 @@ class Router:
         self._work.set()
 
     def async_puts(self) -> dict[Future[Any], str]:
-        """The future of each unfinished put that no thread waits for, with its key."""
+        """Return the future of each unfinished `put_async`, mapped to its key."""
         puts = [op for op in self._of_callers() if op.call.is_async and type(op.request) is Put]
         return {put.call.future: put.key for put in puts}
 
     def has_async_calls(self) -> bool:
-        """True if some are unfinished, and will end. In a patched program, an exception from a
-        signal handler may have ended the greenlet that times them out."""
+        """Return whether there are unfinished asynchronous calls that are certain to end.
+
+        In a program patched by gevent, an exception from a signal handler may have killed the
+        greenlet that times them out. Waiting for them could then hang.
+        """
         return self._async_bytes > 0 and all(self._greenlets)
 
     def fail_calls(self, reason: str, but: Container[Future[Any]]) -> None:
@@ -166,7 +174,7 @@ class Router:
             self._settle(operation.request.id, Unreachable(reason))
 
     def forget_calls(self) -> None:
-        """Their futures never complete, so no callback runs."""
+        """Discard all operations without completing their futures, so that no callback runs."""
         self._open.clear()
 
     def _of_callers(self) -> list[Operation]:
@@ -193,7 +201,7 @@ class Router:
                 self._send(self._coalesced(self._window.admit(arrived)))
 
     def _coalesced(self, arrived: Iterable[Operation]) -> Iterable[Operation]:
-        """The new operations, in batches where possible."""
+        """Merge new operations into batches where possible, and register those batches."""
         known = self._ring_refresh.known
         if known is None:
             return arrived
@@ -262,7 +270,11 @@ class Router:
             self._send_second_requests(now)
 
     def _on_ring_change(self) -> None:
-        """The first ring is progress: over a slow link it has taken much of the time."""
+        """Retry the operations that were waiting for a node.
+
+        The first ring also restarts their timeouts, because fetching it over a slow link may
+        have used up much of their time.
+        """
         if not self._has_ring:
             self._has_ring = True
             for operation in self._unrouted:
@@ -293,7 +305,7 @@ class Router:
             operation.call.settle(operation, outcome)
 
     def _share(self, batch: CoalescedOperation, outcome: Outcome) -> None:
-        """Settle the members of a batch; send those again for which it has no outcome."""
+        """Pass a batch's outcome on to its operations, and resend those that it doesn't cover."""
         again = []
         for member, share in batch.shares(outcome):
             if share is not None:
@@ -303,7 +315,7 @@ class Router:
         self._send(again)
 
     def _timeout_outcome(self, operation: Operation) -> Message | DynamoError:
-        """The outcome of an operation that has reached its deadline."""
+        """Return the error that best explains why an operation has reached its deadline."""
         if operation.failed:
             return operation.failed
         carrier = self._open.get(operation.sent_as, operation)
@@ -339,7 +351,7 @@ class Router:
         )
 
     def _prepare(self, envelope: Envelope) -> Envelope | None:
-        """The request to send now, or None if its caller no longer waits."""
+        """Update a queued request just before it is sent. Return None if it is no longer needed."""
         if envelope.message.id == self._direct.id:
             return envelope
         operation = self._open.get(envelope.message.id)
@@ -347,13 +359,14 @@ class Router:
             return None
         if not operation.sent_at:
             operation.sent_at = time.monotonic()
-        elif len(operation.asked) < 2:  # in a race both replies tell what was written
+        # A hedged request is not marked as a repetition, because both replies say what was written.
+        elif len(operation.asked) < 2:
             operation.request = repeated(operation.request)
         request = self._with_timeout(operation)
         return operation.envelope(envelope.sender, envelope.receiver, request)
 
     def _with_timeout(self, operation: Operation) -> ClientRequest:
-        """The request with a timeout that ends slightly before the caller's."""
+        """Return the request with a timeout that ends slightly before the caller's."""
         if isinstance(operation.request, GetRing):
             return operation.request
         left_s = operation.deadline - time.monotonic()
@@ -384,11 +397,12 @@ class Router:
     def _on_answer(
         self, operation: Operation, node: str, answer: Message, now: float
     ) -> list[Operation]:
-        """Returns the operation if it must be sent again."""
+        """Handle a reply that is not an error. Return `[operation]` if it must be sent again."""
         if len(operation.asked) > 1 and isinstance(answer, PutReply) and answer.overtakers:
-            operation.leave_race(node, answer)  # no later time while the other node may write it
+            # The put must not receive a later timestamp while the other node may still write it.
+            operation.leave_race(node, answer)
             return []
-        if not self._may_wait(operation):  # its time says nothing about the node
+        if not self._may_wait(operation):  # throttled bulk work says nothing about a node's speed
             self._second.answered(node, operation.asked, now)
         operation.asked.clear()
         if isinstance(answer, PutReply) and self._goes_on(operation, answer):
@@ -399,9 +413,9 @@ class Router:
     def _on_error(
         self, operation: Operation, node: str, error: ErrorReply, now: float
     ) -> list[Operation]:
-        """Returns the operation if it must be sent again now."""
+        """Handle an error reply. Return `[operation]` if it must be sent again now."""
         if error.reason in (*_DECLINED, ErrorReason.QUORUM) and node not in operation.asked:
-            return []  # late, from a link that had failed
+            return []  # a late reply over a link that had failed
         if error.reason in _DECLINED:
             self._second.avoid(node, now)
         if error.reason is ErrorReason.QUORUM:
@@ -429,12 +443,14 @@ class Router:
             return [operation]
         operation.renew(now)
         self._window.progress_at = now
-        self._postpone(operation, RETRY_S * _random.random())  # not all callers return at once
+        self._postpone(operation, RETRY_S * _random.random())  # jitter spreads out the retries
         return []
 
     def _goes_on(self, operation: Operation, reply: PutReply) -> bool:
-        """True if a put was overtaken and needs another round. That has a new id, so late replies
-        to this round are ignored."""
+        """Prepare another round if a put met a later timestamp; return whether there is one.
+
+        The new round has a new request id, so late replies to this round are ignored.
+        """
         if not (reply.overtakers or operation.overtaken):
             return False
         if not operation.next_round(reply, self._next_id()):

@@ -1,4 +1,4 @@
-"""The client's side of a scan: it asks for pages, and gets the values that they lack.
+"""The client's side of a scan: it lists pages of keys, and fetches any values not included.
 
 Pages cover ranges of keys that don't overlap, so no key comes twice, whichever node answers. Nodes
 limit the bytes of each reply, and only one page and one reply to a get are held at a time.
@@ -15,11 +15,17 @@ from dynamo.store import Scanned
 from dynamo.values.ring import Ring
 
 Ask = Callable[[str, ListKeys | Get], Message]
-"""Gives a request its id, and returns the reply. Errors name the key or prefix before it."""
+"""A function that numbers and sends a request, and returns the reply.
+
+Its first argument is the key or prefix to name in error messages.
+"""
 
 
 def scan(ask: Ask, ring: Ring, prefix: str, partition: int) -> Iterator[Scanned]:
-    """As `dynamo.store.scan`. Any ring of the cluster will do: keys never change partitions."""
+    """Yield one partition's keys and values, as `dynamo.store.scan` describes.
+
+    `ring` may be out of date, because a key never changes its partition.
+    """
     after = ""
     while True:
         request = ListKeys(0, prefix, after, PAGE_LIMIT, partition=partition)

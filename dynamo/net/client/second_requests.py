@@ -1,11 +1,11 @@
-"""When a client asks a second node, and which nodes it avoids for a while.
+"""Hedged requests: when a client also asks a second node, and which slow nodes it avoids.
 
-A request that has waited for longer than another owner usually takes is sent to that owner too, and
-the first answer counts. A node that loses such a race despite its head start is avoided. If all
-nodes are slow, as under overload or behind a slow link, second requests only add load, so they have
-a budget.
+A request that has waited longer than another owner usually takes is sent to that owner too, and
+the first answer is used. A node that loses this race despite its head start is avoided for a
+while. If all nodes are slow, as under overload or behind a slow link, hedged requests only add
+load, so a budget limits them.
 
-Source: Dean and Barroso, "The Tail at Scale" (2013), where they are called hedged requests.
+Source: Dean and Barroso, "The Tail at Scale" (2013).
 """
 
 from collections import defaultdict
@@ -14,17 +14,17 @@ from collections.abc import Mapping
 from dynamo.net.transport.link import Patience
 
 LEAST_WAIT_S = 0.05
-"""No second request is sent sooner."""
+"""The minimum time that a request waits before it is hedged."""
 SHARE = 0.05
-"""The budget grows by this many second requests with each answer."""
+"""The share of requests that may be hedged: each answer adds this much to the budget."""
 BURST = 10
-"""The largest budget. A new client has a budget of one."""
+"""The maximum number of hedged requests that a client can save up. It starts with one."""
 AVOID_S = 3.0
-"""For how long a node is avoided; then requests try it again."""
+"""How long a slow node is avoided before requests try it again."""
 
 
 class SecondRequests:
-    """What one client knows about the speed of the nodes. Times are monotonic.
+    """A client's budget of hedged requests, and its record of node latencies. Times are monotonic.
 
     >>> second = SecondRequests()
     >>> second.spend("n2", waited_s=0.01), second.spend("n2", waited_s=0.1), second.has_budget
@@ -44,27 +44,27 @@ class SecondRequests:
         return self._budget >= 1
 
     def spend(self, node: str, waited_s: float) -> bool:
-        """True if a request that has waited so long for another node is to be sent to `node`."""
+        """Return whether to hedge a request to `node` after `waited_s`, and charge the budget."""
         if not self.has_budget or waited_s < max(LEAST_WAIT_S, self._usual[node].expected_s):
             return False
         self._budget -= 1
         return True
 
     def answered(self, node: str, asked: Mapping[str, float], now: float) -> None:
-        """`node` was the first to answer a request; `asked` has the time at which each got it."""
+        """Record that `node` answered first. `asked` says when each node was sent the request."""
         asked_at = asked.get(node, now)
         self._budget = min(self._budget + SHARE, BURST)
         for other, other_asked_at in asked.items():
             if other_asked_at < asked_at:
                 self.avoid(other, now)
-            else:  # also for a second request that has not helped: the next one waits longer
+            else:  # includes a hedged request that lost, so that the next is sent later
                 self._usual[other].took(now - asked_at)
 
     def avoid(self, node: str, now: float) -> None:
         self._avoided_until[node] = now + AVOID_S
 
     def quick(self, nodes: list[str], now: float) -> list[str]:
-        """Those of `nodes` that are not avoided."""
+        """Return the nodes that are not currently avoided for being slow."""
         if not self._avoided_until:
             return nodes
         return [node for node in nodes if self._avoided_until.get(node, now) <= now]

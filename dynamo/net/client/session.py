@@ -1,4 +1,4 @@
-"""What a client has in one process: a thread with the sockets, and an id that nodes know it by.
+"""A client's per-process state: the thread that owns its sockets, and its id towards nodes.
 
 A session ends when its client is closed or garbage-collected, or when the program exits. Before
 that it finishes the puts that no thread waits for: nobody else would notice their loss.
@@ -31,13 +31,18 @@ log = logging.getLogger("dynamo.client")
 KeyByPut = dict[Future[Any], str]
 
 _NO_THREADS_AT_EXIT = (3, 12) <= sys.version_info < (3, 12, 3)
-"""These Python versions can't start a thread in an exit handler, which may be a client's first
-user."""
+"""Whether this Python can't start threads in exit handlers.
+
+A client's first use may be in such a handler, so on these versions its thread starts early.
+"""
 
 
 class Session:
-    """The arguments are those of `Client`. A session refers to its client only through unfinished
-    calls, so an idle client can be garbage-collected."""
+    """A client's socket thread and router in one process. See `Client` for the arguments.
+
+    A session refers to its client only through unfinished calls, so an idle client can be
+    garbage-collected.
+    """
 
     def __init__(
         self,
@@ -58,13 +63,13 @@ class Session:
         _at_exit_of_multiprocessing_child(self)
 
     def await_puts(self) -> None:
-        """Wait for the puts as the end of the session does, but stay open."""
+        """Wait for unfinished `put_async` calls and warn of failures, without closing."""
         with suppress(Unreachable, TimeoutError):  # the hub is closed, or blocked
             puts = self.hub.call(self.router.async_puts, BLOCKED_S)
             wait(puts, 0.0 if is_interrupt(sys.exception()) else LONGEST_REQUEST_S)
             _warn_of_failed(puts)
 
-    # In the hub ----------------------------------------------------------------------------------
+    # Methods that run in the hub thread ----------------------------------------------------------
 
     def _start(self, router: Router) -> None:
         self.router = router
@@ -99,7 +104,11 @@ class Sessions:
         self._connect = connect
         self._by_process: dict[int, Session] = {}
         self._connecting: dict[int, threading.RLock] = {}
-        """By process. The parent's lock may be held at the fork, or predate gevent's patches."""
+        """A lock for each process id, held while that process's session starts.
+
+        A child can't use its parent's lock, which may have been held during the fork, or
+        created before gevent patched the process.
+        """
         self._is_closed = False
         file_limit.make_room()
         if _NO_THREADS_AT_EXIT and "uwsgi" not in sys.modules:
@@ -110,6 +119,7 @@ class Sessions:
         raise TypeError("cannot pickle a dynamo.Client: create one in each process")
 
     def here(self) -> Session:
+        """Return this process's session, starting it if necessary."""
         pid = os.getpid()
         if session := self._by_process.get(pid):
             return session
@@ -117,7 +127,7 @@ class Sessions:
             return self._by_process.get(pid) or self._begin(pid)
 
     def close(self) -> None:
-        """Those of other processes stay open."""
+        """Close this process's session. The sessions of other processes stay open."""
         self._is_closed = True
         if session := self._by_process.get(os.getpid()):
             session.hub.close()
@@ -127,14 +137,17 @@ class Sessions:
             raise Unreachable(CLOSED)
         session = self._by_process[pid] = self._connect()
         weakref.finalize(self, _drop, self._by_process, pid).atexit = False
-        if self._is_closed:  # meanwhile, by another thread
+        if self._is_closed:  # another thread closed the client while this one was connecting
             session.hub.stop()
         return session
 
 
 def _drop(by_process: dict[int, Session], pid: int) -> None:
-    """The client is garbage. The finalizer of other garbage, such as an open file, may still use
-    it, and then gets a new session."""
+    """Stop and forget the session of a client that was garbage-collected.
+
+    The finalizer of another object, such as an open file, may still use the client, and then
+    starts a new session.
+    """
     by_process.pop(pid).hub.stop()
 
 

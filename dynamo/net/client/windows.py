@@ -19,7 +19,10 @@ FIRST_KEYS = 500
 MAX_KEYS = 5_000
 MAX_BYTES = 16 << 20
 MAX_GROWTH = 4
-"""The largest factor by which a window grows, because a small one may fit into a CPU burst."""
+"""The maximum factor by which a window grows at once.
+
+A small window can overstate the nodes' speed, because it may fit into a short CPU burst.
+"""
 TIMEOUT_SHARE = 0.2
 """The share of the timeout that a window should take."""
 

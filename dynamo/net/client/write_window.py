@@ -9,18 +9,24 @@ from dynamo.net.traffic import Traffic
 from dynamo.protocol.messages import Put
 
 WINDOW_BYTES = 64 << 20
-"""Enough to keep several nodes busy, and half of what the queue of a link or a node holds."""
+"""The maximum size of the puts in flight in each lane.
+
+It is enough to keep several nodes busy, and half the capacity of a link's or a node's queue.
+"""
 
 
 class WriteWindow:
-    """The puts of one client. Reads pass: their requests are small. Bulk work has a lane of its
-    own, because nodes may keep it waiting."""
+    """Holds back a client's puts while too many bytes are in flight.
+
+    Reads are never held back, because their requests are small. Bulk work has a separate queue
+    and limit (a *lane*), because nodes may keep it waiting.
+    """
 
     def __init__(self) -> None:
         self._bulk = _Lane()
         self._others = _Lane()
         self.progress_at = -math.inf
-        """When a put has last succeeded or moved. The timeouts of the waiting ones begin then."""
+        """When any put last made progress. The timeouts of waiting puts restart from this time."""
 
     @property
     def waiting(self) -> int:
@@ -30,7 +36,7 @@ class WriteWindow:
         return operation in self._lane(operation).waiting
 
     def admit(self, arrived: Iterable[Operation]) -> list[Operation]:
-        """The operations to send now: of those that wait, and of the new ones."""
+        """Return the waiting and new operations that may be sent now, and queue the rest."""
         admitted = [*self._others.advance(), *self._bulk.advance()] if self.waiting else []
         for operation in admitted:
             operation.renew(self.progress_at)
@@ -38,7 +44,7 @@ class WriteWindow:
         return admitted + new
 
     def release(self, operation: Operation) -> None:
-        """An operation has ended."""
+        """Remove a finished operation, which frees its share of the window."""
         self._lane(operation).release(operation)
 
     def _lane(self, operation: Operation) -> "_Lane":
@@ -52,14 +58,14 @@ class _Lane:
         self.waiting: OrderedDict[Operation, None] = OrderedDict()
 
     def add(self, put: Operation) -> bool:
-        """True if the put is to be sent now; otherwise it waits."""
+        """Return True if the put may be sent now. Otherwise queue it and return False."""
         if not self.waiting and self._enter(put):
             return True
         self.waiting[put] = None
         return False
 
     def advance(self) -> Iterator[Operation]:
-        """The waiting puts for which there is room now."""
+        """Admit and yield the waiting puts that now fit into the window, oldest first."""
         while self.waiting and self._enter(next(iter(self.waiting))):
             yield self.waiting.popitem(last=False)[0]
 
