@@ -74,12 +74,12 @@ def singly(batches: Iterable[Batch]) -> Iterator[Batch]:
             yield from ([key] for key in batch)
 
 
-def _cut(keys: Sequence[str], size_bytes: SizeBytes, most_keys: int) -> Iterator[Batch]:
+def _cut(keys: Sequence[str], size_bytes: SizeBytes, max_keys: int) -> Iterator[Batch]:
     batch: list[str] = []
     batch_bytes = 0
     for key in keys:
         size = size_bytes(key)
-        if batch and (len(batch) >= most_keys or batch_bytes + size > BATCH_BYTES):
+        if batch and (len(batch) >= max_keys or batch_bytes + size > BATCH_BYTES):
             yield batch
             batch = []
             batch_bytes = 0
@@ -101,7 +101,8 @@ class CoalescedOperation(Operation):
         self.traffic = first.traffic
         self.is_strict = first.is_strict
         for member in members:
-            member.sent_as, member.sent_at = id, member.began_at
+            member.sent_as = id
+            member.sent_at = member.began_at
         self.began_at = max(member.began_at for member in members)
         self.deadline = max(member.deadline for member in members) + LATER_S
 

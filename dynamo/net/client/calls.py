@@ -215,7 +215,7 @@ class Operation:
         """
         put: Put = self.request  # type: ignore[assignment]
         age_s = time.monotonic() - self.began_at
-        if self.was_delayed and any(one.age_s <= age_s for one in reply.overtakers):
+        if self.was_delayed and any(write.age_s <= age_s for write in reply.overtakers):
             # A repetition keeps its timestamp. A later one could order the put after writes
             # that really followed it.
             put = repeated(put)

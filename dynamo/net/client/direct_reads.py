@@ -93,7 +93,8 @@ class DirectReads:
         first, *others = self._replies.values()
         if first is None or None in others:
             return
-        self.id, outline = None, (without_values(first.siblings[0]),)
+        self.id = None
+        outline = (without_values(first.siblings[0]),)
         if all(other and other.siblings == outline for other in others):
             self._settle(self._operation.request.id, first)
         else:
@@ -104,5 +105,6 @@ class DirectReads:
             self._give_up(now)
 
     def _give_up(self, now: float) -> None:
-        self.id, self._rests_until = None, now + REST_S
+        self.id = None
+        self._rests_until = now + REST_S
         self._hand_over([self._operation])

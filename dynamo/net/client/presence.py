@@ -140,7 +140,8 @@ class Presence:
                             call()
                 finally:
                     self._in_use.remove(address)
-                self._failed_at[address], is_first = time.monotonic(), False
+                self._failed_at[address] = time.monotonic()
+                is_first = False
                 gevent.sleep(RETRY_S)
 
     def _free_address(self) -> str:

@@ -95,8 +95,8 @@ class RingRefresh:
     @property
     def addresses(self) -> list[str]:
         """Addresses of the current members, and the addresses that the client was given."""
-        now = [link.address for link in self.links.values()]
-        return list(dict.fromkeys([*now, *self._seeds]))
+        current = [link.address for link in self.links.values()]
+        return list(dict.fromkeys([*current, *self._seeds]))
 
     def close(self) -> None:
         self._greenlet.kill()
@@ -143,7 +143,7 @@ class RingRefresh:
         finally:
             asking.kill()
         if not has_ring():
-            refusals = [one for one in outcomes if isinstance(one, KeyRefused | Incompatible)]
+            refusals = [error for error in outcomes if isinstance(error, KeyRefused | Incompatible)]
             self.refused = refusals[-1] if refusals else None
 
     def _ask_at(self, address: str, note: Callable[[Message | DynamoError], None]) -> None:
@@ -200,7 +200,8 @@ class RingRefresh:
             return
         addresses = {node: self._routes.get((node, at), at) for node, at in reply.addresses.items()}
         changed = self._relink(addresses) or self.known != (ring, reply.n)
-        self.known, self.r = (ring, reply.n), reply.r
+        self.known = (ring, reply.n)
+        self.r = reply.r
         if changed:
             self._on_ring_change()
 

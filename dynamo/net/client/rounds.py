@@ -16,8 +16,9 @@ from dynamo.protocol.messages import ErrorReply, KeyRequest, Message, RoundReply
 from dynamo.protocol.paxos.caller import Call, Doubts
 from dynamo.protocol.paxos.round import WINNERS
 
-FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.001, 0.25
-"""A pause before each further try is random, up to a time that doubles from one to the other."""
+FIRST_PAUSE_S = 0.001
+LONGEST_PAUSE_S = 0.25
+"""The cap on the random pause between tries, whose range starts at `FIRST_PAUSE_S` and doubles."""
 
 Begin = Callable[[KeyRequest, float], Future[Message]]
 """A function that sends a request with a timeout. An `ErrorReply` is returned, not raised."""
@@ -47,7 +48,7 @@ class Rounds:
         )
         reply = self._verdict(call, request, begin, timeout_s)
         if reply.verdict is Verdict.NO:
-            values = sum(one.value is not None for one in reply.copy.versions)
+            values = sum(sibling.value is not None for sibling in reply.copy.versions)
             raise Conflict(request.key, reply.copy.context, values)
         if reply.verdict is Verdict.UNKNOWN:
             why = f"a reply was lost, and {WINNERS} others have written the key since"

@@ -238,7 +238,8 @@ class Router:
             owners = candidates_for(operation, self._ring_refresh, forwards=False)
             nodes = self._second.quick(owners, now)
             if nodes and self._second.spend(nodes[0], now - asked_at):
-                operation.asked[nodes[0]], operation.was_delayed = now, True
+                operation.asked[nodes[0]] = now
+                operation.was_delayed = True
                 request = Envelope(self._client_id, nodes[0], operation.request)
                 self._ring_refresh.links[nodes[0]].send([request])
 
