@@ -18,6 +18,10 @@ def stat(store: Store, path: str) -> Manifest:
 
     If concurrent writes have left several versions, the newest is returned.
 
+    Args:
+        store: The store that contains the file.
+        path: The file's path, such as "/logs/today.txt".
+
     Raises:
         FileMissing: There is no such file.
     """
@@ -32,7 +36,10 @@ def stat_many(store: Store, paths: Iterable[str]) -> dict[str, Manifest]:
 def paths_under(store: Store, path: str) -> list[str]:
     """Return the sorted paths of all files in the folder `path`, at any depth.
 
-    If `path` is a file, the list contains just that path. If nothing exists there, it is empty.
+    Args:
+        store: The store to list.
+        path: A folder, such as "/logs". If it is a file, the list contains just that path. If
+            nothing exists there, the list is empty.
     """
     folder = path.rstrip("/")
     exact = [folder] if folder and store.get(folder).values else []
@@ -62,8 +69,13 @@ def is_folder(name: str) -> bool:
 def read(store: Store, path: str, *, progress: Progress | None = None) -> Iterator[bytes]:
     """Iterate over the contents of the file at `path`, in blocks and in constant memory.
 
-    `progress` is called with the size of each block. The iterator raises `FileMissing` if there is
-    no such file.
+    Args:
+        store: The store that contains the file.
+        path: The file's path, such as "/logs/today.txt".
+        progress: A function that is called with the size of each block.
+
+    Raises:
+        FileMissing: There is no such file. This is raised when the iteration begins.
     """
     manifest = stat(store, path)
     for block in read_range(store, manifest, 0, manifest.size_bytes):

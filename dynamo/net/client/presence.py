@@ -145,7 +145,7 @@ class Presence:
                 gevent.sleep(RETRY_S)
 
     def _free_address(self) -> str:
-        """Return an unconnected node's address, or "". Prefer nodes that never failed and are up."""
+        """Return an unconnected node's address, or "". Prefer live nodes that never failed."""
         links = map(self._ring_refresh.links.__getitem__, self._ring_refresh.favourites)
         free = [link for link in links if link.address not in self._in_use]
         free.sort(key=lambda link: (self._failed_at.get(link.address, 0.0), not link.up))
@@ -171,7 +171,7 @@ class Presence:
                     call()
                     _forks.close_in_children(connection.fd)
                     if forks == _forks.count:  # otherwise a forked child inherited the socket
-                        witness = call()  # the node watches a connection from its second call
+                        witness = call()  # the second call confirms the connection to the node
                         self.witnesses.append(witness)
                         new.callback(self.witnesses.remove, witness)
                         kept.close()
