@@ -24,7 +24,7 @@ def check(text: str) -> str:
     dynamo.errors.RequestError: 'localhost' has no port: expected host:port with a port from 1 to \
 65535, such as 127.0.0.1:7401
     """
-    if reason := _wrong(text):
+    if reason := _why_invalid(text):
         raise RequestError(f"{text!r} {reason}: {EXPECTED}")
     return text
 
@@ -91,7 +91,7 @@ def is_loopback(address: str) -> bool:
     return host == "localhost" if ip is None else ip.is_loopback
 
 
-def _wrong(text: object) -> str:
+def _why_invalid(text: object) -> str:
     """Return why an address is invalid, or "" if it is valid."""
     if not isinstance(text, str):
         return "is not a string"

@@ -117,7 +117,7 @@ def read(path: str | os.PathLike[str]) -> KeyFile:
     except OSError as error:
         hint = f"; name your key file in the variable {ENVIRONMENT}" * (path.name == SERVER_KEY)
         raise ConfigError(f"can't read the key file {path}: {error.strerror}{hint}") from None
-    if _is_open(status.st_mode, status.st_uid):
+    if _is_too_permissive(status.st_mode, status.st_uid):
         raise ConfigError(
             f"other users of this machine may read the key file {path}: run `chmod 600 {path}`, "
             "and replace the key if one of them may have read it"
@@ -130,15 +130,15 @@ def read(path: str | os.PathLike[str]) -> KeyFile:
     return msgspec.structs.replace(key, path=str(path.absolute()))
 
 
-def _is_open(mode: int, owner: int) -> bool:
+def _is_too_permissive(mode: int, owner: int) -> bool:
     """Return whether a key file's permissions give other users too much access.
 
     A file owned by root may be group-readable, because a machine's servers may run as
     different users.
 
-    >>> [_is_open(mode, owner=1000) for mode in (0o600, 0o640)]
+    >>> [_is_too_permissive(mode, owner=1000) for mode in (0o600, 0o640)]
     [False, True]
-    >>> [_is_open(mode, owner=0) for mode in (0o640, 0o660, 0o644)]
+    >>> [_is_too_permissive(mode, owner=0) for mode in (0o640, 0o660, 0o644)]
     [False, True, True]
     """
     return bool(mode & (0o037 if owner == 0 else 0o077))

@@ -5,7 +5,7 @@ import ctypes
 
 _M_TRIM_THRESHOLD = -1
 _M_MMAP_THRESHOLD = -3
-_LARGEST_BUFFER_BYTES = 32 << 20
+_MAX_BUFFER_BYTES = 32 << 20
 """The size above which a freed buffer is still returned to the kernel at once."""
 
 
@@ -18,4 +18,4 @@ def keep_freed_memory(size_bytes: int) -> None:
     with contextlib.suppress(OSError, AttributeError):  # only glibc has mallopt
         mallopt = ctypes.CDLL(None).mallopt
         mallopt(_M_TRIM_THRESHOLD, size_bytes)
-        mallopt(_M_MMAP_THRESHOLD, _LARGEST_BUFFER_BYTES)
+        mallopt(_M_MMAP_THRESHOLD, _MAX_BUFFER_BYTES)

@@ -703,7 +703,7 @@ class Store:
         return done
 
 
-_OWN_GET = Store.get
+_ORIGINAL_GET = Store.get
 """The original `Store.get`, saved in order to detect when a user's test patches the class."""
 
 
@@ -719,7 +719,7 @@ def entries_of(
     if last:
         listing = msgspec.structs.replace(listing, after=max(listing.after, end_of(last)))
     entries = store._entries(listing, options)
-    return _each_once(entries, last) if listing.delimiter else entries
+    return _without_repeats(entries, last) if listing.delimiter else entries
 
 
 def start_threads(store: Store) -> None:
@@ -747,7 +747,7 @@ def read_with_versions(store: Store, key: str) -> tuple[Reading, Siblings | None
     If the user has overridden or patched `get`, that `get` is called, and the versions are None.
     """
     get: Any = store.get
-    if getattr(get, "__func__", None) is not _OWN_GET:
+    if getattr(get, "__func__", None) is not _ORIGINAL_GET:
         return get(key), None
     check_key(key)
     return cast(Store, get.__self__)._read_with_versions(key)
@@ -774,7 +774,9 @@ def drop_ephemeral(store: Store, prefix: str) -> Dropped | None:
     return store._drop_ephemeral(prefix)
 
 
-def _each_once(entries: Iterable[tuple[str, bytes]], last: str) -> Iterator[tuple[str, bytes]]:
+def _without_repeats(
+    entries: Iterable[tuple[str, bytes]], last: str
+) -> Iterator[tuple[str, bytes]]:
     """Skip each entry that repeats the previous name. `last` is the name before the first."""
     for entry in entries:
         if entry[0] != last:

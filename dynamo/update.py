@@ -12,7 +12,7 @@ from dynamo.values.lifetimes import UpdateContext
 _PUBLIC = ["update"]
 """The public names. An `__all__` would hide the others from programs that use `import *`."""
 
-LONGEST_PAUSE_S = 2.0
+MAX_PAUSE_S = 2.0
 
 _random = secrets.SystemRandom()
 
@@ -72,4 +72,4 @@ def update(
         # Back off exponentially, in units of this attempt's duration, because the attempts of
         # competing clients take about as long.
         backoff_s = (time.monotonic() - began_at) * 2 ** min(attempt, 20)
-        time.sleep(_random.uniform(0.0, min(backoff_s, LONGEST_PAUSE_S)))
+        time.sleep(_random.uniform(0.0, min(backoff_s, MAX_PAUSE_S)))

@@ -69,7 +69,7 @@ def survey(
     while to_ask:
         asked |= to_ask
         answers |= _clusters(to_ask, timeout_s, Identity(cluster_name))
-        answers |= _strangers({by: answers[by] for by in answers if by not in without})
+        answers |= _foreign_node_errors({by: answers[by] for by in answers if by not in without})
         to_ask = {
             name: member.address
             for by, cluster in answers.items()
@@ -156,7 +156,9 @@ def statuses(addresses: Mapping[str, str]) -> dict[str, dict[str, Any] | str]:
     return {name: by_address[address] for name, address in addresses.items()}
 
 
-def _strangers(answers: Mapping[str, ClusterState | DynamoError]) -> dict[str, DynamoError]:
+def _foreign_node_errors(
+    answers: Mapping[str, ClusterState | DynamoError],
+) -> dict[str, DynamoError]:
     """Return an error for each node whose cluster id differs from the most common one."""
     ids = {
         name: cluster.ring_state.cluster_id

@@ -17,7 +17,7 @@ import msgspec
 from dynamo.net.client.calls import Operation
 from dynamo.net.client.node_choice import candidates_for
 from dynamo.net.client.ring_refresh import RingRefresh
-from dynamo.net.client.second_requests import LEAST_WAIT_S
+from dynamo.net.client.second_requests import MIN_WAIT_S
 from dynamo.protocol.messages import Get, GetReply, Message
 from dynamo.values.versions import without_values
 
@@ -64,7 +64,7 @@ class DirectReads:
         if type(get) is not Get or len(get.keys) > 1 or get.n or get.round or self.id:
             return False
         # Leave occasional gets to a coordinator: they are in no hurry, and it repairs all N copies.
-        is_in_loop = now - self._last_get_at < LEAST_WAIT_S
+        is_in_loop = now - self._last_get_at < MIN_WAIT_S
         self._last_get_at = now
         if not is_in_loop or now < self._rests_until:
             return False
@@ -101,7 +101,7 @@ class DirectReads:
             self._hand_over([self._operation])
 
     def check(self, now: float) -> None:
-        if self.id and now - self._began_at > LEAST_WAIT_S:
+        if self.id and now - self._began_at > MIN_WAIT_S:
             self._give_up(now)
 
     def _give_up(self, now: float) -> None:

@@ -13,7 +13,7 @@ CLIENT_FILES = 12
 """The number of file descriptors that a client with one connection uses."""
 
 
-def make_room() -> None:
+def ensure_free_descriptors() -> None:
     """Raise `Unreachable` if this process has too few free file descriptors for a client.
 
     If over half are in use, collect garbage. Reference cycles, as in a traceback, may keep

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from dynamo.net.client.calls import Operation
 from dynamo.net.client.ring_refresh import RingRefresh
-from dynamo.net.client.second_requests import SecondRequests
+from dynamo.net.client.second_requests import HedgedRequests
 from dynamo.protocol.messages import Envelope, KeyRequest, ListKeys, Put
 
 SPILL_OVER_AT = 200
@@ -56,7 +56,7 @@ def candidates_for(operation: Operation, nodes: RingRefresh, *, forwards: bool) 
 def choose(
     operation: Operation,
     nodes: RingRefresh,
-    second: SecondRequests,
+    second: HedgedRequests,
     chosen: Mapping[str, Sequence[Envelope]],
     now: float,
 ) -> str | None:

@@ -27,7 +27,7 @@ from dynamo.values.ring import Ring
 
 REFRESH_S = 3.0
 """Average interval between two requests for the ring."""
-LEAST_S = 0.25
+MIN_REFRESH_S = 0.25
 """The minimum interval between two requests for the ring, once a ring is known."""
 ASK_S = 5.0
 """The timeout for connecting and receiving the ring. A tunnel shows no progress before that."""
@@ -109,7 +109,7 @@ class RingRefresh:
             self._close_idle()
             self._is_stale.clear()
             wait_s = REFRESH_S * (0.75 + _random.random() / 2) if self.known else 0.0
-            gevent.sleep(LEAST_S if self.known else LEAST_S / 5)
+            gevent.sleep(MIN_REFRESH_S if self.known else MIN_REFRESH_S / 5)
             self._is_stale.wait(wait_s)
 
     def _ask(self) -> None:
@@ -173,7 +173,7 @@ class RingRefresh:
             if reply.message.id == REQUEST_ID and isinstance(reply.message, GetRingReply):
                 self._forget_failed_routes()
                 self._update(reply.message)
-        self._on_client_replies(_of_client(replies))
+        self._on_client_replies(_without_ring_refreshes(replies))
 
     def _forget_failed_routes(self) -> None:
         """Go back to the ring's address for each member whose link is down.
@@ -185,7 +185,7 @@ class RingRefresh:
 
     def _on_lost(self, requests: list[Envelope], error: DynamoError) -> None:
         self._is_stale.set()
-        if requests := _of_client(requests):
+        if requests := _without_ring_refreshes(requests):
             self._on_client_lost(requests, error)
 
     def _prepare(self, request: Envelope) -> Envelope | None:
@@ -233,5 +233,5 @@ class RingRefresh:
             link.close()
 
 
-def _of_client(envelopes: Iterable[Envelope]) -> list[Envelope]:
+def _without_ring_refreshes(envelopes: Iterable[Envelope]) -> list[Envelope]:
     return [envelope for envelope in envelopes if envelope.message.id != REQUEST_ID]

@@ -17,7 +17,7 @@ from dynamo.protocol.paxos.caller import Call, Doubts
 from dynamo.protocol.paxos.round import WINNERS
 
 FIRST_PAUSE_S = 0.001
-LONGEST_PAUSE_S = 0.25
+MAX_PAUSE_S = 0.25
 """The cap on the random pause between tries, whose range starts at `FIRST_PAUSE_S` and doubles."""
 
 Begin = Callable[[KeyRequest, float], Future[Message]]
@@ -73,7 +73,7 @@ class Rounds:
             if is_refused or lacks_disks or time.monotonic() + pause_s >= deadline:
                 setbacks.raise_error(call.may_have_written)
             time.sleep(_random.uniform(0.0, pause_s))
-            pause_s = min(2 * pause_s, LONGEST_PAUSE_S)
+            pause_s = min(2 * pause_s, MAX_PAUSE_S)
 
     def _try(
         self, call: Call, begin: Begin, left_s: float

@@ -31,7 +31,7 @@ from dynamo.net.client.direct_reads import DirectReads
 from dynamo.net.client.node_choice import candidates_for, choose
 from dynamo.net.client.presence import Presence
 from dynamo.net.client.ring_refresh import RingRefresh
-from dynamo.net.client.second_requests import BURST, SecondRequests
+from dynamo.net.client.second_requests import BURST, HedgedRequests
 from dynamo.net.client.write_window import WriteWindow
 from dynamo.net.traffic import Traffic
 from dynamo.net.transport.connection import KeyRefused
@@ -103,7 +103,7 @@ class Router:
         """All unfinished operations, by request id."""
         self._async_bytes = 0
         self._window = WriteWindow()
-        self._second = SecondRequests()
+        self._second = HedgedRequests()
         self._unrouted: list[Operation] = []
         """Operations that wait for a retry: the ring is unknown, or all nodes are down or busy."""
         self._has_ring = False
@@ -158,7 +158,9 @@ class Router:
 
     def async_puts(self) -> dict[Future[Any], str]:
         """Return the future of each unfinished `put_async`, mapped to its key."""
-        puts = [op for op in self._of_callers() if op.call.is_async and type(op.request) is Put]
+        puts = [
+            op for op in self._caller_operations() if op.call.is_async and type(op.request) is Put
+        ]
         return {put.call.future: put.key for put in puts}
 
     def has_async_calls(self) -> bool:
@@ -170,14 +172,14 @@ class Router:
         return self._async_bytes > 0 and all(self._greenlets)
 
     def fail_calls(self, reason: str, but: Container[Future[Any]]) -> None:
-        for operation in [op for op in self._of_callers() if op.call.future not in but]:
+        for operation in [op for op in self._caller_operations() if op.call.future not in but]:
             self._settle(operation.request.id, Unreachable(reason))
 
     def forget_calls(self) -> None:
         """Discard all operations without completing their futures, so that no callback runs."""
         self._open.clear()
 
-    def _of_callers(self) -> list[Operation]:
+    def _caller_operations(self) -> list[Operation]:
         return [op for op in self._open.values() if not isinstance(op, CoalescedOperation)]
 
     def close(self, reason: str) -> None:
@@ -230,7 +232,7 @@ class Router:
         operation.again_at = time.monotonic() + for_s
         self._unrouted.append(operation)
 
-    def _send_second_requests(self, now: float) -> None:
+    def _send_hedged_requests(self, now: float) -> None:
         """Send the oldest operations to a second node, if they have waited unusually long."""
         racing = (op for op in self._open.values() if op.may_race and not self._may_wait(op))
         for operation in list(islice(racing, BURST)):
@@ -268,7 +270,7 @@ class Router:
         self._direct.check(now)
         self._send_unrouted()
         if self._second.has_budget:
-            self._send_second_requests(now)
+            self._send_hedged_requests(now)
 
     def _on_ring_change(self) -> None:
         """Retry the operations that were waiting for a node.
@@ -406,7 +408,7 @@ class Router:
         if not self._may_wait(operation):  # throttled bulk work says nothing about a node's speed
             self._second.answered(node, operation.asked, now)
         operation.asked.clear()
-        if isinstance(answer, PutReply) and self._goes_on(operation, answer):
+        if isinstance(answer, PutReply) and self._begin_next_round(operation, answer):
             return [operation]
         self._settle(answer.id, answer)
         return []
@@ -447,7 +449,7 @@ class Router:
         self._postpone(operation, RETRY_S * _random.random())  # jitter spreads out the retries
         return []
 
-    def _goes_on(self, operation: Operation, reply: PutReply) -> bool:
+    def _begin_next_round(self, operation: Operation, reply: PutReply) -> bool:
         """Prepare another round if a put met a later timestamp; return whether there is one.
 
         The new round has a new request id, so late replies to this round are ignored.

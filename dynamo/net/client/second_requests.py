@@ -13,7 +13,7 @@ from collections.abc import Mapping
 
 from dynamo.net.transport.link import Patience
 
-LEAST_WAIT_S = 0.05
+MIN_WAIT_S = 0.05
 """The minimum time that a request waits before it is hedged."""
 SHARE = 0.05
 """The share of requests that may be hedged: each answer adds this much to the budget."""
@@ -23,10 +23,10 @@ AVOID_S = 3.0
 """How long a slow node is avoided before requests try it again."""
 
 
-class SecondRequests:
+class HedgedRequests:
     """A client's budget of hedged requests, and its record of node latencies. Times are monotonic.
 
-    >>> second = SecondRequests()
+    >>> second = HedgedRequests()
     >>> second.spend("n2", waited_s=0.01), second.spend("n2", waited_s=0.1), second.has_budget
     (False, True, False)
     >>> second.answered("n2", asked={"n1": 5.0, "n2": 5.1}, now=5.102)
@@ -45,7 +45,7 @@ class SecondRequests:
 
     def spend(self, node: str, waited_s: float) -> bool:
         """Return whether to hedge a request to `node` after `waited_s`, and charge the budget."""
-        if not self.has_budget or waited_s < max(LEAST_WAIT_S, self._usual[node].expected_s):
+        if not self.has_budget or waited_s < max(MIN_WAIT_S, self._usual[node].expected_s):
             return False
         self._budget -= 1
         return True

@@ -53,7 +53,7 @@ class Session:
         cluster: str,
         next_id: Callable[[], int],
     ) -> None:
-        file_limit.make_room()
+        file_limit.ensure_free_descriptors()
         self.id = f"client-{uuid4().hex}"
         self.rounds = Rounds(next_id)
         self._last_puts: KeyByPut = {}
@@ -110,7 +110,7 @@ class Sessions:
         created before gevent patched the process.
         """
         self._is_closed = False
-        file_limit.make_room()
+        file_limit.ensure_free_descriptors()
         if _NO_THREADS_AT_EXIT and "uwsgi" not in sys.modules:
             self.here()
 

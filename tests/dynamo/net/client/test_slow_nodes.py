@@ -114,7 +114,7 @@ def test_small_batches_go_to_the_favourite_and_large_ones_to_the_least_busy_owne
     put = Operation("put", KEY, Put(1, (Item(KEY, b""),), 1.0), timeout_s=9.0)
     for members, node in ((1, "n1"), (LARGE_BATCH - 1, "n1"), (LARGE_BATCH, "n3")):
         batch = CoalescedOperation(2, [put] * members)
-        assert choose(batch, nodes.refresh, second_requests.SecondRequests(), {}, nodes.now) == node
+        assert choose(batch, nodes.refresh, second_requests.HedgedRequests(), {}, nodes.now) == node
 
 
 # Second requests ---------------------------------------------------------------------------------
