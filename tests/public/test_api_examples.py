@@ -18,6 +18,7 @@ from mapreduce import Cluster, Dataset, Job
 pytestmark = pytest.mark.slow
 
 API_MODULES = [
+    "dynamo.net.client.client",
     "mapreduce.dataset.computable",
     "mapreduce.dataset.dataset",
     "mapreduce.job",

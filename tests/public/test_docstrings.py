@@ -7,11 +7,13 @@ from functools import cached_property
 
 import pytest
 
+from dynamo import Client
+from dynamo.store import Store
 from mapreduce import Cluster, Dataset, Job, JobHandle, Step
 from mapreduce.dataset.running import actions
 from tests.public import names
 
-MAIN_CLASSES = [Dataset, Job, Step, Cluster, JobHandle]
+MAIN_CLASSES = [Dataset, Job, Step, Cluster, JobHandle, Store, Client]
 
 
 def public_code():
