@@ -1,5 +1,8 @@
 """What Sphinx is given: pages, the sidebar, docstrings and the help of commands."""
 
+import inspect
+import re
+from collections import Counter
 from pathlib import Path
 
 import click
@@ -8,6 +11,7 @@ from markdown_it import MarkdownIt
 
 from docs._website import ROOT, api, commands, navigation, pages
 from docs._website.docstrings import as_markdown
+from tests.public.test_docstrings import public_code
 
 
 def files_for_sphinx(root: Path, checkout: dict[str, str]) -> dict[str, str]:
@@ -83,10 +87,36 @@ def test_the_sidebar_has_the_groups_titles_and_order_of_the_index():
         ("```\n>>> a\n\nb\n```", None),
         ("See docs/README.md#guides.", "See [docs/README.md#guides](/docs/index.md#guides)."),
         ("See `docs/README.md`.", None),
+        (
+            "Add.\n\nArgs:\n    a: *One*,\n        or: two.\n    **rest: More.",
+            "Add.\n\n{.docstring-section}\nParameters\n\n"
+            "{.options}\n`a`\n: *One*,\n  or: two.\n\n`**rest`\n: More.",
+        ),
+        (
+            "Add.\n\nReturns:\n    The sum: an\n    `int`.\n\nRaises:\n    TypeError: No number.",
+            "Add.\n\n{.docstring-section}\nReturns\n\nThe sum: an\n`int`.\n\n"
+            "{.docstring-section}\nRaises\n\n{.options}\n`TypeError`\n: No number.",
+        ),
+        (
+            "Add.\n\nExamples:\n    Twice:\n\n    >>> 1 + 1\n    2",
+            "Add.\n\n{.docstring-section}\nExamples\n\nTwice:\n\n```pycon\n>>> 1 + 1\n2\n```",
+        ),
     ],
 )
 def test_docstrings_become_markdown(docstring, markdown):
     assert as_markdown(docstring) == (markdown or docstring)
+
+
+def test_no_word_of_a_public_docstring_is_lost():
+    """griffe skips what it can't parse, such as an argument without a colon."""
+    lost = {}
+    for path, value in public_code():
+        docstring = inspect.getdoc(value)
+        text = re.sub(r"(?m)^(Keyword )?Args:$|# doctest:.*|<BLANKLINE>", "", docstring)
+        shown = Counter(re.findall(r"\w+", as_markdown(docstring)))
+        if words := Counter(re.findall(r"\w+", text)) - shown:
+            lost[path] = list(words)
+    assert lost == {}
 
 
 def test_help_is_shown_as_it_is_written():
