@@ -29,9 +29,9 @@ class Values(Mapper):
             self.context.count("rows without a value")
 
 
-def merge(one, other):
+def merge(summary, other):
     """Combine the (count, mean, M2) summaries of two sets of values."""
-    n, mean, m2 = one
+    n, mean, m2 = summary
     other_n, other_mean, other_m2 = other
     total = n + other_n
     distance = other_mean - mean

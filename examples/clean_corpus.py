@@ -14,8 +14,8 @@ import unicodedata
 import mapreduce
 from mapreduce import Dataset, Job
 
-LEAST_WORDS = 5
-LEAST_LETTERS = 0.6
+MIN_WORDS = 5
+MIN_LETTERS = 0.6
 """The minimum fraction of letters and spaces. Prose is above it; tables and code are below."""
 
 
@@ -34,9 +34,9 @@ def parsed(line):
 
 def is_prose(document):
     text = document["text"]
-    if document["words"] < LEAST_WORDS:
+    if document["words"] < MIN_WORDS:
         return mapreduce.context().reject(document, "too short")
-    if sum(char.isalpha() or char == " " for char in text) < LEAST_LETTERS * len(text):
+    if sum(char.isalpha() or char == " " for char in text) < MIN_LETTERS * len(text):
         return mapreduce.context().reject(document, "few letters")
     return True
 

@@ -29,9 +29,9 @@ def nearest(centres, point):
     return min(centres, key=lambda group: (math.dist(centres[group], point), group))
 
 
-def added(one, other):
+def added(left, right):
     """Combine the (count, vector sum) summaries of two sets of points."""
-    return one[0] + other[0], tuple(map(sum, zip(one[1], other[1])))
+    return left[0] + right[0], tuple(map(sum, zip(left[1], right[1])))
 
 
 def mean(count, total):

@@ -40,8 +40,8 @@ class Requests(Mapper):
         yield (fields["page"], f"{moment:%Y-%m-%dT%H}"), (1, int(status >= 400), size)
 
 
-def added(one, other):
-    return tuple(map(sum, zip(one, other)))
+def added(left, right):
+    return tuple(map(sum, zip(left, right)))
 
 
 class PageHour(Reducer):

@@ -60,8 +60,8 @@ class Closed(Reducer):
                 yield first, others
 
 
-def edge(one, other):
-    return min(one, other), max(one, other)
+def edge(left, right):
+    return min(left, right), max(left, right)
 
 
 def job(reducers: int = 1) -> Job:

@@ -25,7 +25,7 @@ import numpy as np
 from mapreduce import Job, Mapper, PartitionReducer
 
 CASCADE = cv2.data.haarcascades + "haarcascade_frontalface_default.xml"
-LEAST_PIXELS = 40
+MIN_PIXELS = 40
 """The minimum size of a face."""
 NEIGHBOURS = 6
 """How many overlapping detections make a face."""
@@ -47,7 +47,7 @@ class FaceFinder:
         boxes = self.cascade.detectMultiScale(
             cv2.cvtColor(image, cv2.COLOR_BGR2GRAY),
             minNeighbors=NEIGHBOURS,
-            minSize=(LEAST_PIXELS, LEAST_PIXELS),
+            minSize=(MIN_PIXELS, MIN_PIXELS),
         )
         places = sorted(tuple(map(int, place)) for place in boxes)
         return [
