@@ -340,7 +340,7 @@ def _put_files(config: ClusterConfig, sources: list[str], target: str, recursive
         return
     if len(sources) == 1 and not recursive and not Path(sources[0]).exists():
         raise RequestError(
-            f"no such file or folder: {sources[0]}; to store a text that begins with / as a "
+            f"no such file or folder: {sources[0]}; to store a string that begins with / as a "
             f"value, pipe it: echo {target} | dynamo put {sources[0]} -"
         )
     uploads = file_transfer.plan_uploads(sources, target, recursive=recursive)

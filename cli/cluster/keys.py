@@ -184,7 +184,7 @@ def s3(
       mapreduce keys s3 tracker --bucket models --bucket runs --role user
     """
     if role and not buckets:
-        raise click.UsageError("--role needs --bucket: a person has the role of their key")
+        raise click.UsageError("--role needs --bucket: a user has the role of their key")
     if buckets and config.keys is None:
         raise RequestError(
             f"{config.path} has no keys, so everyone can use every bucket; --bucket needs "

@@ -264,7 +264,7 @@ def _tasks(stage: StageStatus) -> str:
     ends = {
         "failed": stage.failed_attempts,
         "lost and repeated": stage.lost_attempts,
-        "preempted for another person": stage.preempted_attempts,
+        "preempted for another user": stage.preempted_attempts,
     }
     parts += (f"{show.number_of(n, 'attempt')} {what}" for what, n in ends.items() if n)
     return "; ".join(filter(None, parts))

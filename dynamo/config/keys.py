@@ -282,8 +282,7 @@ CLUSTER_KEYS = (
         "preempt_after_s",
         seconds_or_never,
         "0",
-        "seconds that a task waits before it takes a slot from a person above their share; "
-        "0: never",
+        "seconds that a task waits before it takes a slot from a user above their share; 0: never",
     ),
     Key(
         "keys",

@@ -105,7 +105,7 @@ def issue_for_tool(
             continue
         if not user.buckets:
             raise RequestError(
-                f"{name} is a person, whose key reads everything; give the tool a name of its own"
+                f"{name} is a user, whose key reads everything; give the tool a name of its own"
             )
         if (user.role, user.buckets) != (role, wanted):
             raise RequestError(

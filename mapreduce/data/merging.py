@@ -158,7 +158,7 @@ def _unsorted_error(file: Sorted, before: Any, now: Any) -> JobError:
     return JobError(
         f"{file.name} is not in order of its keys: {repr(now)[:60]} comes after "
         f"{repr(before)[:60]}. Either the reducer emits other keys than it receives, or the keys "
-        "sort differently as texts; the output formats pickle and jsonlines preserve their types"
+        "sort differently as strings; the output formats pickle and jsonlines preserve their types"
     )
 
 

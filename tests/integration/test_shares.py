@@ -79,7 +79,7 @@ def test_a_slot_is_taken_back_by_login_name_under_the_next_leader(
 
         start("bo", "tiny", until=source)
         wait_until(lambda: has("tiny", "succeeded"), "the job beside tasks that don't end")
-        assert has("long", "1 attempt preempted for another person")
+        assert has("long", "1 attempt preempted for another user")
 
         gate.touch()
         wait_until(lambda: has("long", "succeeded"), "the job whose attempt was preempted")

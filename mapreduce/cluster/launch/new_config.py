@@ -34,7 +34,7 @@ HEADER = """\
 """
 KEYS = f"""
 [cluster]
-# Servers serve only those who have a key. `mapreduce keys add NAME` makes one for another person.
+# Servers serve only those who have a key. `mapreduce keys add NAME` makes one for another user.
 {cluster_keys.SETTING}
 """
 TRUSTED = """

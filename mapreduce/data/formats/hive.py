@@ -56,7 +56,7 @@ def folder(name: str, value: Any) -> str:
     if isinstance(value, bool):
         value = str(value).lower()
     if not isinstance(value, str | numbers.Number | datetime.date | None) or value == _NULL:
-        raise ValueError(f"{name} must be a text, a number, a date or None, not {shown(value)}")
+        raise ValueError(f"{name} must be a string, a number, a date or None, not {shown(value)}")
     return _folder(name, _NULL if value is None else str(value))
 
 
@@ -64,7 +64,7 @@ def folder(name: str, value: Any) -> str:
 def _folder(name: str, text: str) -> str:
     quoted = f"{_quoted(name)}={_quoted(text)}"
     if (size_bytes := len(quoted.encode())) > NAME_BYTES:
-        raise ValueError(f"its name would have {size_bytes:,} bytes, and {NAME_BYTES} is the most")
+        raise ValueError(f"its name would have {size_bytes:,} bytes, and {NAME_BYTES} is the limit")
     return quoted
 
 

@@ -263,7 +263,7 @@ def _loaded(body: bytes, part: Slice, start: int, trust: bool) -> Any:
     except plain_pickles.NotPlain as needed:
         raise BadRecord(
             f"{place(part, start)}: these pairs need {shown(str(needed))}, but pickles that may be "
-            "another person's load only as plain data. To let them run any code here, use "
+            "another user's load only as plain data. To let them run any code here, use "
             "results(trust=True), `mapreduce output --trust`, or the input format pickle:trust=yes"
         ) from None
     except Exception as error:

@@ -213,14 +213,14 @@ def _check_sizes(split_bytes: int, least_split_bytes: int) -> Sizes:
 def _too_many_files(count: int, option: str) -> JobError:
     return _TooManySplits(
         f"{option} would give this input {count:,} map tasks, one for each file, and "
-        f"{SPLITS_LIMIT:,} is the most; leave it out, and small files are combined"
+        f"{SPLITS_LIMIT:,} is the limit; leave it out, and small files are combined"
     )
 
 
 def _too_many(count: int, sizes: Sizes) -> JobError:
     return _TooManySplits(
         f"splits of {sizes.split_bytes:,} bytes would give this input {count:,} map tasks, and "
-        f"{SPLITS_LIMIT:,} is the most; choose a larger split_bytes"
+        f"{SPLITS_LIMIT:,} is the limit; choose a larger split_bytes"
     )
 
 

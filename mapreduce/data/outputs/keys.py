@@ -116,7 +116,7 @@ def _key(key: Any) -> str:
     if isinstance(key, bytes):  # external programs emit their keys as bytes
         return key.decode()
     if not isinstance(key, str | numbers.Integral):
-        raise TypeError(f"its key must be a text or an integer, not {type(key).__name__}")
+        raise TypeError(f"its key must be a string or an integer, not {type(key).__name__}")
     return str(key)
 
 

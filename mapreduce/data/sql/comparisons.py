@@ -17,6 +17,6 @@ def warnings(expression: Expression, used: Mapping[Path, Column]) -> Iterator[st
     sides = ({families.get(op, op) for op in operands} for operands in expression.comparisons)
     if any({"text", "number"} <= compared for compared in sides):
         yield (
-            f"`{expression}` compares a text with a number, so '19.99' may count as 20: convert "
+            f"`{expression}` compares a string with a number, so '19.99' may count as 20: convert "
             "the text, as with read(types=...) or ::double"
         )

@@ -143,7 +143,7 @@ def _remedy(error: Exception, used: Mapping[Path, Any]) -> str:
     has_texts = any(family(kind) == "text" for kind in used.values())
     # Don't suggest try(...) here, because it would make every row null.
     if "convert string" in str(error) and not has_texts:
-        return "; the expression has a text where none fits: a typed field needs no nullif(..., '')"
+        return "; the expression has a misplaced string: a typed field needs no nullif(..., '')"
     if not isinstance(error, BinderError):
         return "; try(...) gives null instead" if "Conversion Error" in str(error) else ""
     if "lambda arrow" in str(error):  # the lambda's variable was mistaken for a field

@@ -157,7 +157,7 @@ def _check_quotes(all_nodes: list[Node], unused: Set[str]) -> None:
     for node in all_nodes:
         for name in re.findall(r"\$(\w+)", node.get("literal", {}).get("text", "")):
             if lower(name) in unused:
-                raise ValueError(f"${name} is inside quotes: remove them, and join texts with ||")
+                raise ValueError(f"${name} is inside quotes: remove them, and join strings with ||")
 
 
 def _plain_operand(node: Node, values: Mapping[str, Any]) -> Path | str:

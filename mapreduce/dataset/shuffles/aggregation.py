@@ -112,7 +112,7 @@ class _Column(NamedTuple):
         if self.fold in ("sum", "mean") and isinstance(value, str | bytes | dict | list | tuple):
             raise JobError(
                 f"{self.fold} needs numbers, not {shown(value)}: name a field, and convert the "
-                'texts of a CSV file, as in Dataset.read(path, types={"price": float})'
+                'strings of a CSV file, as in Dataset.read(path, types={"price": float})'
             )
         if self.fold == "mean" and isinstance(value, (date, timedelta)):
             raise JobError(

@@ -155,7 +155,7 @@ class ToFiles(Place, KeepsRows):
         if files > FILES_LIMIT:
             raise JobError(
                 f"{whole.size_bytes:,} bytes in files of {self.file_bytes:,} are {files:,} files, "
-                f"and {FILES_LIMIT:,} is the most: choose a larger file_size"
+                f"and {FILES_LIMIT:,} is the limit: choose a larger file_size"
             )
         for run, index, item in placed:
             position = run.start_bytes + index * run.size_bytes // run.count

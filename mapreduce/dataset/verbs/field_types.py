@@ -210,8 +210,8 @@ def _remedy(text: str) -> str:
             'it, and use with_columns, as "CSV exports" in docs/guides/datasets.md shows'
         )
     return (
-        "give types a function that reads such texts, list them in nulls, or drop these rows with "
-        'on_error="reject"'
+        "give types a function that reads such strings, list them in nulls, or drop these rows "
+        'with on_error="reject"'
     )
 
 

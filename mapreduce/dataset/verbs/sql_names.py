@@ -78,7 +78,7 @@ class NameCheck:
         name = dotted(path)
         complaint = f"no row has the field {name!r} that `{expression}` names"
         if f'"{name}"' in lower(expression.text):
-            complaint += " (a text needs single quotes)"
+            complaint += " (a string needs single quotes)"
         nearest = self._search.nearest(path)
         return f"{complaint}: did you mean {nearest!r}?" if nearest else complaint
 

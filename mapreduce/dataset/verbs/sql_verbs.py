@@ -208,7 +208,7 @@ def adding(columns: Mapping[str, str], values: Values | None) -> WithColumns:
     parts = [*columns, *columns.values()] if isinstance(columns, Mapping) else []
     if not (parts and all(isinstance(part, str) for part in parts)):
         raise JobError(
-            'with_columns takes a text in SQL for each field, as in {"net": "price * 0.8"}, not '
+            'with_columns takes an SQL string for each field, as in {"net": "price * 0.8"}, not '
             f"{shown(columns)}: pass constants in values, and functions to map"
         )
     return WithColumns(tuple(_parse(text, values) for text in columns.values()), tuple(columns))

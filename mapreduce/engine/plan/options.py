@@ -73,7 +73,7 @@ def checked_labels(labels: object) -> dict[str, str]:
             )
         if not _is_short_line(value):
             raise JobError(
-                f"the label {key} must be a text of at most {LABEL_CHARACTERS} printable "
+                f"the label {key} must be a string of at most {LABEL_CHARACTERS} printable "
                 f"characters, not {value!r:.120}"
             )
     # Convert to plain str, because msgspec can't encode subclasses such as numpy's.
@@ -237,7 +237,7 @@ class StepOptions(msgspec.Struct, frozen=True, kw_only=True):
         SHUFFLE, "Sort keys across all output files, not only within each.",
     )] = False
     max_splits: Annotated[int, Option(
-        TASKS, "Read only so many splits, from the beginning of the input.", (0, 10**9),
+        TASKS, "Read only this many splits, from the beginning of the input.", (0, 10**9),
         default_text="0, all",
     )] = 0
     stable_splits: Annotated[bool, Option(

@@ -26,5 +26,5 @@ def refusal(run: Run, subjob: Subjob) -> str:
     enough = -(-items * (1 if is_exact else 2) // max(1, SPLITS_LIMIT - tasks))
     return (
         f"per_task={per_task} would give {'' if is_exact else 'about '}{items:,} items more than "
-        f"{SPLITS_LIMIT:,} tasks, which is the most for a step: choose per_task={enough} or more"
+        f"{SPLITS_LIMIT:,} tasks, which is the limit for a step: choose per_task={enough} or more"
     )

@@ -56,7 +56,7 @@ def test_other_labels_do_not_keep_tasks_from_being_reused(tmp_path):
         ({"a b": "x"}, "not a valid key"),
         ({1: "x"}, "not a valid key"),
         ({"k" * 101: "x"}, "not a valid key"),
-        ({"day": 3}, "the label day must be a text"),
+        ({"day": 3}, "the label day must be a string"),
         ({"day": "a\nb"}, "printable"),
         ({"day": "x" * 101}, "at most 100"),
         ({f"k{number}": "" for number in range(21)}, "at most 20 labels, not 21"),
@@ -85,7 +85,7 @@ def test_a_search_for_what_can_be_no_label_is_refused(mapreduce, label):
     [
         ({"state": "FAILED"}, "'FAILED' is not a state of jobs: use one of new, running, "),
         ({"labels": ["team"]}, "must be a dict"),
-        ({"labels": {"day": 3}}, "must be a text"),
+        ({"labels": {"day": 3}}, "must be a string"),
     ],
 )
 def test_a_program_that_searches_for_what_no_job_can_have_is_told_why(config, wanted, says):

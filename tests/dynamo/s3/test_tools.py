@@ -108,7 +108,7 @@ def refusal(config, line):
 @pytest.mark.parametrize(
     ("line", "said"),
     [
-        ("s3 ann --bucket reports", "is a person"),
+        ("s3 ann --bucket reports", "is a user"),
         ("s3 server --bucket reports", "have this name"),
         ("s3 ann --role reader", "needs --bucket"),
         ("s3 tracker --bucket reports --role user", "keys revoke tracker"),

@@ -120,7 +120,7 @@ def test_a_text_that_is_compared_with_a_number_warns(text, warnings, capsys):
     one = table(raw=["19.99"], n=[20])
     for source in (one, one.map(dict)):
         assert computed(source, text, most="19.99") == [True]
-        assert capsys.readouterr().err.count("compares a text with a number") == warnings
+        assert capsys.readouterr().err.count("compares a string with a number") == warnings
 
 
 @pytest.mark.parametrize(
@@ -231,7 +231,7 @@ def test_neither_values_nor_names_become_sql():
 
 def test_bad_arguments_are_refused_at_the_call():
     for columns in ({}, "a + 1", {"a": 1}, {"a": len}):
-        with pytest.raises(JobError, match="a text in SQL for each field"):
+        with pytest.raises(JobError, match="an SQL string for each field"):
             rows().with_columns(columns)
     with pytest.raises(JobError, match="values is a dict"):
         rows().filter("a = $a", values=[1])

@@ -132,7 +132,7 @@ def field_names(rows: Sequence[Any]) -> list[str]:
     for name in names:
         if not isinstance(name, str):
             raise TypeError(
-                f"a dict has the key {shown(name)}, which is not a text and needs a type such as "
+                f"a dict has the key {shown(name)}, which is not a string and needs a type such as "
                 "map<int64,string>"
             )
     return names

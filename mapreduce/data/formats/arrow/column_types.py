@@ -70,7 +70,7 @@ _DETECTED = {
     "duration": pyarrow.duration("us"),
 }
 _CONFLICTS = {
-    frozenset(["text", "bytes"]): "texts and bytes",
+    frozenset(["text", "bytes"]): "strings and bytes",
     frozenset(["number", "bool"]): "numbers and true or false",
     frozenset(["date", "local timestamp"]): "dates with and without a time",
     frozenset(["timestamp", "local timestamp"]): "times with and without a time zone",

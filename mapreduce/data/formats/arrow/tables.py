@@ -72,7 +72,7 @@ def _valid_text(block: TextBlock) -> bytes:
 def _invalid(part: Slice, position: int, remedy: str) -> BadRecord:
     return BadRecord(
         f"{place(part, position)}: a line from here on has invalid bytes, and a table can't keep "
-        f"them in a text: read it with {remedy}"
+        f"them in a string: read it with {remedy}"
     )
 
 

@@ -28,7 +28,7 @@ def _plain(value: Any) -> Any:
         if isinstance(value, plain) and type(value) is not bool:
             return plain(value)
     if type(value) in (bool, type(None), tuple):
-        raise TypeError(f"a dict has the key {shown(value)}, and in JSON keys are texts or numbers")
+        raise TypeError(f"a dict has the key {shown(value)}, but JSON keys are strings or numbers")
     raise TypeError(f"there is no JSON for objects of type {type(value).__name__}")
 
 

@@ -217,7 +217,7 @@ def _not_json(pairs: list[Pair], error: Exception) -> BadRecord:
             ENCODER.encode(pair)
         except Exception as reason:
             return BadRecord(
-                f"the pair {shown(pair)} can't be written as JSON: {reason}; yield texts, numbers, "
-                "lists and dicts, or write the format pickle"
+                f"the pair {shown(pair)} can't be written as JSON: {reason}; yield strings, "
+                "numbers, lists and dicts, or write the format pickle"
             )
     return BadRecord(f"pairs can't be written as JSON: {error}")

@@ -94,8 +94,8 @@ def refusal(pair: Any, error: Exception) -> Exception:
     if _is_hashable(pair[0]):
         return error
     bad_pair = BadPair(
-        f"{repr(pair[0])[:60]} can't be a key: {error}; a key must be hashable, such as a text, a "
-        "number, or a tuple of these"
+        f"{repr(pair[0])[:60]} can't be a key: {error}; a key must be hashable, such as a string, "
+        "a number, or a tuple of these"
     )
     bad_pair.is_about = lambda other: not _is_hashable(other[0])
     return bad_pair

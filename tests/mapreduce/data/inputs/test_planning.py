@@ -185,7 +185,7 @@ def test_more_files_than_a_job_can_have_tasks_are_refused(monkeypatch: pytest.Mo
     for number in range(4):
         put(store, f"/in/{number}", b"x")
     with pytest.raises(
-        JobError, match=r"task_per_file .* 4 map tasks.* 3 is the most; leave it out"
+        JobError, match=r"task_per_file .* 4 map tasks.* 3 is the limit; leave it out"
     ):
         one_for_each_file("store", ["/in"], store)
 

@@ -86,8 +86,8 @@ def test_no_rows_are_a_complete_output(tmp_path: Path) -> None:
     [
         ("text", "needs dicts as values"),
         ({"year": 1}, "lacks the partition column 'town'"),
-        ({"year": [1], "town": ""}, "year must be a text, a number"),
-        ({"year": 1, "town": "x" * 300}, "255 is the most"),
+        ({"year": [1], "town": ""}, "year must be a string, a number"),
+        ({"year": 1, "town": "x" * 300}, "255 is the limit"),
         ({"year": 1, "town": "", "age": 3}, "lacks the column 'age'"),
     ],
 )

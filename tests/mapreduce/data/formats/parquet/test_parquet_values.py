@@ -276,7 +276,7 @@ def test_decimals_may_grow_behind_the_first_pairs() -> None:
         ([date(2024, 1, 1), datetime(2024, 1, 1, 5)], "dates with and without a time"),
         ([datetime(2024, 1, 1), datetime(2024, 1, 1, tzinfo=UTC)], "with and without a time zone"),
         ([time(1, tzinfo=timezone(timedelta(hours=1)))], "can't have a time zone"),
-        (["a", b"b"], "texts and bytes are in one column"),
+        (["a", b"b"], "strings and bytes are in one column"),
         ([2**64], "too large|too big"),
         ([-1, 2**63], "several types"),
     ],
